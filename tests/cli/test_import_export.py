@@ -13,7 +13,7 @@ from tests.selection import slow
 from uring.cli.commands.del_ import remove_all
 from uring.cli.commands.export import Export
 from uring.cli.exit_codes import Stop
-from uring.cli.import_export.file_format import Record, read_records
+from uring.cli.import_export.file_format import KeyRecord, read_records
 from uring.cli.import_export.importer import Import
 from uring.client import Client
 from uring.errors import Forbidden, OutcomeUnknown
@@ -145,7 +145,7 @@ class LeaseTests(TestCase):
 
     async def test_few_requests(self):
         """Keys with many different TTLs need few requests, also when they exist already."""
-        records = [Record(f"k{n:03}", "", 600.0 + n if n % 3 else None) for n in range(256)]
+        records = [KeyRecord(f"k{n:03}", "", 600.0 + n if n % 3 else None) for n in range(256)]
         requests = []
         ask = self.client._context.transport.ask
         self.patch(self.client._context.transport, "ask", lambda *a: requests.append(a) or ask(*a))
@@ -175,9 +175,9 @@ class LeaseTests(TestCase):
         """A key whose lease has another length gets a new one, and a large value keeps its TTL."""
         await self.client.put("a", "old", lease=await self.client.grant(300))
         records = [
-            Record("a", "", 600.0),
-            Record("b", "\1" * 900_000, 600.0),
-            Record("c", "", 600.0),
+            KeyRecord("a", "", 600.0),
+            KeyRecord("b", "\1" * 900_000, 600.0),
+            KeyRecord("c", "", 600.0),
         ]
         await Import(self.client).run(records)
         self.assertTrue(await self.exported() == records)

@@ -6,7 +6,7 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.utils.inputs.forms import Endless, Trickle, saved_forms
-from uring.cli.import_export.file_format import Record, read_records
+from uring.cli.import_export.file_format import KeyRecord, read_records
 from uring.cli.json_input import DOCUMENT_BYTES_MAX, OBJECT_CHARACTERS_MAX, read_document
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.utils.inputs.files import InputError
@@ -17,9 +17,9 @@ OBJECTS = [
     {"value": "", "key": "c", "ttl": 30, "running": False},
 ]
 RECORDS = [
-    Record("a}", OBJECTS[0]["value"]),
-    Record("b", b"\xff\0", 300),
-    Record("c", "", 30, running=False),
+    KeyRecord("a}", OBJECTS[0]["value"]),
+    KeyRecord("b", b"\xff\0", 300),
+    KeyRecord("c", "", 30, running=False),
 ]
 GOOD = '{"key": "a", "value": "1"}\n'
 
@@ -32,7 +32,7 @@ class RecordTests(SynchronousTestCase):
     def refused(self, text):
         """Return the error in what follows one good line."""
         records = read_records(io.BytesIO((GOOD + text).encode()), "f")
-        self.assertEqual(next(records), Record("a", "1"))
+        self.assertEqual(next(records), KeyRecord("a", "1"))
         return str(self.assertRaises(InputError, list, records))
 
     def test_layouts(self):
@@ -52,7 +52,7 @@ class RecordTests(SynchronousTestCase):
         """The largest value fits although all of its characters are escaped."""
         value = "\0" * VALUE_BYTES_MAX
         stream = io.BytesIO(dumps({"key": "a", "value": value}).encode())
-        self.assertTrue(list(read_records(stream)) == [Record("a", value)])
+        self.assertTrue(list(read_records(stream)) == [KeyRecord("a", value)])
 
     def test_mistakes(self):
         """Each mistake is reported with its line and its cause."""

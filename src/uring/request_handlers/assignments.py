@@ -10,7 +10,7 @@ from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.records import CLIENT
 from uring.core.recipes import partitions
-from uring.core.recipes.assignments import Failure, Keys, Record, placement
+from uring.core.recipes.assignments import Failure, ItemRecord, Keys, placement
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.named_sets import prefix_range
@@ -35,7 +35,7 @@ class GetAssignment(ReadingTask, frozen=True):
         stored, errors = await read(engine, *ranges, stale=is_stale)
         if not stored.items:
             raise NotFound(f"the set {self.name!r} has no item {self.item!r}")
-        record = Record.decode(stored.items[0].value)
+        record = ItemRecord.decode(stored.items[0].value)
         failure = Failure.decode(errors.items[0].value) if errors.items else None
         workers: Any = None
         with suppress(NotFound):

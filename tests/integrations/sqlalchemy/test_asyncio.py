@@ -75,11 +75,11 @@ class SqliteTests(AsyncTestCase):
                         table.backend.wait(asyncio.Event().wait())
                     finally:
                         has_ended.set()
-            return claim_leftovers(table)
+            return reserve_leftovers(table)
 
         has_ended = asyncio.Event()
-        claim_leftovers = OutboxTable.claim_leftovers
-        self.patch(OutboxTable, "claim_leftovers", hang_once)
+        reserve_leftovers = OutboxTable.reserve_leftovers
+        self.patch(OutboxTable, "reserve_leftovers", hang_once)
         self.patch(outbox_sweeper, "SILENCE_SECONDS", 2)
         async with self.engine.begin() as connection, AsyncSession(connection) as session:
             await self.timers.set(session, "a", after=60)

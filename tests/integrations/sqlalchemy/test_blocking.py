@@ -85,14 +85,14 @@ class SqliteTests(DatabaseTestCase):
 
     def test_worker_warns_once_about_database_errors_and_keeps_relaying(self):
         errors = [OperationalError("SELECT", {}, OSError("connection lost")) for _ in range(3)]
-        claim_leftovers = OutboxTable.claim_leftovers
+        reserve_leftovers = OutboxTable.reserve_leftovers
 
-        def claim_or_fail(table):
+        def reserve_or_fail(table):
             if errors:
                 raise errors.pop()
-            return claim_leftovers(table)
+            return reserve_leftovers(table)
 
-        self.patch(OutboxTable, "claim_leftovers", claim_or_fail)
+        self.patch(OutboxTable, "reserve_leftovers", reserve_or_fail)
         self.patch(outbox_sweeper, "SWEEP_SECONDS", 0.1)
         self.leave_behind(self.timers.set, "a", after=60)
         with self.assertLogs("uring.sqlalchemy", "WARNING") as logs, self.database:

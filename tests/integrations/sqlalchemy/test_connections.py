@@ -158,7 +158,7 @@ class PostgresTests(OpenTransactionTests):
         sent = []
         event.listen(self.engine, "before_cursor_execute", lambda *given: sent.append(given[2:4]))
         table = self.database._core.outbox.table
-        table.claim(table.digests(), 0, force=True)
+        table.reserve(table.digests(), 0, force=True)
         with self.engine.begin() as connection:
             statement, parameters = sent[-1]
             plan = connection.exec_driver_sql(f"EXPLAIN ANALYZE {statement}", parameters)

@@ -341,7 +341,7 @@ class SqliteWorkerTests(ItemTestCase):
     def test_stuck_row_is_reported_until_it_is_relayed(self):
         self.leave_behind(self.accounts.add, "a")
         self.sql("UPDATE uring_item_outbox SET created = created - 60000")
-        skipping = self.patch(OutboxTable, "claim_leftovers", lambda table: [])
+        skipping = self.patch(OutboxTable, "reserve_leftovers", lambda table: [])
         with self.database:
             wait_until(lambda: "the item 'a' in 'accounts'" in str(self.client.health().problems))
             skipping.restore()

@@ -52,7 +52,7 @@ class SqliteTests(OutboxTestCase):
         def fail(table):
             raise OperationalError("SELECT", {}, OSError("connection lost"))
 
-        failing = self.patch(OutboxTable, "claim_leftovers", fail)
+        failing = self.patch(OutboxTable, "reserve_leftovers", fail)
         with self.database:
             self.wait_for_problem("connection lost")
             failing.restore()
@@ -61,7 +61,7 @@ class SqliteTests(OutboxTestCase):
     def test_database_that_does_not_answer_is_reported(self):
         answer = Event()
         self.patch(outbox_sweeper, "SILENCE_SECONDS", 0.2)
-        self.patch(OutboxTable, "claim_leftovers", lambda table: answer.wait(WAIT_SECONDS) and [])
+        self.patch(OutboxTable, "reserve_leftovers", lambda table: answer.wait(WAIT_SECONDS) and [])
         with self.database:
             self.wait_for_problem("has not answered")
             answer.set()
@@ -76,10 +76,10 @@ class SqliteTests(OutboxTestCase):
             if not hanging:
                 hanging.append(current_thread())
                 answer.wait()
-            return claim_leftovers(table)
+            return reserve_leftovers(table)
 
-        claim_leftovers = OutboxTable.claim_leftovers
-        self.patch(OutboxTable, "claim_leftovers", hang_once)
+        reserve_leftovers = OutboxTable.reserve_leftovers
+        self.patch(OutboxTable, "reserve_leftovers", hang_once)
         self.patch(outbox_sweeper, "SILENCE_SECONDS", 1)
         self.leave_old_row()
         with self.database:

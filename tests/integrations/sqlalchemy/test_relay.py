@@ -18,9 +18,9 @@ from uring.client.jobs.timers.changes import change_timers
 from uring.client.sync import Client
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull
-from uring.integrations.sql import outbox, outbox_fences, outbox_relay
+from uring.integrations.sql import outbox, outbox_guards, outbox_relay
 from uring.integrations.sql.outbox import Outbox
-from uring.integrations.sql.outbox_fences import Fence, Receipt, fence_key
+from uring.integrations.sql.outbox_guards import Guard, Receipt, guard_key
 from uring.integrations.sql.outbox_table import OutboxTable, timer_digest
 from uring.integrations.sql.row_locks import RowBusy
 from uring.integrations.sqlalchemy import Database
@@ -28,14 +28,14 @@ from uring.integrations.sqlalchemy import Database
 UNLESS_WAITING = {"after": 60, "replace": "unless_waiting"}
 
 
-def fence_of(name):
-    return fence_key(Keys("reminders"), timer_digest("reminders", name))
+def guard_of(name):
+    return guard_key(Keys("reminders"), timer_digest("reminders", name))
 
 
 def neighbours(name, number):
-    """Return the names of other timers with the same fence key."""
+    """Return the names of other timers with the same guard key."""
     names = (f"other/{each}" for each in count())
-    return list(islice((each for each in names if fence_of(each) == fence_of(name)), number))
+    return list(islice((each for each in names if guard_of(each) == guard_of(name)), number))
 
 
 @slow
@@ -58,7 +58,7 @@ class SqliteTests(OutboxTestCase):
         self.relay()
         self.assertEqual((self.stored(), self.database.backlog().size), ({}, 0))
 
-    def test_receipt_survives_other_changes_of_its_fence(self):
+    def test_receipt_survives_other_changes_of_its_guard(self):
         relayed, direct, elsewhere = neighbours("a", 3)
         engine = self.new_engine(self.new_url())
         Base.metadata.create_all(engine)
@@ -81,7 +81,7 @@ class SqliteTests(OutboxTestCase):
             sizes.append([len(each.value) for each in self.client.keys("timers/")])
         self.assertEqual(sizes, [sizes[0]] * 5)
 
-    def test_direct_change_interrupts_a_relay_with_more_rows_for_the_same_fence(self):
+    def test_direct_change_interrupts_a_relay_with_more_rows_for_the_same_guard(self):
         def delete_and_interfere(table, rows):
             interfering.restore()
             deleted = table.delete(rows)
@@ -101,27 +101,27 @@ class SqliteTests(OutboxTestCase):
             return Receipt("f" * 64, f"{age_days} days", 0, "other", now - age_days * 86_400_000)
 
         now = int(time.time() * 1000)
-        key = fence_of("a")
-        self.client.txn(then=[Fence(key, {}, (foreign(8), foreign(6))).store()])
+        key = guard_of("a")
+        self.client.txn(then=[Guard(key, {}, (foreign(8), foreign(6))).store()])
         self.commit(self.timers.set, "a", after=60)
-        receipts = Fence.of(key, self.client.look(key)).receipts
+        receipts = Guard.of(key, self.client.look(key)).receipts
         self.assertEqual(receipts[:-1], (foreign(6),))
 
-    def test_change_waits_while_its_fence_has_no_room_for_a_receipt(self):
-        self.patch(outbox_fences, "RECEIPTS_MAX", 1)
+    def test_change_waits_while_its_guard_has_no_room_for_a_receipt(self):
+        self.patch(outbox_guards, "RECEIPTS_MAX", 1)
         (other,) = neighbours("a", 1)
         self.leave_behind(self.timers.set, "a", after=60)
         self.relay_and_die()
         self.finish("a")
-        self.patch(OutboxTable, "claim_leftovers", lambda table: [])
+        self.patch(OutboxTable, "reserve_leftovers", lambda table: [])
         self.commit(self.timers.set, other, after=60)
         self.assertEqual(self.stored(), {})
         self.relay()
         self.assertEqual(self.stored(), {other: None})
 
-    def count_fence_reads(self):
+    def count_guard_reads(self):
         return self.enterContext(
-            mock.patch.object(outbox_relay, "read_fences", wraps=outbox_fences.read_fences)
+            mock.patch.object(outbox_relay, "read_guards", wraps=outbox_guards.read_guards)
         )
 
     def test_commit_claims_and_deletes_without_further_reads(self):
@@ -130,14 +130,14 @@ class SqliteTests(OutboxTestCase):
 
         statements = []
         self.commit(self.timers.set, "a", after=60)
-        reads = self.count_fence_reads()
+        reads = self.count_guard_reads()
         with self.sessions.begin() as session:
             self.timers.set(session, *neighbours("a", 1), after=60)
             event.listen(self.engine, "before_cursor_execute", note)
         self.assertEqual([each for each in statements if each != "PRAGMA"], ["UPDATE", "DELETE"])
         self.assertEqual((reads.call_count, len(self.stored())), (0, 2))
 
-    def test_fence_is_read_first_while_another_process_writes_it(self):
+    def test_guard_is_read_first_while_another_process_writes_it(self):
         other = Database(self.enterContext(Client()), self.sessions, Base.metadata)
 
         def take_turns():
@@ -152,16 +152,16 @@ class SqliteTests(OutboxTestCase):
             take_turns()
         self.assertEqual(changes.call_count, 2)
 
-    def test_direct_change_interrupts_a_relay_that_has_recalled_its_fence(self):
-        def claim_and_interfere(table, *arguments):
+    def test_direct_change_interrupts_a_relay_that_has_recalled_its_guard(self):
+        def reserve_and_interfere(table, *arguments):
             interfering.restore()
-            claimed = table.claim_and_read(*arguments)
+            reserved = table.reserve_and_read(*arguments)
             self.sql("DELETE FROM uring_outbox")  # as by a relay of 0.5, which leaves no receipt
             self.timers.cancel(None, "a")
-            return claimed
+            return reserved
 
         self.commit(self.timers.set, "a", after=60)
-        interfering = self.patch(OutboxTable, "claim_and_read", claim_and_interfere)
+        interfering = self.patch(OutboxTable, "reserve_and_read", reserve_and_interfere)
         self.commit(self.timers.set, "a", after=60)
         self.assertEqual(self.stored(), {})
 
@@ -169,7 +169,7 @@ class SqliteTests(OutboxTestCase):
         self.patch(endpoint_override, "is_active", lambda: False)
         self.patch(outbox, "RELAY_SECONDS", -1)
         self.patch(outbox, "BATCH_ROWS", 2)
-        idle = self.patch(OutboxTable, "claim_leftovers", lambda table: [])
+        idle = self.patch(OutboxTable, "reserve_leftovers", lambda table: [])
         self.commit(self.timers.set_many, {name: {"after": 60} for name in "abcde"})
         self.assertEqual(self.stored(), {})
         wait_until(lambda: not self.sql("SELECT 1 FROM uring_outbox WHERE committed IS NULL"))
@@ -187,7 +187,7 @@ class SqliteTests(OutboxTestCase):
         self.timers.handler()(lambda run, session: ran.append(run.timer))
         self.leave_behind(self.timers.cancel, "a")
         self.relay_and_die()
-        self.patch(OutboxTable, "claim_leftovers", lambda table: [])
+        self.patch(OutboxTable, "reserve_leftovers", lambda table: [])
         self.plain.set("a", after=0)
         with self.database:
             wait_until(lambda: not self.stored())

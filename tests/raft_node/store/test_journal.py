@@ -21,8 +21,8 @@ from uring.raft_node.store.journal import (
     Journal,
     JournalFile,
     JournalFull,
+    JournalRecord,
     Position,
-    Record,
     create_file,
 )
 
@@ -40,13 +40,13 @@ class JournalTests(SynchronousTestCase):
         self.addCleanup(file.close)
         return Journal(file, 7, start)
 
-    def write(self, journal: Journal, record: Record) -> Position:
+    def write(self, journal: Journal, record: JournalRecord) -> Position:
         position = journal.allocate(record.entries)
         journal.write(position, record)
         journal.add(position, record, 0)
         return position
 
-    def recovered(self, start: Position) -> list[Record]:
+    def recovered(self, start: Position) -> list[JournalRecord]:
         journal, found = self.open(start), []
         for position, record in journal.recover():
             journal.add(position, record, 0)
@@ -63,12 +63,12 @@ class JournalTests(SynchronousTestCase):
         self.setUp()
         random = Random(seed)
         journal = self.open(Position())
-        records: list[tuple[Position, Record]] = []
+        records: list[tuple[Position, JournalRecord]] = []
         start = Position()
         for number, each in enumerate(sizes):
             # Values have many zeros, as those of some clients have.
             entries = [bytes(size // 2) + random.randbytes(size - size // 2) for size in each]
-            record = Record(HardState(number, 1, 0), number, entries)
+            record = JournalRecord(HardState(number, 1, 0), number, entries)
             try:
                 records.append((self.write(journal, record), record))
             except JournalFull:
@@ -84,7 +84,7 @@ class JournalTests(SynchronousTestCase):
             self.lose(content, self.sectors(random.choice(records[:-1])), random)
             self.assertRaises(StoreDamaged, self.recovered, start)
 
-    def sectors(self, written: tuple[Position, Record]) -> range:
+    def sectors(self, written: tuple[Position, JournalRecord]) -> range:
         """Return where the sectors of a record begin that are not all zeros."""
         position, record = written
         size = _HEAD.size + 4 * len(record.entries) + sum(map(len, record.entries))
@@ -100,11 +100,13 @@ class JournalTests(SynchronousTestCase):
     def test_value_like_a_record(self) -> None:
         """A value that contains a record of another journal is not taken for a record."""
         journal = self.open(Position())
-        self.write(journal, Record(HardState(1, 1, 0), 1, [b"a"]))
+        self.write(journal, JournalRecord(HardState(1, 1, 0), 1, [b"a"]))
         first = self.path.read_bytes()[PAGE : 2 * PAGE]
         foreign = JournalFile(self.path)
         self.addCleanup(foreign.close)
-        Journal(foreign, 8, Position()).write(Position(2, 2 * PAGE), Record(HardState(9), 9, []))
+        Journal(foreign, 8, Position()).write(
+            Position(2, 2 * PAGE), JournalRecord(HardState(9), 9, [])
+        )
         self.assertEqual(len(self.recovered(Position())), 1)
         self.assertEqual(self.path.read_bytes()[PAGE : 2 * PAGE], first)
 
@@ -112,7 +114,7 @@ class JournalTests(SynchronousTestCase):
         """A record with a flipped bit is refused if others follow it."""
         journal = self.open(Position())
         for number in range(3):
-            self.write(journal, Record(HardState(number), number, [b"x" * 5000]))
+            self.write(journal, JournalRecord(HardState(number), number, [b"x" * 5000]))
         content = self.path.read_bytes()
         for at in range(PAGE, PAGE + 5000, 97):
             flipped = bytearray(content)
@@ -139,5 +141,5 @@ class JournalTests(SynchronousTestCase):
             raise OSError(errno.EIO, os.strerror(errno.EIO))
 
         self.patch(os, "fdatasync", fail)
-        self.assertRaises(OSError, self.write, journal, Record(HardState(), 1, [b"a"]))
+        self.assertRaises(OSError, self.write, journal, JournalRecord(HardState(), 1, [b"a"]))
         self.assertEqual(len(calls), 1)

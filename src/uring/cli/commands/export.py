@@ -12,7 +12,7 @@ import msgspec
 from attrs import define, evolve, field
 
 from uring.cli.import_export.bulk_leases import BulkLeases
-from uring.cli.import_export.file_format import Record
+from uring.cli.import_export.file_format import KeyRecord
 from uring.cli.output import show_json
 from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.progress import progress_bar
@@ -40,7 +40,7 @@ class Export:
     _includes_running: bool = False
     left_out: int = field(default=0, init=False)
 
-    async def records(self, prefix: str) -> AsyncIterator[Record]:
+    async def records(self, prefix: str) -> AsyncIterator[KeyRecord]:
         leases = BulkLeases(self._client)
         cursor = None
         while cursor != "":
@@ -54,7 +54,7 @@ class Export:
                 # expired.
                 elif not item.lease or item.lease in ttls:
                     value = rate_limits.portable_value(item.key, item.value, item.version)
-                    record = Record(item.key, value, ttls.get(item.lease))
+                    record = KeyRecord(item.key, value, ttls.get(item.lease))
                     is_clear = record.is_running() == is_running
                     yield record if is_clear else evolve(record, running=is_running)
             cursor = page.cursor or ""
@@ -104,7 +104,7 @@ def export(client: Client, settings: Settings, prefix: str, include_running: boo
         click.echo(LEFT_OUT.format(count=exporting.left_out) + HOW_TO_INCLUDE, err=True)
 
 
-async def _print(records: AsyncIterator[Record]) -> None:
+async def _print(records: AsyncIterator[KeyRecord]) -> None:
     is_terminal = sys.stdout.isatty()
     with progress_bar("exporting", None, "keys", hidden=is_terminal) as advance:
         async for record in records:

@@ -22,7 +22,7 @@ _WARNINGS_MAX = 10
 
 
 @frozen
-class Record:
+class KeyRecord:
     """One line of an export."""
 
     key: str
@@ -54,7 +54,7 @@ class Record:
 
 def read_records(
     stream: IO[bytes], name: str = "", warn: Callable[[str], object] = lambda text: None
-) -> Iterator[Record]:
+) -> Iterator[KeyRecord]:
     """Yield the records in a file.  Raises InputError at the first invalid record.
 
     ``warn`` is called once for each unknown field.
@@ -63,7 +63,7 @@ def read_records(
     for (line, column), found in read_objects(stream, name):
         place = (line, 0 if column == 1 else column)
         try:
-            record = Record(_key(found), _value(found), _ttl(found), _running(found), place)
+            record = KeyRecord(_key(found), _value(found), _ttl(found), _running(found), place)
         except ValueError as problem:
             raise InputError(name, str(problem), *place) from None
         if not reported.issuperset(found):

@@ -9,7 +9,7 @@ from attrs import define, field
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.import_export.bulk_leases import BulkLeases
-from uring.cli.import_export.file_format import Record
+from uring.cli.import_export.file_format import KeyRecord
 from uring.cli.import_export.timer_importer import TimerImport, is_pause
 from uring.client.base import BaseClient
 from uring.client.results import Item
@@ -50,9 +50,9 @@ class Import:
     kept_timers: int = field(default=0, init=False)
     """The number of timers that were skipped because they already exist in the cluster."""
     _timers: TimerImport = field(factory=TimerImport, init=False)
-    _group: dict[str, Record] = field(factory=dict, init=False)
+    _group: dict[str, KeyRecord] = field(factory=dict, init=False)
     _size: int = field(default=0, init=False)
-    _sending: Sequence[Record] = field(default=(), init=False)
+    _sending: Sequence[KeyRecord] = field(default=(), init=False)
     """The records in the request that is in flight."""
     _leases: BulkLeases = field(init=False)
     _finds_leases: bool = field(default=False, init=False)
@@ -65,7 +65,7 @@ class Import:
     def __attrs_post_init__(self) -> None:
         self._leases = BulkLeases(self._client)
 
-    async def run(self, records: Iterable[Record]) -> None:
+    async def run(self, records: Iterable[KeyRecord]) -> None:
         """Import ``records``.
 
         On failure, raises Stop with a message that gives the position in the file, the cause, and
@@ -91,7 +91,7 @@ class Import:
         more = f", and perhaps {len(self._sending)} more" if is_unsure and self._sending else ""
         return Stop(code, f"{cause}; {count} stored before{more}")
 
-    async def _add(self, record: Record) -> None:
+    async def _add(self, record: KeyRecord) -> None:
         if record.is_running():
             if self._includes_running:
                 await self._send_group()
@@ -120,7 +120,7 @@ class Import:
         self._sending = ()
         self._advance(keys * is_stored)
 
-    async def _used_by_workers(self, record: Record) -> Item | None:
+    async def _used_by_workers(self, record: KeyRecord) -> Item | None:
         """Return the cluster's copy of the record's key if running partition workers depend on it.
 
         Otherwise, return None.
@@ -132,7 +132,7 @@ class Import:
             return None
         return await self._client.look(record.key)
 
-    async def _store_running(self, record: Record) -> bool:
+    async def _store_running(self, record: KeyRecord) -> bool:
         """Store a key that belongs to a running process, and return whether it was stored.
 
         The key is skipped if it already exists, or if it belongs to a partition worker that is
@@ -145,7 +145,7 @@ class Import:
         absent = [compare(key, "created", 0) for key in keys]
         return (await self._client.txn(absent, [put_op(record.key, record.value, lease)])).succeeded
 
-    async def _store_progress(self, record: Record, progress: tuple[int, ...]) -> bool:
+    async def _store_progress(self, record: KeyRecord, progress: tuple[int, ...]) -> bool:
         """Store a schedule's state, unless the cluster has a more recent state for it.
 
         Return whether the key was stored.
@@ -179,7 +179,7 @@ class Import:
         for batch in _batches(records):
             await self._send(batch, new)
 
-    async def _send(self, batch: Sequence[Record], new: dict[float, int]) -> None:
+    async def _send(self, batch: Sequence[KeyRecord], new: dict[float, int]) -> None:
         """Store a batch.  ``new`` maps TTLs to leases granted for earlier batches, for reuse."""
         try:
             await self._store(batch, new)
@@ -195,7 +195,7 @@ class Import:
                 await self._send([record], new)
 
     async def _store(
-        self, batch: Sequence[Record], new: dict[float, int], keeps_leases: bool = True
+        self, batch: Sequence[KeyRecord], new: dict[float, int], keeps_leases: bool = True
     ) -> None:
         self._sending = batch
         timed = [each for each in batch if each.ttl is not None]
@@ -234,7 +234,7 @@ class Import:
         self._count(True, len(puts))
         self._count(False, len(locks))
 
-    async def _present_leases(self, records: Sequence[Record]) -> dict[str, int]:
+    async def _present_leases(self, records: Sequence[KeyRecord]) -> dict[str, int]:
         """Return the current lease ID of each record's key, for the keys that have a lease."""
         if not records:
             return {}
@@ -244,7 +244,7 @@ class Import:
         return leases
 
     async def _puts(
-        self, batch: Sequence[Record], kept: Mapping[str, int], new: dict[float, int]
+        self, batch: Sequence[KeyRecord], kept: Mapping[str, int], new: dict[float, int]
     ) -> list[tuple[str, str | bytes, int]]:
         """Return (key, value, lease ID) for each record, granting new leases as needed."""
         ttls = [each.ttl for each in batch if each.ttl is not None and each.key not in kept]
@@ -255,7 +255,7 @@ class Import:
         ]
 
 
-def _size(record: Record) -> int:
+def _size(record: KeyRecord) -> int:
     """Estimate a record's size in a request.
 
     The key counts twice, because a transaction may contain it in both a comparison and a put.
@@ -263,9 +263,9 @@ def _size(record: Record) -> int:
     return 2 * len(record.key) + len(record.value)
 
 
-def _batches(records: Iterable[Record]) -> Iterator[list[Record]]:
+def _batches(records: Iterable[KeyRecord]) -> Iterator[list[KeyRecord]]:
     """Split records into transaction-sized batches.  An oversized record gets its own batch."""
-    batch: list[Record] = []
+    batch: list[KeyRecord] = []
     size = 0
     for record in records:
         if batch and (size + _size(record) > BATCH_BYTES_MAX or len(batch) == TXN_OPERATIONS_MAX):

@@ -11,7 +11,7 @@ import re
 
 from attrs import define, field
 
-from uring.cli.import_export.file_format import Record
+from uring.cli.import_export.file_format import KeyRecord
 from uring.client.base import BaseClient
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.values import key_to_json
@@ -41,7 +41,7 @@ _KEY = re.compile(rf"(?s){timers.PREFIX}([^/]+)/(timer|{'|'.join(_INDEXES)})/(.+
 _PAUSE_KEY = re.compile(rf"{timers.PREFIX}[^/]+/paused")
 
 
-def is_pause(record: Record) -> bool:
+def is_pause(record: KeyRecord) -> bool:
     return _PAUSE_KEY.fullmatch(record.key) is not None
 
 
@@ -49,7 +49,7 @@ def is_pause(record: Record) -> bool:
 class TimerImport:
     """Collects the timers for one transaction."""
 
-    records: list[Record] = field(factory=list, init=False)
+    records: list[KeyRecord] = field(factory=list, init=False)
     _timers: dict[tuple[str, str], timers.Record] = field(factory=dict, init=False)
     """The collected timers, by (set name, timer name)."""
 
@@ -58,7 +58,7 @@ class TimerImport:
         size = sum(5 * len(each.key) + len(each.value) for each in self.records)
         return len(self.records) >= TIMERS_MAX or size >= CHARACTERS_MAX
 
-    def take(self, record: Record) -> bool:
+    def take(self, record: KeyRecord) -> bool:
         """Collect ``record`` if it is a timer, or drop it if it is a timer's index entry.
 
         Return True in both cases.  Return False for any other record, which the caller must store.

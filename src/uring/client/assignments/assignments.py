@@ -37,8 +37,8 @@ from uring.core.recipes.assignments import (
     NAME_BYTES_MAX,
     SET_NAME_BYTES_MAX,
     Failure,
+    ItemRecord,
     Keys,
-    Record,
 )
 from uring.errors import NotFound
 
@@ -167,7 +167,7 @@ class Assignments(Generic[Data]):
         return [each for each in found if each.error or not failing]
 
     def _as_info(self, name: str, item: Item, error: Item | None) -> AssignmentInfo[Data]:
-        record = Record.of(item)
+        record = ItemRecord.of(item)
         failure = Failure.of(error)
         plain = record.data if record else None
         data, text = self._data_type.for_listing(plain, failure.error if failure else None)
@@ -289,5 +289,5 @@ def check_item_name(name: str) -> str:
 
 def encode_item(data: Any) -> str:
     """Encode an item's data as JSON with sorted keys, so that equal data gives equal text."""
-    record = Record(json_text.decode(encode_data(data)))
+    record = ItemRecord(json_text.decode(encode_data(data)))
     return msgspec.json.encode(record, order="deterministic").decode()

@@ -18,7 +18,7 @@ from uring.client.partitions.partition import Partition
 from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_MAX
 from uring.client.partitions.worker_problems import FAILURES_REPORTED, ProblemGroup
 from uring.client.results import Item
-from uring.core.recipes.assignments import Record
+from uring.core.recipes.assignments import ItemRecord
 from uring.utils.runtime.base import Runtime
 
 THREADS_MAX = 2000
@@ -136,7 +136,7 @@ class Runner:
         if not self._is_confirmed:
             await self.item._confirm()
             self._is_confirmed = True
-        record = Record.decode(self.stored.value)
+        record = ItemRecord.decode(self.stored.value)
         if record is None:
             raise InvalidValue(f"{self.stored.key} has an invalid value; add the item again")
         self.item.data = self._work.data_type.from_json(record.data)

@@ -48,7 +48,7 @@ PARTIAL_SNAPSHOTS_VERSION = 3
 SNAPSHOT_BYTES of the newest records."""
 
 
-class Record(Struct, frozen=True, gc=False):
+class HistoryRecord(Struct, frozen=True, gc=False):
     """The encoded changes from revision ``first`` to revision ``last``, inclusive."""
 
     first: int
@@ -110,13 +110,13 @@ def _key(revision: int) -> bytes:
 
 def append(
     transaction: Transaction, revision: int, size: int, events: Sequence[Event]
-) -> list[Record]:
+) -> list[HistoryRecord]:
     """Add one log entry's changes to the history, and return the new history records.
 
     ``revision`` is stored as the current revision.  ``size`` is the total size of all earlier
     records.
     """
-    records: list[Record] = []
+    records: list[HistoryRecord] = []
     size = _store(transaction, [event for event in events if type(event) is Change], size, records)
     _set_present(transaction, revision, size)
     return records
@@ -127,7 +127,7 @@ def _set_present(transaction: Transaction, revision: int, size: int) -> None:
 
 
 def _store(
-    transaction: Transaction, changes: list[Change], size: int, records: list[Record]
+    transaction: Transaction, changes: list[Change], size: int, records: list[HistoryRecord]
 ) -> int:
     """Store ``changes`` in history records, splitting them if they exceed RECORD_BYTES.
 
@@ -143,12 +143,12 @@ def _store(
         data = encode(changes)
         if first == last or len(data) <= RECORD_BYTES:
             transaction.append(_key(last), head + data)
-            records.append(Record(first, last, data))
+            records.append(HistoryRecord(first, last, data))
             return size + len(data)
     elif first == last:
         value = LargeEncoding.of(head, changes)
         transaction.append(_key(last), value)
-        records.append(Record(first, last, value.without_head()))
+        records.append(HistoryRecord(first, last, value.without_head()))
         return size + len(value) - _U64_BYTES
     middle = bisect_right(changes, (first + last) // 2, key=attrgetter("revision"))
     size = _store(transaction, changes[:middle], size, records)

@@ -54,7 +54,7 @@ from uring.core.keyspace.commands import (
     Txn,
 )
 from uring.core.keyspace.entry_encoding import Proposal, ProposalError, decode
-from uring.core.keyspace.history import Record
+from uring.core.keyspace.history import HistoryRecord
 from uring.core.keyspace.keys import Batch
 from uring.core.keyspace.limits import (
     DELETED_BYTES_MAX,
@@ -94,7 +94,7 @@ class Applied(Struct, frozen=True):
     leases: list[Lease] = []
     """The new state of each lease that the entry granted, renewed or removed."""
     auth_changed: bool = False
-    records: list[Record] = []
+    records: list[HistoryRecord] = []
     """The records that the entry added to the change history."""
     floor: int = 0
     """The new oldest readable revision if the entry compacted the history, or else 0."""
@@ -140,7 +140,7 @@ class StateMachine:
         is_postponed = len(results) < len(batch.commands) and not outcome.auth_changed
         if is_postponed:
             batch_deduplication.postpone(transaction, *identity)
-        records: list[Record] = []
+        records: list[HistoryRecord] = []
         if outcome.revision != before:
             records = history.append(transaction, outcome.revision, size, outcome.events)
         return Applied(

@@ -5,7 +5,7 @@ begin with ``assignments/bots/``:
 
 - ``items/BITS/NAME``: an item and its data.
 - ``errors/BITS/NAME``: the last error raised while working on the item.
-- ``outbox/NN``: the fences that keep the changes from a database's outbox in order.
+- ``outbox/NN``: the guards that keep the changes from a database's outbox in order.
 
 BITS are the low bits of the name's hash, least significant first.  If the partition count is a
 power of two, all items of one partition therefore share a key prefix.  No key depends on the
@@ -37,7 +37,7 @@ SET_NAME_BYTES_MAX = 200
 NAME_BYTES_MAX = 1024
 
 
-class Record(Stored, frozen=True):
+class ItemRecord(Stored, frozen=True):
     data: Any
 
 

@@ -10,7 +10,7 @@ from operator import attrgetter
 from attrs import define, field
 
 from uring.core.keyspace.changes import Change, Event, decode
-from uring.core.keyspace.history import Record
+from uring.core.keyspace.history import HistoryRecord
 from uring.core.keyspace.records import SYSTEM
 from uring.core.keyspace.state_machine import Applied
 from uring.core.watch.subscription import Notification
@@ -48,7 +48,7 @@ class History:
     """The current revision."""
     floor: int
     """The oldest readable revision, or 0 if the history was never compacted."""
-    _tail: deque[Record] = field(factory=deque, init=False)
+    _tail: deque[HistoryRecord] = field(factory=deque, init=False)
     _size: int = field(default=0, init=False)
 
     @property
@@ -73,7 +73,7 @@ class History:
         """
         if not self._tail or revision < self._tail[0].first:
             return []
-        records: list[Record] = []
+        records: list[HistoryRecord] = []
         # Search backwards from the newest record, because most watches are nearly up to date.
         for record in reversed(self._tail):
             if record.last < revision:
@@ -99,5 +99,5 @@ class History:
         self.floor = floor
 
 
-def _memory_of(record: Record) -> int:
+def _memory_of(record: HistoryRecord) -> int:
     return len(record.changes) + RECORD_OVERHEAD

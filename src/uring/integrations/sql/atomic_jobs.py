@@ -27,7 +27,14 @@ from uring.integrations.sql.database_errors import (
     is_read_only,
 )
 from uring.integrations.sql.deadlines import is_closed
-from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, atomic_while_held, confirm
+from uring.integrations.sql.fence_table import (
+    HOOKS,
+    RUN,
+    FenceTable,
+    Run,
+    atomic_while_held,
+    confirm,
+)
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import timer_digest
 from uring.integrations.sql.preparation import (
@@ -67,8 +74,8 @@ class AtomicJob:
         return STATE + run.name if run.timer is None else Keys(run.name).timer + run.timer
 
     @property
-    def _fences(self) -> Fences:
-        return Fences(self.backend, self.connection)
+    def _fence_table(self) -> FenceTable:
+        return FenceTable(self.backend, self.connection)
 
     def call_once(self, job: Callable[[], object]) -> Any:
         """Call ``job``, unless the run has committed or its timer was cancelled or replaced."""
@@ -116,7 +123,7 @@ class AtomicJob:
         backend = self.backend
         connection = self.connection
         run = self.run
-        record = partial(self._fences.record_run, self._key, run.id, run.token)
+        record = partial(self._fence_table.record_run, self._key, run.id, run.token)
         with ExitStack() as block:
             try:
                 with_row = atomic_while_held(
@@ -159,7 +166,7 @@ class AtomicJob:
         """
         # The failed insert's transaction was rolled back, so this query gets a new snapshot, and
         # sees the earlier attempt's row at any isolation level.
-        kind = self._fences.kind_of_run(self._key, self.run.id)
+        kind = self._fence_table.kind_of_run(self._key, self.run.id)
         if kind is None:
             error.args = (
                 f"cannot record the run in {self.connection.fence_table}; if the table was copied "
@@ -184,18 +191,18 @@ class AtomicJob:
         The row's ``kind`` column is HOOKS until all hooks have returned, and then RUN.  A retry
         that finds HOOKS therefore knows that some hooks never completed.
         """
-        fences = self._fences
+        fence_table = self._fence_table
         run = self.run
         # COMMIT must not appear to succeed after a rollback.  The job may have rolled back
         # explicitly, or caught an SQL error, after which PostgreSQL turns COMMIT into a silent
         # rollback.  Looking up the run's row detects both cases.
-        if not fences.is_recorded(self._key, run.id, transaction):
+        if not fence_table.is_recorded(self._key, run.id, transaction):
             raise self.connection.TransactionError(
                 "the job has rolled back its own transaction; to recover from a database "
                 "error, use a savepoint"
             )
         if self.connection.has_required_hooks():
-            mark = partial(fences.mark_run, self._key, run.id, run.token)
+            mark = partial(fence_table.mark_run, self._key, run.id, run.token)
             mark(HOOKS)
             # This hook runs last, and is skipped if one of the job's hooks fails.
             self.connection.on_commit(partial(mark, RUN))

@@ -13,7 +13,7 @@ from uring.client.argument_checks import check_timeout
 from uring.client.fencing import LockLost
 from uring.client.locks.errors import LockTimeout
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.fence_table import Fences, Holder, require_held
+from uring.integrations.sql.fence_table import FenceTable, Holder, require_held
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.utils.runtime.base import monotonic
 
@@ -50,7 +50,7 @@ def fenced_lock(
         with _turn(backend, make_lock(left)) as lock, ExitStack() as block:
             seconds = max(0.0, min(row_seconds, deadline - monotonic()))
             try:
-                check = partial(Fences(backend, connection).check_token, lock)
+                check = partial(FenceTable(backend, connection).check_token, lock)
                 block.enter_context(atomic_with_row(backend, connection, seconds, check))
             except RowBusy:
                 pass

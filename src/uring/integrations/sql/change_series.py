@@ -4,7 +4,7 @@ A row holds a *series* of *steps*, and each step is one call of ``set`` or ``can
 transaction that finds an existing row cannot know whether that row has already reached the cluster.
 If the new change's effect depends on that, as with ``replace=False``, the change is appended as
 another step.  The relay then skips the steps that were already applied, according to their receipt
-(see ``outbox_fences.py``).
+(see ``outbox_guards.py``).
 
 For compatibility with release 0.5, the row's columns hold only the *main* step, which is all that a
 0.5 relay applies.  The other steps are in an extra JSON field of the record, which a 0.5 relay

@@ -4,8 +4,6 @@ A lock's holder may commit if its token is at least as high as the token in the 
 row is missing or has a higher token, uring locks the row and asks the cluster whether the lock is
 still held.  It is therefore safe to delete rows, and to switch to a new cluster, whose tokens may
 be lower, without resetting the table.
-
-This SQL table is unrelated to the outbox's fence keys, which are stored in the cluster.
 """
 
 from __future__ import annotations
@@ -157,7 +155,7 @@ async def look(backend: Backend, key: str) -> Item | None:
 
 
 @frozen
-class Fences:
+class FenceTable:
     backend: Backend
     connection: Connection
 

@@ -9,10 +9,10 @@ modules use these terms:
 - A *digest* is the hash of a timer's set and name.  It is the row's key, so each timer has at most
   one row.
 - A *series* is the list of changes that have been merged into one row.
-- A *claim* reserves a row for one relay for a few seconds, to avoid duplicate work.
-- A *fence* is a key in the cluster that a relay checks and rewrites with each change, so that a
+- A *reservation* leaves a row to one relay for a few seconds, to avoid duplicate work.
+- A *guard* is a key in the cluster that a relay checks and rewrites with each change, so that a
   slow relay cannot overwrite a newer change.
-- A *receipt* is an entry in a fence that marks a row as applied, so that it is not applied twice.
+- A *receipt* is an entry in a guard that marks a row as applied, so that it is not applied twice.
 
 With an ``ItemBackend``, the same code relays changes to assignment items.
 """
@@ -33,15 +33,15 @@ from uring.client.jobs.time_arguments import now_ms
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.outbox_fences import keys_of, refuse_older_relays
+from uring.integrations.sql.outbox_guards import keys_of, refuse_older_relays
 from uring.integrations.sql.outbox_problems import undecodable
 from uring.integrations.sql.outbox_relay import Relay, by_set
 from uring.integrations.sql.outbox_sweeper import Sweeper, is_cluster_outage
 from uring.integrations.sql.outbox_table import (
     BATCH_ROWS,
     Backlog,
-    Claim,
     OutboxTable,
+    Reservation,
     Row,
     write_rows,
 )
@@ -72,8 +72,8 @@ def sets_by_digest(rows: Iterable[Row]) -> dict[str, str]:
 def _batches(sets: Mapping[str, str]) -> list[tuple[str, Sequence[str]]]:
     """Split the rows' digests into batches that each belong to a single timer set.
 
-    Do not sort the digests.  A digest's first byte selects its fence key, so sorting would put rows
-    with the same fence key in the same batch.  Each of those rows would then need its own cluster
+    Do not sort the digests.  A digest's first byte selects its guard key, so sorting would put rows
+    with the same guard key in the same batch.  Each of those rows would then need its own cluster
     transaction.
     """
     grouped = defaultdict(list)
@@ -138,7 +138,7 @@ class Outbox:
             OutboxTable(self.backend, BUSY_SECONDS),
             self._ask_briefly,
             seconds=context.timeout if is_test else ANSWER_SECONDS,
-            known_fences=sweeper.known_fences,
+            known_guards=sweeper.known_guards,
             deadline=math.inf if is_test else context.runtime.seconds() + RELAY_SECONDS,
         )
         now = self._now_ms()
@@ -155,14 +155,14 @@ class Outbox:
         self, sweeper: Sweeper, relay: Relay, timers: str, digests: Collection[str], now: int
     ) -> bool:
         if sweeper.unreachable:
-            # The cluster is down, so leave the rows to the sweeper.  Claiming them records their
+            # The cluster is down, so leave the rows to the sweeper.  Reserving them records their
             # commit time, from which ``after`` delays are measured, so the outage does not extend
             # those delays.
-            relay.table.claim(digests, now)
+            relay.table.reserve(digests, now)
             return False
         expected = relay.deleted + len(digests)
         try:
-            relay.claim_and_relay(timers, digests, now)
+            relay.reserve_and_relay(timers, digests, now)
         except DiskFull:
             return False  # The sweeper retries, and reports that the cluster is full.
         except (UringError, TimeoutError) as error:
@@ -213,8 +213,8 @@ class Outbox:
         if not rows:
             return
         relay = Relay(self.table, self._ask, backend.context.timeout, deletes=False)
-        claims = [Claim(row.digest, row.change_id, row.set_name) for row in rows]
-        for timers, of_set in by_set(claims).items():
+        reservations = [Reservation(row.digest, row.change_id, row.set_name) for row in rows]
+        for timers, of_set in by_set(reservations).items():
             relay.relay(timers, of_set)
         if relay.undecodable:
             raise Unavailable(undecodable(relay.undecodable[0]))
@@ -236,9 +236,9 @@ class Outbox:
         while waiting:
             relay = Relay(table, self._ask, timeout)
             with suppress(RowBusy):
-                claimed = table.claim(waiting, self._now_ms(), force=True)
-                for timers, claims in by_set(claimed).items():
-                    relay.relay(timers, claims)
+                reserved = table.reserve(waiting, self._now_ms(), force=True)
+                for timers, reservations in by_set(reserved).items():
+                    relay.relay(timers, reservations)
             if relay.undecodable:
                 raise Unavailable(undecodable(relay.undecodable[0]))
             # If a row that this call applied has changed again, stop waiting for it.  The new

@@ -1,13 +1,13 @@
 """Relays outbox rows: applies each one to the cluster once and in order, and then deletes it.
 
 Several processes can relay the same timer's row concurrently, and an older change must never
-overwrite a newer one.  To ensure that, each timer maps to one of its set's 64 *fence* keys in the
-cluster.  A relay first reads the fence key (or takes it from a cache), and then reads the outbox
-row.  It applies the change only if the fence key is unchanged, and writes a receipt to that key in
+overwrite a newer one.  To ensure that, each timer maps to one of its set's 64 *guard* keys in the
+cluster.  A relay first reads the guard key (or takes it from a cache), and then reads the outbox
+row.  It applies the change only if the guard key is unchanged, and writes a receipt to that key in
 the same transaction.  So if a relay with a newer row commits first, the slower relay is rejected,
 and has to reread the row.
 
-The timer's own key cannot serve as the fence, because it is deleted when the timer finishes or is
+The timer's own key cannot serve as the guard, because it is deleted when the timer finishes or is
 cancelled.  Relays hold no database lock while they wait for the cluster.
 """
 
@@ -29,16 +29,16 @@ from uring.core.recipes import assignments
 from uring.errors import DiskFull
 from uring.integrations.sql.change_series import Series
 from uring.integrations.sql.item_changes import change_items
-from uring.integrations.sql.outbox_fences import (
-    Fence,
+from uring.integrations.sql.outbox_guards import (
+    Guard,
     Keys,
     Receipt,
-    fence_key,
+    guard_key,
     keys_of,
-    read_fences,
+    read_guards,
 )
-from uring.integrations.sql.outbox_known_fences import KnownFences
-from uring.integrations.sql.outbox_table import Claim, OutboxTable, Row
+from uring.integrations.sql.outbox_known_guards import KnownGuards
+from uring.integrations.sql.outbox_table import OutboxTable, Reservation, Row
 
 T = TypeVar("T")
 _FIRST_PAUSE_SECONDS = 0.002
@@ -50,19 +50,19 @@ class Ask(Protocol):
         """Make a request to the cluster, and wait for its result."""
 
 
-def by_set(claims: Iterable[Claim]) -> dict[str, list[Claim]]:
+def by_set(reservations: Iterable[Reservation]) -> dict[str, list[Reservation]]:
     grouped = defaultdict(list)
-    for claim in claims:
-        grouped[claim.timers].append(claim)
+    for reservation in reservations:
+        grouped[reservation.timers].append(reservation)
     return grouped
 
 
 class _Snapshot(NamedTuple):
-    fences: dict[str, Fence]
+    guards: dict[str, Guard]
     rows: dict[str, Row]
-    """The claimed rows, and the rows that have a receipt in ``fences``, by digest.
+    """The reserved rows, and the rows that have a receipt in ``guards``, by digest.
 
-    The rows must be read after the fences.
+    The rows must be read after the guards.
     """
 
 
@@ -78,7 +78,7 @@ class Relay:
     ask: Ask
     seconds: float
     """How long to keep retrying changes that conflict with other relays."""
-    known_fences: KnownFences = field(factory=KnownFences)
+    known_guards: KnownGuards = field(factory=KnownGuards)
     deadline: float = math.inf
     """The ``runtime.seconds()`` time after which the relay stops sending further changes."""
     deletes: bool = True
@@ -89,39 +89,39 @@ class Relay:
     undecodable: list[Row] = field(factory=list, init=False)
     _database: str | None = field(default=None, init=False)
 
-    def relay(self, timers: str, claims: Collection[Claim]) -> None:
-        """Apply and delete the claimed rows of one timer set."""
-        self._relay(keys_of(timers), {each.digest: each.change_id for each in claims}, None)
+    def relay(self, timers: str, reservations: Collection[Reservation]) -> None:
+        """Apply and delete the reserved rows of one timer set."""
+        self._relay(keys_of(timers), {each.digest: each.change_id for each in reservations}, None)
 
-    def claim_and_relay(self, timers: str, digests: Collection[str], now: int) -> None:
-        """Claim and relay rows that were just committed, with as few round trips as possible.
+    def reserve_and_relay(self, timers: str, digests: Collection[str], now: int) -> None:
+        """Reserve and relay rows that were just committed, with as few round trips as possible.
 
         :param now: The commit time, in milliseconds.
         """
         keys = keys_of(timers)
-        wanted = _fence_keys(keys, digests)
+        wanted = _guard_keys(keys, digests)
         try:
-            fences = self.known_fences.recall(wanted) or self._read_fences(keys, wanted)
+            guards = self.known_guards.recall(wanted) or self._read_guards(keys, wanted)
         except Exception:
-            # Claim the rows anyway, to record their commit time.  ``after`` delays are measured
+            # Reserve the rows anyway, to record their commit time.  ``after`` delays are measured
             # from that time, so a cluster outage does not extend them.
-            self.table.claim(digests, now)
+            self.table.reserve(digests, now)
             raise
-        claimed = self.table.claim_and_read(digests, now, _named_digests(fences))
-        self._database = claimed.identity
-        rows = {row.digest: row for row in (*claimed.rows, *claimed.others)}
-        waiting = {row.digest: row.change_id for row in claimed.rows}
-        self._relay(keys, waiting, _Snapshot(fences, rows))
+        reserved = self.table.reserve_and_read(digests, now, _named_digests(guards))
+        self._database = reserved.identity
+        rows = {row.digest: row for row in (*reserved.rows, *reserved.others)}
+        waiting = {row.digest: row.change_id for row in reserved.rows}
+        self._relay(keys, waiting, _Snapshot(guards, rows))
 
     @property
     def is_late(self) -> bool:
         return self.table.backend.context.runtime.seconds() > self.deadline
 
-    def _relay(self, keys: Keys, claimed: Mapping[str, str], first: _Snapshot | None) -> None:
+    def _relay(self, keys: Keys, reserved: Mapping[str, str], first: _Snapshot | None) -> None:
         try:
-            self._retry_conflicts(keys, claimed, first or self._read(keys, claimed))
+            self._retry_conflicts(keys, reserved, first or self._read(keys, reserved))
         except DiskFull:
-            self._cancel_without_receipts(keys, claimed)
+            self._cancel_without_receipts(keys, reserved)
             raise
 
     def _retry_conflicts(self, keys: Keys, waiting: Mapping[str, str], snapshot: _Snapshot) -> None:
@@ -137,14 +137,14 @@ class Relay:
             pause = min(2 * pause, _PAUSE_SECONDS_MAX)
             snapshot = self._read(keys, waiting)
 
-    def _try(self, keys: Keys, claimed: Mapping[str, str], snapshot: _Snapshot) -> list[Row]:
-        """Try once to relay the rows, and return those rejected because their fence key changed."""
-        fences, rows = snapshot
+    def _try(self, keys: Keys, reserved: Mapping[str, str], snapshot: _Snapshot) -> list[Row]:
+        """Try once to relay the rows, and return those rejected because their guard key changed."""
+        guards, rows = snapshot
         queues: dict[str, deque[tuple[Row, TimerChange]]] = defaultdict(deque)
         relayed_before = []
-        for row in _still_current(claimed, rows):
-            key = fence_key(keys, row.digest)
-            if (change := fences[key].unrelayed(row)) is not None:
+        for row in _still_current(reserved, rows):
+            key = guard_key(keys, row.digest)
+            if (change := guards[key].unrelayed(row)) is not None:
                 queues[key].append((row, change))
             elif row.series is None:
                 self.undecodable.append(row)
@@ -155,21 +155,21 @@ class Relay:
         refused = []
         while queues:
             # A cluster transaction can write each key only once, so each round applies at most one
-            # row per fence key.
+            # row per guard key.
             changes = {}
             for key, queue in queues.items():
                 row, change = queue.popleft()
-                before = fences[key]
+                before = guards[key]
                 if after := before.adding(self._receipt(row), rows, continues=bool(queue)):
-                    fences[key] = after
+                    guards[key] = after
                     conditions = before.is_unchanged
                     changes[row] = evolve(change, conditions=conditions, also=[after.store()])
             applied = []
             for row, result in zip(changes, self._change(keys, [*changes.values()]), strict=True):
-                key = fence_key(keys, row.digest)
+                key = guard_key(keys, row.digest)
                 if result.is_applied:
                     applied.append(row)
-                    self.known_fences.remember(fences[key], result.revision)
+                    self.known_guards.remember(guards[key], result.revision)
                 else:
                     refused += [row, *(each for each, _ in queues.pop(key))]
             self._delete(applied, rows)
@@ -181,7 +181,7 @@ class Relay:
     def _delete(self, applied: Sequence[Row], rows: dict[str, Row]) -> None:
         """Delete the ``applied`` rows from the outbox table and from ``rows``.
 
-        A fence keeps receipts only for rows that still exist, so its next write drops these rows'
+        A guard keeps receipts only for rows that still exist, so its next write drops these rows'
         receipts.
         """
         self.applied += applied
@@ -189,31 +189,31 @@ class Relay:
             self.deleted += 1
             del rows[digest]
 
-    def _cancel_without_receipts(self, keys: Keys, claimed: Mapping[str, str]) -> None:
+    def _cancel_without_receipts(self, keys: Keys, reserved: Mapping[str, str]) -> None:
         """Apply only the cancellations, because a full cluster accepts deletes but no other writes.
 
         Leave the rows in the outbox, to be relayed again once the cluster has space.  Until then,
-        the fence keys cannot be updated, so a slow relay could still apply an older change and
+        the guard keys cannot be updated, so a slow relay could still apply an older change and
         recreate a cancelled timer.
         """
-        fences, rows = self._read(keys, claimed)
+        guards, rows = self._read(keys, reserved)
         changes = []
-        for row in _still_current(claimed, rows):
-            fence = fences[fence_key(keys, row.digest)]
-            change = fence.unrelayed(row)
+        for row in _still_current(reserved, rows):
+            guard = guards[guard_key(keys, row.digest)]
+            change = guard.unrelayed(row)
             if change is not None and (change.is_cancellation or change.resets):
-                changes.append(TimerChange(change.name, None, conditions=fence.is_unchanged))
+                changes.append(TimerChange(change.name, None, conditions=guard.is_unchanged))
         self._change(keys, changes)
 
     def _read(self, keys: Keys, digests: Collection[str]) -> _Snapshot:
-        fences = self._read_fences(keys, _fence_keys(keys, digests))
-        rows = self.table.read(sorted({*digests, *_named_digests(fences)}))
-        return _Snapshot(fences, {row.digest: row for row in rows})
+        guards = self._read_guards(keys, _guard_keys(keys, digests))
+        rows = self.table.read(sorted({*digests, *_named_digests(guards)}))
+        return _Snapshot(guards, {row.digest: row for row in rows})
 
-    def _read_fences(self, keys: Keys, wanted: Collection[str]) -> dict[str, Fence]:
-        fences = self.ask(partial(read_fences, keys, wanted))
-        self.known_fences.check(fences.values())
-        return fences
+    def _read_guards(self, keys: Keys, wanted: Collection[str]) -> dict[str, Guard]:
+        guards = self.ask(partial(read_guards, keys, wanted))
+        self.known_guards.check(guards.values())
+        return guards
 
     def _receipt(self, row: Row) -> Receipt:
         series = cast("Series", row.series)
@@ -236,17 +236,17 @@ class Relay:
             self.ask(lambda _: store_keep(self.table.backend.context, keys, keep))
 
 
-def _fence_keys(keys: Keys, digests: Iterable[str]) -> list[str]:
-    return sorted({fence_key(keys, digest) for digest in digests})
+def _guard_keys(keys: Keys, digests: Iterable[str]) -> list[str]:
+    return sorted({guard_key(keys, digest) for digest in digests})
 
 
-def _named_digests(fences: Mapping[str, Fence]) -> list[str]:
-    return sorted({receipt.digest for fence in fences.values() for receipt in fence.receipts})
+def _named_digests(guards: Mapping[str, Guard]) -> list[str]:
+    return sorted({receipt.digest for guard in guards.values() for receipt in guard.receipts})
 
 
-def _still_current(claimed: Mapping[str, str], rows: Mapping[str, Row]) -> list[Row]:
-    """Return the claimed rows that have not changed since they were claimed.
+def _still_current(reserved: Mapping[str, str], rows: Mapping[str, Row]) -> list[Row]:
+    """Return the reserved rows that have not changed since they were reserved.
 
     A row that has changed is relayed by the process that committed the newer change.
     """
-    return [row for row in rows.values() if claimed.get(row.digest) == row.change_id]
+    return [row for row in rows.values() if reserved.get(row.digest) == row.change_id]

@@ -20,11 +20,11 @@ from uring.client.jobs import time_travel
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend
-from uring.integrations.sql.outbox_fences import Keys, keys_of
-from uring.integrations.sql.outbox_known_fences import KnownFences
+from uring.integrations.sql.outbox_guards import Keys, keys_of
+from uring.integrations.sql.outbox_known_guards import KnownGuards
 from uring.integrations.sql.outbox_problems import OutboxProblems
 from uring.integrations.sql.outbox_relay import Relay, by_set
-from uring.integrations.sql.outbox_table import CLAIM_SECONDS, OutboxTable
+from uring.integrations.sql.outbox_table import RESERVATION_SECONDS, OutboxTable
 from uring.integrations.sql.row_locks import RowBusy
 from uring.integrations.sql.table_access import Access
 from uring.utils.runtime.base import Condition, Task
@@ -62,8 +62,8 @@ class Sweeper:
         While this is not None, a commit does not wait for the cluster, and the sweeper relays its
         rows later.
         """
-        self.known_fences = KnownFences()
-        """The cache of fence keys, shared by the relays that run right after a commit."""
+        self.known_guards = KnownGuards()
+        """The cache of guard keys, shared by the relays that run right after a commit."""
         self._commit_times: deque[tuple[Collection[str], int]] = deque()
         self._awaited_by_test: deque[Collection[str]] = deque()
         self._backend = backend
@@ -188,11 +188,11 @@ class Sweeper:
             self._probe(keys_of(self.unreachable))
         if not self._can_write():
             return False
-        relay = Relay(self._table, self._ask, CLAIM_SECONDS)
+        relay = Relay(self._table, self._ask, RESERVATION_SECONDS)
         try:
-            for timers, claims in by_set(self._table.claim_leftovers()).items():
+            for timers, reservations in by_set(self._table.reserve_leftovers()).items():
                 try:
-                    relay.relay(timers, claims)
+                    relay.relay(timers, reservations)
                 except UringError as error:
                     if is_cluster_outage(error):
                         raise
@@ -211,7 +211,7 @@ class Sweeper:
 
     def _store_commit_times(self) -> None:
         while self._commit_times and not self._is_stopped:
-            # If this write fails, the commit time is filled in later, when the rows are claimed.
+            # If this write fails, the commit time is filled in later, when the rows are reserved.
             with suppress(RowBusy):
                 self._table.set_commit_time(*self._commit_times.popleft())
             self._last_progress = self._runtime.seconds()

@@ -2,7 +2,7 @@
 
 A row's key is its *digest*, a hash of the timer's set and name.  A later change to the same timer
 is merged into the existing row, so the row lock keeps a timer's changes in commit order.  Before a
-relay sends a row to the cluster, it *claims* the row by setting ``claimed_until``.
+relay sends a row to the cluster, it *reserves* the row by setting ``claimed_until``.
 
 All times are in milliseconds.  ``created`` and ``claimed_until`` use the database's clock.
 ``called`` and ``committed`` use the clock of the process that made the change.
@@ -43,10 +43,10 @@ from uring.integrations.sql.table_access import (
 from uring.utils.batching import batched
 
 BATCH_ROWS = 500
-CLAIM_SECONDS = 3
-"""How long other relays skip a row after one relay has claimed it.
+RESERVATION_SECONDS = 3
+"""How long other relays skip a row after one relay has reserved it.
 
-A claim only avoids duplicate work.  The order of changes is guaranteed by ``outbox_fences.py``.
+A reservation only avoids duplicate work.  ``outbox_guards.py`` keeps the changes in order.
 """
 GRACE_SECONDS = 1
 """How long background relays skip a new row, so that the committing process can relay it first."""
@@ -139,22 +139,22 @@ class Row(NamedTuple):
         return newer._replace(keep=keep).with_series(waiting.followed_by(added))
 
 
-class Claim(NamedTuple):
-    """Identifies the version of an outbox row that a relay has claimed."""
+class Reservation(NamedTuple):
+    """Identifies the version of an outbox row that a relay has reserved."""
 
     digest: str
     change_id: str
     timers: str
 
 
-class Claimed(NamedTuple):
-    """The result of :meth:`OutboxTable.claim_and_read`."""
+class Reserved(NamedTuple):
+    """The result of :meth:`OutboxTable.reserve_and_read`."""
 
     rows: list[Row]
     others: list[Row]
-    """The additional rows requested with ``others``, except those that were deleted or claimed."""
+    """The additional rows requested with ``others``, except those that were deleted or reserved."""
     identity: str | None
-    """The outbox's ID (see :meth:`OutboxTable.identity`), or None if no row was claimed."""
+    """The outbox's ID (see :meth:`OutboxTable.identity`), or None if no row was reserved."""
 
 
 def timer_digest(timers: str, name: str) -> str:
@@ -257,10 +257,10 @@ def read_names(connection: Connection, prefix: str, timers: str) -> dict[str, st
     return {digest: unquoted(name) for digest, name in found}
 
 
-def _claiming(committed: str) -> str:
+def _reserving(committed: str) -> str:
     return (
         f"UPDATE {{table}} SET committed = COALESCE(committed, {committed}), "
-        f"claimed_until = {{now}} + {CLAIM_SECONDS * 1000}"
+        f"claimed_until = {{now}} + {RESERVATION_SECONDS * 1000}"
     )
 
 
@@ -350,41 +350,43 @@ class OutboxTable:
         )
         return Backlog(size, max(0, age or 0) / 1000)
 
-    def claim(self, digests: Collection[str], now: int, *, force: bool = False) -> list[Claim]:
-        """Claim the rows with these ``digests``, and set any missing commit time to ``now``.
+    def reserve(
+        self, digests: Collection[str], now: int, *, force: bool = False
+    ) -> list[Reservation]:
+        """Reserve the rows with these ``digests``, and set any missing commit time to ``now``.
 
-        Rows that another relay has claimed are skipped unless ``force`` is True.
+        Rows that another relay has reserved are skipped unless ``force`` is True.
         """
         listed, parameters = sql_list("digest", digests)
         condition = f"digest IN {listed}" + ("" if force else " AND claimed_until <= {now}")
-        return self._write(_claiming(":now"), condition, now=now, **parameters)
+        return self._write(_reserving(":now"), condition, now=now, **parameters)
 
-    def claim_and_read(
+    def reserve_and_read(
         self, digests: Collection[str], now: int, others: Collection[str]
-    ) -> Claimed:
-        """Like :meth:`claim`, but return whole rows, and also read the rows listed in ``others``.
+    ) -> Reserved:
+        """Like :meth:`reserve`, but return whole rows, and also read the rows listed in ``others``.
 
-        The other rows have usually been deleted already.  To save a query, the claiming statement
+        The other rows have usually been deleted already.  To save a query, the reserving statement
         counts them, and they are read only if any still exist.
         """
         listed, parameters = sql_list("digest", digests)
         named, more = sql_list("other", others)
         count = f"(SELECT COUNT(*) FROM {{table}} WHERE prefix = :prefix AND digest IN {named})"
         statement = _on_unlocked_rows(
-            _claiming(":now"),
+            _reserving(":now"),
             f"digest IN {listed} AND claimed_until <= {{now}}",
             f"{count}, {{identity}}, {', '.join(Row._fields)}",
         )
         with self._connect() as connection:
             found = self._execute_on(connection, statement, now=now, **parameters, **more)
         if not found:
-            return Claimed([], [], None)
+            return Reserved([], [], None)
         rows = [Row._make(each[2:]) for each in found]
         existing, database, *_ = found[0]
         unread = {*others} - {row.digest for row in rows}
         is_complete = existing == len(others) - len(unread)
         identity = self._identity(connection, as_identity(connection, database))
-        return Claimed(rows, [] if is_complete else self.read(sorted(unread)), identity)
+        return Reserved(rows, [] if is_complete else self.read(sorted(unread)), identity)
 
     def set_commit_time(self, digests: Collection[str], time: int) -> None:
         """Set the rows' missing commit times to ``time``, except in rows changed after ``time``."""
@@ -392,7 +394,7 @@ class OutboxTable:
         condition = f"digest IN {listed} AND committed IS NULL AND called <= :time"
         self._write("UPDATE {table} SET committed = :time", condition, time=time, **parameters)
 
-    def claim_leftovers(self) -> list[Claim]:
+    def reserve_leftovers(self) -> list[Reservation]:
         is_own, sets = self._own_sets()
         condition = f"claimed_until <= {{now}} AND created <= {{now}} - {GRACE_SECONDS * 1000}"
         condition += f" AND {is_own}"
@@ -402,12 +404,12 @@ class OutboxTable:
         ):
             return []
         # Shuffle the rows by ordering on the random change_id.  In insertion (digest) order,
-        # adjacent rows share a fence key, and a cluster transaction can apply only one row per
-        # fence key.
+        # adjacent rows share a guard key, and a cluster transaction can apply only one row per
+        # guard key.
         condition += f" ORDER BY claimed_until, change_id LIMIT {BATCH_ROWS}"
         # If a row has no commit time, use the current time on its writer's clock, which may differ
         # from the database's clock.  That time is ``called`` plus the row's age.
-        return self._write(_claiming("called + {now} - created"), condition, **sets)
+        return self._write(_reserving("called + {now} - created"), condition, **sets)
 
     def delete(self, rows: Collection[Row]) -> list[str]:
         """Delete ``rows``, except locked or changed ones, and return the deleted digests."""
@@ -427,10 +429,12 @@ class OutboxTable:
         listed, parameters = sql_list("set", map(quoted, sets))
         return f"timers IN {listed}", parameters
 
-    def _write(self, statement: str, condition: str, **parameters: object) -> list[Claim]:
+    def _write(self, statement: str, condition: str, **parameters: object) -> list[Reservation]:
         template = _on_unlocked_rows(statement, condition, "digest, change_id, timers")
         found = self._execute(template, **parameters)
-        return [Claim(digest, change_id, unquoted(timers)) for digest, change_id, timers in found]
+        return [
+            Reservation(digest, change_id, unquoted(timers)) for digest, change_id, timers in found
+        ]
 
     @contextmanager
     def _connect(self) -> Iterator[Connection]:

@@ -14,7 +14,7 @@ from uring.client.problems import Problem
 from uring.client.values import Data
 from uring.client.wrappers import core_of
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.fence_table import Fences, atomic_while_held, require_held
+from uring.integrations.sql.fence_table import FenceTable, atomic_while_held, require_held
 from uring.integrations.sql.item_connections import turn_to_connect
 
 GRACE_SECONDS = 5.0
@@ -97,7 +97,7 @@ def fenced_transaction(backend: Backend, connection: Connection, item: Any) -> I
 
 def _lock_row(block: ExitStack, backend: Backend, connection: Connection, item: Any) -> None:
     """Enter the item's transaction in ``block``, and report a long wait for its row."""
-    check = partial(Fences(backend, connection).check_token, _Holder(item))
+    check = partial(FenceTable(backend, connection).check_token, _Holder(item))
     # An item that has a connection already must not wait for items that wait for the pool.
     end_turn = None if connection.is_open else block.enter_context(turn_to_connect(backend, item))
     block.enter_context(connection.closed_if_opened())

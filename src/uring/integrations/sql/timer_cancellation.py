@@ -11,7 +11,7 @@ from attrs import define, field, frozen
 from uring.core.recipes.timers import Keys, Record
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import Run, look, while_held
-from uring.integrations.sql.outbox_fences import Fence, fence_key
+from uring.integrations.sql.outbox_guards import Guard, guard_key
 from uring.integrations.sql.outbox_table import Row, read_rows, timer_digest
 
 
@@ -22,14 +22,14 @@ class Superseded(Exception):
 @frozen
 class RunningRecord:
     record: Record
-    fence: Fence
-    """The timer's fence key, whose receipts show which outbox changes have already been applied.
+    guard: Guard
+    """The timer's guard key, whose receipts show which outbox changes have already been applied.
 
     It is read before ``record``, so ``record`` includes every change that has a receipt.
     """
 
     def is_overwritten_by(self, row: Row | None) -> bool:
-        change = None if row is None else self.fence.unrelayed(row)
+        change = None if row is None else self.guard.unrelayed(row)
         return change is not None and change.overwrites(self.record)
 
 
@@ -44,13 +44,13 @@ def current_record(backend: Backend, run: Run, rows: Collection[Row | None]) -> 
         relayed between the two reads would be missed.
     """
     keys = Keys(run.name)
-    key = fence_key(keys, timer_digest(run.name, str(run.timer)))
-    fence = while_held(backend, run, partial(look, backend, key)) if any(rows) else None
+    key = guard_key(keys, timer_digest(run.name, str(run.timer)))
+    guard = while_held(backend, run, partial(look, backend, key)) if any(rows) else None
     timer = while_held(backend, run, partial(look, backend, keys.timer + str(run.timer)))
     record = Record.of(timer)
     if record is None or not run.id.startswith(f"{record.id}-"):
         raise Superseded
-    running = RunningRecord(record, Fence.of(key, fence))
+    running = RunningRecord(record, Guard.of(key, guard))
     if any(map(running.is_overwritten_by, rows)):
         raise Superseded
     return running

@@ -54,7 +54,7 @@ class Position(Struct, frozen=True):
     offset: int = PAGE
 
 
-class Record(Struct, frozen=True):
+class JournalRecord(Struct, frozen=True):
     """The contents of one journal record: the hard state and new log entries."""
 
     hard_state: HardState
@@ -151,7 +151,7 @@ class Journal:
     """The position just after the last allocated record, which may not be written yet."""
     _extents: list[Extent] = field(factory=list, init=False)
     """The records whose entries are still readable, sorted by log index."""
-    _last_read: tuple[int, Record] | None = field(default=None, init=False)
+    _last_read: tuple[int, JournalRecord] | None = field(default=None, init=False)
     """A cache of the most recently read record, with its sequence number."""
 
     def __attrs_post_init__(self) -> None:
@@ -214,7 +214,7 @@ class Journal:
             count += 1
         del self._extents[:count]
 
-    def write(self, position: Position, record: Record) -> None:
+    def write(self, position: Position, record: JournalRecord) -> None:
         """Write a record at the position from :meth:`allocate`, and sync it.
 
         Raises :exc:`OSError` on a disk error.
@@ -231,7 +231,7 @@ class Journal:
         padding = bytes(-(_HEAD.size + length) % PAGE)
         self.file.write(position.offset, b"".join((checksum.to_bytes(_CRC_BYTES), *parts, padding)))
 
-    def add(self, position: Position, record: Record, term_before: int) -> None:
+    def add(self, position: Position, record: JournalRecord, term_before: int) -> None:
         """Make a record visible to readers, after it has been written."""
         size = sum(map(len, record.entries))
         end = position.offset + _pages(_HEAD.size + 4 * len(record.entries) + size)
@@ -287,7 +287,7 @@ class Journal:
             self._last_read = extent.position.sequence, self.load(extent)
         return self._last_read[1].entries[index - extent.first : extent.end - extent.first]
 
-    def load(self, extent: Extent) -> Record:
+    def load(self, extent: Extent) -> JournalRecord:
         """Read a record from disk.  This can be called from any thread.
 
         Raises :exc:`StoreDamaged` if the record is corrupt, or :exc:`OSError` on a disk error.
@@ -300,7 +300,7 @@ class Journal:
     def release_memory(self) -> None:
         self._last_read = None
 
-    def recover(self) -> Iterator[tuple[Position, Record]]:
+    def recover(self) -> Iterator[tuple[Position, JournalRecord]]:
         """Yield the records that were written after the database's checkpoint.
 
         The caller must pass each record to :meth:`add` before it asks for the next record.  Raises
@@ -319,7 +319,7 @@ class Journal:
         offsets = dict.fromkeys((self._next.offset, PAGE))
         return [Position(self._next.sequence, offset) for offset in offsets]
 
-    def _find_next(self) -> tuple[Position, Record] | None:
+    def _find_next(self) -> tuple[Position, JournalRecord] | None:
         for position in self._places_of_next():
             record = self._read(position)
             if record is not None:
@@ -363,11 +363,11 @@ class Journal:
                 return position
         return None
 
-    def _read(self, position: Position) -> Record | None:
+    def _read(self, position: Position) -> JournalRecord | None:
         """Return the record at ``position``, or None if there is no valid record there."""
         return self._decode(position, self.file.read(position.offset, PAGE))
 
-    def _decode(self, position: Position, block: bytes) -> Record | None:
+    def _decode(self, position: Position, block: bytes) -> JournalRecord | None:
         """Decode the record whose first page is ``block``, or return None if it is not valid."""
         if len(block) < PAGE:
             return None
@@ -384,7 +384,7 @@ class Journal:
         for size in struct.unpack_from(f">{count}I", block, _HEAD.size):
             entries.append(block[at : at + size])
             at += size
-        return Record(HardState(*hard), first, entries)
+        return JournalRecord(HardState(*hard), first, entries)
 
 
 def _pages(size: int) -> int:

@@ -27,7 +27,7 @@ from uring.raft_node.raft.types import ConfState, Entry, HardState, Snapshot, Sn
 from uring.raft_node.store.database import Database
 from uring.raft_node.store.disk_thread import Job
 from uring.raft_node.store.failures import StoreDamaged
-from uring.raft_node.store.journal import Extent, Journal, Position, Record
+from uring.raft_node.store.journal import Extent, Journal, JournalRecord, Position
 from uring.raft_node.store.leveldb import LevelDB, open_cursor, walk
 from uring.raft_node.store.log_cache import EntryWindow
 from uring.raft_node.store.records import (
@@ -155,7 +155,7 @@ class LogStore:
         if expected < self._stored:
             raise StoreDamaged(f"log entry {expected + 1} is missing")
 
-    def _recovered(self, position: Position, record: Record) -> None:
+    def _recovered(self, position: Position, record: JournalRecord) -> None:
         entries = [_decode(index, each) for index, each in enumerate(record.entries, record.first)]
         terms = [entry.term for entry in entries]
         if entries:
@@ -258,7 +258,7 @@ class LogStore:
         if entries:
             self._check_new(first, entries)
         hard_state = hard_state or self._next_hard_state
-        record = Record(hard_state, first, [entry.record for entry in entries])
+        record = JournalRecord(hard_state, first, [entry.record for entry in entries])
         position = self.journal.allocate(record.entries)
         self._move_boundary()
         self._next_hard_state = hard_state
@@ -277,7 +277,7 @@ class LogStore:
         if [entry.index for entry in entries] != [*range(first, first + len(entries))]:
             raise ValueError("entries are not consecutive")
 
-    def show(self, position: Position, record: Record, entries: Sequence[Entry]) -> None:
+    def show(self, position: Position, record: JournalRecord, entries: Sequence[Entry]) -> None:
         """Make a written journal record, with its decoded ``entries``, visible to readers."""
         self.journal.add(position, record, self.term(record.first - 1) if entries else 0)
         self.hard_state = record.hard_state

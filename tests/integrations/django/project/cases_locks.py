@@ -172,9 +172,9 @@ class TokenTests(ThreadsTestCase):
             transaction.atomic(),
         ):
             self.assertEqual(stale.token, token)
-            fence_table.Fences(DjangoBackend("default"), DjangoConnection("default")).check_token(
-                stale
-            )
+            fence_table.FenceTable(
+                DjangoBackend("default"), DjangoConnection("default")
+            ).check_token(stale)
         self.assertEqual(list(Fence.objects.values()), before)
 
     def test_stale_holder_is_refused(self):

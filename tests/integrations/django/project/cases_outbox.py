@@ -177,17 +177,17 @@ class RaceTests(OutboxTestCase):
         return self.paused(lambda: commit(reminders.set, "a", after=60, data="old"), **point)
 
     def test_late_relay_does_not_undo_a_newer_set(self):
-        with self.late_relay(after="claim_and_read"):
+        with self.late_relay(after="reserve_and_read"):
             commit(reminders.set, "a", after=60, data="new")
         self.assertEqual(stored(), {"a": "new"})
 
     def test_late_relay_does_not_bring_back_a_cancelled_timer(self):
-        with self.late_relay(after="claim_and_read"):
+        with self.late_relay(after="reserve_and_read"):
             commit(reminders.cancel, "a")
         self.assertEqual(stored(), {})
 
     def test_late_relay_does_not_undo_a_cancel_outside_a_transaction(self):
-        with self.late_relay(after="claim_and_read"):
+        with self.late_relay(after="reserve_and_read"):
             self.assertTrue(reminders.cancel("a"))
         self.assertEqual((stored(), backlog().size), ({}, 0))
 
@@ -200,7 +200,7 @@ class RaceTests(OutboxTestCase):
         backend = DjangoBackend("default")
         with self.paused(
             lambda: outbox.Outbox(backend).after_commit({rows[0].digest: "reminders"}),
-            after="claim_and_read",
+            after="reserve_and_read",
         ):
             Rows.objects.all().delete()
             reminders.cancel("a")
@@ -208,7 +208,7 @@ class RaceTests(OutboxTestCase):
 
     def test_late_cancel_does_not_undo_a_set_that_changed_nothing(self):
         reminders.set("a", every=3600)
-        with self.paused(lambda: commit(reminders.cancel, "a"), after="claim_and_read"):
+        with self.paused(lambda: commit(reminders.cancel, "a"), after="reserve_and_read"):
             commit(reminders.set, "a", every=3600)
         self.assertEqual(stored(), {"a": None})
 

@@ -1,0 +1,159 @@
+"""Guard keys, which keep relayed changes in order and prevent duplicates.
+
+Each timer set has 64 *guard* keys in the cluster, and each timer maps to one of them.  A relay
+reads the guard and then the outbox row, and applies the row only if the guard is still unchanged.
+
+The cluster transaction that applies a row also stores a *receipt* for it in the guard.  If the
+relay crashes before it deletes the row, the receipt stops other relays from applying the row again,
+even if the timer has finished by then.  Once the row is deleted, the next write to the guard drops
+the receipt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Self, TypeAlias
+
+from attrs import evolve, frozen
+
+from uring.client.jobs.timers.changes import TimerChange
+from uring.client.key_calls import KeyCalls
+from uring.client.results import Item
+from uring.client.transactions import compare, put_op
+from uring.core.recipes import assignments, timers
+from uring.core.recipes.stored_json import Stored
+from uring.integrations.sql.item_backend import item_set_name
+from uring.integrations.sql.outbox_table import Row
+
+Keys: TypeAlias = timers.Keys | assignments.Keys
+GUARDS = 64
+"""The number of guard keys per timer set.  This must not change between releases."""
+RECEIPTS_MAX = 100
+"""The maximum number of receipts in one guard key."""
+FOREIGN_RECEIPT_MS = 7 * 86_400_000
+"""How long a guard keeps the receipts for another database's outbox rows, in milliseconds.
+
+A receipt is normally dropped once its row is deleted.  A relay cannot see the rows of another
+database, so it drops their receipts by age instead.
+"""
+
+
+class Receipt(Stored, frozen=True, array_like=True):
+    """Records that an outbox row's changes were applied, up to and including step ``number``."""
+
+    digest: str
+    series: str
+    number: int
+    database: str
+    time: int
+
+    def is_for(self, row: Row | None) -> bool:
+        if row is None or row.digest != self.digest:
+            return False
+        return row.series_id == self.series
+
+
+class _Value(Stored, frozen=True):
+    receipts: tuple[Receipt, ...]
+    continues: bool = False
+
+
+@frozen
+class Guard:
+    key: str
+    is_unchanged: tuple[dict[str, Any], ...]
+    """Transaction conditions that hold as long as no other process writes to the key."""
+    receipts: tuple[Receipt, ...] = ()
+    continues: bool = False
+    """True if the relay that last wrote this key may have more rows queued to apply."""
+
+    @classmethod
+    def of(cls, key: str, item: Item | None) -> Self:
+        if item is None:
+            return cls(key, (compare(key, "revision", 0),))
+        # Release 0.5 stores a plain token in the key.  Treat that as a guard with no receipts,
+        # whose writer may still have more rows to apply.
+        value = _Value.of(item) or _Value((), continues=True)
+        is_unchanged = compare(key, "revision", item.revision)
+        return cls(key, (is_unchanged,), value.receipts, value.continues)
+
+    def unrelayed(self, row: Row) -> TimerChange | None:
+        """Return the steps of ``row`` that have not been applied yet, combined into one change.
+
+        Returns None if the receipts cover all steps, or if the row cannot be decoded.
+        """
+        numbers = [each.number for each in self.receipts if each.is_for(row)]
+        return row.as_change(relayed=max(numbers, default=-1))
+
+    def adding(self, new: Receipt, rows: Mapping[str, Row], continues: bool) -> Guard | None:
+        """Return a copy of the guard with the receipt ``new`` added, or None if the guard is full.
+
+        Receipts whose rows are not in ``rows`` are dropped, except for recent ones from other
+        databases.
+
+        :param rows: The outbox rows that the receipts refer to, by digest.  They must have been
+            read after the guard, or a receipt that is still needed could be dropped.
+        """
+        needed = []
+        foreign = []
+        for each in self.receipts:
+            if each.is_for(rows.get(each.digest)):
+                if each.digest != new.digest:
+                    needed.append(each)
+            elif each.database != new.database and each.time > new.time - FOREIGN_RECEIPT_MS:
+                foreign.append(each)
+        if len(needed) >= RECEIPTS_MAX:
+            return None
+        receipts = (*foreign, *needed, new)[-RECEIPTS_MAX:]
+        is_unchanged = compare(self.key, "value", _Value(receipts, continues).encode())
+        return Guard(self.key, (is_unchanged,), receipts, continues)
+
+    def store(self) -> dict[str, Any]:
+        return put_op(self.key, _Value(self.receipts, self.continues).encode())
+
+    def interrupt(self) -> dict[str, Any]:
+        """Return an operation that rewrites the key with the same receipts.
+
+        This changes the guard, so the cluster rejects any relay that read it earlier.
+        """
+        return evolve(self, continues=False).store()
+
+
+def keys_of(name: str) -> Keys:
+    """Return the cluster key layout of a timer set or assignment set, given its outbox name."""
+    items = item_set_name(name)
+    return timers.Keys(name) if items is None else assignments.Keys(items)
+
+
+def guard_key(keys: Keys, digest: str) -> str:
+    return f"{keys.outbox}{int(digest[:2], 16) % GUARDS:02}"
+
+
+async def read_guards(keys: Keys, wanted: Collection[str], calls: KeyCalls) -> dict[str, Guard]:
+    if len(wanted) == 1:
+        items = [item for key in wanted if (item := await calls.look(key))]
+    else:
+        items = [item async for item in calls.keys(keys.outbox)]
+    found = {item.key: item for item in items}
+    return {key: Guard.of(key, found.get(key)) for key in wanted}
+
+
+async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCalls) -> None:
+    """Rewrite these timers' guard keys, so that the cluster rejects any relay still in flight.
+
+    Call this before a change that bypasses the outbox.  Otherwise, a slow relay could still apply a
+    row that another relay has already applied and deleted, and so undo the change.  Receipts cannot
+    prevent that, because relays from release 0.5 neither read nor write them.
+    """
+    wanted = sorted({guard_key(keys, digest) for digest in digests})
+    guards = list((await read_guards(keys, wanted, calls)).values())
+    for each in calls._tries("the outbox of the timers"):
+        conditions = [condition for guard in guards for condition in guard.is_unchanged]
+        if (await each.txn(conditions, [guard.interrupt() for guard in guards])).succeeded:
+            return
+        current = await read_guards(keys, [guard.key for guard in guards], each)
+        # Another process changed at least one guard, and that change already blocks older relays.
+        # So retry only the unchanged guards, and those whose writer may have more rows to apply.
+        guards = [it for it in current.values() if it in guards or it.continues]
+        if not guards:
+            return
