@@ -56,7 +56,7 @@ FRAMEWORKS = {
 
 BRIDGE = (
     "uring.integrations.celery.configuration imports uring.integrations.django",
-    "uring.database imports uring.integrations.celery",
+    "uring._aliases.database imports uring.integrations.celery",
     "uring.integrations.celery.database.installer imports django",
     "uring.integrations.celery.database.rows imports django",
     "uring.integrations.celery.database.scheduler imports django",

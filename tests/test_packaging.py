@@ -20,7 +20,7 @@ from contrib.cluster import free_ports
 from tests.selection import slow
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKED = ("src", "pyproject.toml", "README.md", "CHANGELOG.md", "LICENSE")
+PACKED = ("src", "pyproject.toml", "hatch_build.py", "README.md", "CHANGELOG.md", "LICENSE")
 NO_INDEX = ("No matching distribution found", "Could not find a version", "NewConnectionError")
 
 
@@ -100,6 +100,7 @@ class InstallTests(TestCase):
         names = zipfile.ZipFile(wheel).namelist()
         self.assertIn("twisted/plugins/uring_plugin.py", names)
         self.assertIn("uring/py.typed", names)
+        self.assertIn("uring/testbed/node.py", names)  # where type checkers look for an alias
         self.assertIn("uring/server/deployment/systemd/uring.service", names)
         self.assertEqual(self.relative_links(wheel), [])
         self.assertEqual([name for name in names if "dropin" in name], [])

@@ -12,7 +12,7 @@ FILES = (
     "uring/__init__.py",
     "uring/py.typed",
     "uring/utils/batching.py",
-    "uring/database.py",
+    "uring/_aliases/database.py",
     "uring/core/__init__.py",
     "uring/utils/__init__.py",
     "uring/errors.py",
@@ -30,9 +30,10 @@ class ClientFiles(BuildHookInterface):
             raise ValueError("uring-client cannot be editable; install the whole project with -e")
         here = Path(self.root)
         project = here if (here / "PKG-INFO").exists() else here.parent  # an sdist has copies
-        folder = "src/" if self.target_name == "sdist" else ""
         for name in FILES:
-            build_data["force_include"][str(project / "src" / name)] = folder + name
+            # Type checkers find an alias only at its documented path.
+            place = f"src/{name}" if self.target_name == "sdist" else name.replace("_aliases/", "")
+            build_data["force_include"][str(project / "src" / name)] = place
         if self.target_name == "sdist":
             build_data["force_include"][str(project / "LICENSE")] = "LICENSE"
         elif project != here:  # in an sdist, hatchling finds it
