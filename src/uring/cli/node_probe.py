@@ -102,7 +102,7 @@ def probe_jobs(settings: Settings, results: Sequence[ProbeResult]) -> list[Probe
 async def _with_jobs(settings: Settings, result: ProbeResult) -> ProbeResult:
     client = probe_client(settings, result.address)
     try:
-        summary, error = await _attempt(read_summary(client._do))
+        summary, error = await _attempt(read_summary(client._core._do))
     finally:
         await client.close()
     if summary is None:

@@ -237,7 +237,11 @@ class Settings:
         this one fails immediately if no node is reachable.
         """
         from uring.client.configuration import configure, patient_limits
+        from uring.client.context import Context
+        from uring.client.internal import client_with
         from uring.client.sync import Client
+        from uring.client.sync.facade import present
+        from uring.utils.runtime.threaded import ThreadedRuntime
 
         nodes = nodes or self.nodes
         seconds = min(self.timeout, timeout)
@@ -254,7 +258,7 @@ class Settings:
             if sys.stderr.isatty():
                 text = f"No node can answer.  Trying again for {self.patience or seconds:g} s ..."
                 found = found._replace(on_wait=lambda: click.echo(text, err=True))
-        return Client._configured(found)
+        return client_with(Context(ThreadedRuntime(present), found), Client)
 
 
 def _is_etcd(endpoints: Sequence[str]) -> bool:

@@ -57,6 +57,10 @@ class Configuration(NamedTuple):
         return self._replace(endpoints=nodes, etcd=etcd)
 
 
+UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), None, None)
+"""The placeholder for a configuration that is read on first use."""
+
+
 def configure(
     endpoints: Sequence[Any],
     timeout: float | timedelta | None,

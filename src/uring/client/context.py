@@ -88,10 +88,10 @@ class Context:
         self.job_hooks: list[Callable[[Any], Any]] = []
         self.tracers: dict[str, Any] = {}
         """The installed tracers, such as "sentry", by name; see ``jobs/tracing.py``."""
-        self._configure(configuration)
+        self.configure(configuration)
 
-    def _configure(self, own: Configuration) -> None:
-        self._own = own
+    def configure(self, own: Configuration) -> None:
+        self.own = own
         self.configuration = given = own.in_effect()
         """The configuration in effect.  It is replaced when a test node starts or stops."""
         self._open_etcd = _prepare_etcd(self.runtime, given) if given.etcd else None
@@ -102,13 +102,13 @@ class Context:
     def __reduce__(self) -> tuple[Any, ...]:
         """Copy or pickle only the configuration, not the connections."""
         changes = {"timeout": self.timeout, "uses_witness": self.uses_witness}
-        return Context, (self.runtime, self._own, self._http), changes
+        return Context, (self.runtime, self.own, self._http), changes
 
     def follow_test_node(self) -> None:
-        if not self._own.follows_tests:
-            self._own = self._own._replace(follows_tests=True)
+        if not self.own.follows_tests:
+            self.own = self.own._replace(follows_tests=True)
             endpoint_override.followers.add(self)
-            if self._own.in_effect() != self._own:
+            if self.own.in_effect() != self.own:
                 self.reconfigure()
 
     def reconfigure(self) -> None:
@@ -116,12 +116,12 @@ class Context:
         for loop, state in list(self._states.items()):
             if not self.runtime.has_ended(loop):
                 self.runtime.run_in(loop, partial(self.close, state))
-        self._configure(self._own)
+        self.configure(self.own)
 
     @property
     def state(self) -> LoopState:
         loop = self.runtime.current_loop()
-        return self._states.get(loop) or self._new_state(loop)
+        return self._states.get(loop) or self.new_state(loop)
 
     @property
     def states(self) -> list[LoopState]:
@@ -202,7 +202,7 @@ class Context:
             del self._states[loop]  # if the client is used again, it gets a new state
         self._forget_ended_loops()
 
-    def _new_state(self, loop: Hashable) -> LoopState:
+    def new_state(self, loop: Hashable) -> LoopState:
         self._forget_ended_loops()
         transport = self._open_nodes() if self._open_etcd is None else self._open_etcd()
         transport.on_wait = self.configuration.on_wait

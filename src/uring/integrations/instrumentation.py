@@ -9,17 +9,17 @@ from uring.client.context import Context
 from uring.client.errors import InvalidType
 from uring.client.jobs.tracing import Spans, Tracer, Tracers
 from uring.client.wrappers import core_of
+from uring.client.internal import context_of
 
 _process_tracers: Tracers = {}
 """The tracers of all instrumented clients in this process, by name."""
 
 
-def context_of(client: Any) -> Context:
+def checked_context(client: Any) -> Context:
     core = core_of(client)
     if not hasattr(core, "around_jobs") or isinstance(core, type):
         raise InvalidType(f"instrument needs a uring Client, not {client!r:.100}")
-    context: Context = core._context
-    return context
+    return context_of(client)
 
 
 def add_tracer(context: Context, name: str, tracer: Tracer) -> None:

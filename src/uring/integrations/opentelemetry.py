@@ -20,7 +20,7 @@ import uring
 from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.tracing import Attempt, Attributes, Headers, SpanOutcome
 from uring.core.recipes.retry_and_crash_rules import Outcome
-from uring.integrations.instrumentation import add_tracer, context_of
+from uring.integrations.instrumentation import add_tracer, checked_context
 
 if TYPE_CHECKING:
     from uring.client.base import BaseClient
@@ -43,7 +43,7 @@ def instrument(
 
     :param tracer_provider: The provider of the spans.  Defaults to the global one.
     """
-    context = context_of(client)
+    context = checked_context(client)
     if tracer_provider is not None or "opentelemetry" not in context.tracers:
         add_tracer(context, "opentelemetry", _Tracer(tracer_provider))
 

@@ -26,7 +26,7 @@ except ImportError as error:
 
 from uring.client.argument_checks import check_flag
 from uring.client.jobs.tracing import Attempt, Attributes, Headers, SpanOutcome
-from uring.integrations.instrumentation import add_tracer, context_of
+from uring.integrations.instrumentation import add_tracer, checked_context
 
 if TYPE_CHECKING:
     from sentry_sdk._types import MonitorConfig, SpanLink
@@ -56,7 +56,7 @@ def instrument(client: BaseClient | Client, monitors: bool = False) -> None:
 
     :param monitors: If True, each schedule also checks in to the cron monitor of the same name.
     """
-    context = context_of(client)
+    context = checked_context(client)
     monitors = check_flag("monitors", monitors)
     installed = context.tracers.get("sentry")
     tracer = installed if isinstance(installed, _Tracer) else _Tracer()

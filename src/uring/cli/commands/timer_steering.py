@@ -16,6 +16,9 @@ from uring.cli.settings import Settings
 from uring.cli.timer_sets import require_set
 from uring.cli.with_client import with_client
 from uring.client.jobs.timers.pausing import store_pause
+from uring.client.internal import cancel_page
+from uring.client.jobs.timers.filters import make_filter
+from uring.client.jobs.time_travel import job_time
 from uring.client.sync import Client
 from uring.core.recipes.timer_filters import TIMER_STATES, TimerState
 from uring.utils.runtime import threaded
@@ -75,13 +78,13 @@ def cancel_many(
     Timers that are still in a database's outbox are not deleted.
     """
     require_set(client, set_name)
-    timers = client.timers(set_name)._core
-    wanted = timers._filter(prefix, concurrency_key, state)
+    timers = client.timers(set_name)
+    wanted = make_filter(job_time(client._core._context), prefix, concurrency_key, state)
 
     def pages(only_counts: bool) -> Iterator[int]:
         cursor: str | None = ""
         while cursor is not None:
-            page = timers._cancel_page(wanted, cursor, only_counts)
+            page = cancel_page(timers, wanted, cursor, only_counts)
             count, cursor = threaded.run(page)
             yield count
 

@@ -15,11 +15,11 @@ from __future__ import annotations
 
 from copy import copy
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 import uring.client
 from uring.client import base
-from uring.client.configuration import Configuration, configure
+from uring.client.configuration import configure
 from uring.client.context import Context
 from uring.client.sync.facade import Facade, present
 from uring.client.sync.generated import Assignment as Assignment
@@ -139,18 +139,11 @@ class Client(BaseClient):
             cert=cert,
             key=key,
         )
-        self._configure(given)
-
-    @classmethod
-    def _configured(cls, configuration: Configuration) -> Self:
-        """Create a client from a ready-made Configuration, as the ``uring`` command does."""
-        client = cls.__new__(cls)
-        client._configure(configuration)
-        return client
+        self._attach(Context(ThreadedRuntime(present), given))
 
     def __getstate__(self) -> dict[str, Any]:
         return {**vars(self), "_core": copy(self._core)}
 
-    def _configure(self, configuration: Configuration) -> None:
-        self._core = base.BaseClient(Context(ThreadedRuntime(present), configuration))
+    def _attach(self, context: Context) -> None:
+        self._core = base.BaseClient(context)
         Facade._instances[id(self._core)] = self

@@ -68,7 +68,7 @@ def can_use_django_client(app: Celery[Any], own: Client) -> bool:
         return True
     from uring.integrations.django.configuration import client_configuration
 
-    clients = own._core._context._own, client_configuration()
+    clients = own._core._context.own, client_configuration()
     return (
         len({(frozenset(it.endpoints), it.etcd, it.token, it.certificate) for it in clients}) == 1
     )

@@ -12,16 +12,14 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.dispatch import receiver
 
-from uring.client.base import BaseClient
-from uring.client.configuration import TESTING_VARIABLE, TIMEOUT_SECONDS, Configuration
+from uring.client.configuration import TESTING_VARIABLE, UNREAD
+from uring.client.internal import client_with, set_limits
 from uring.client.context import Context, LoopState
 from uring.client.sync import Client
-from uring.client.sync.facade import Facade, present
-from uring.client.transport.failover import Limits
+from uring.client.sync.facade import present
 from uring.integrations.django.configuration import client_configuration
 from uring.integrations.django.job_connections import DjangoRuntime
 
-_UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), None, None)
 
 
 class _Context(Context):
@@ -36,13 +34,12 @@ class _Context(Context):
 
     def read_settings(self) -> None:
         """Read the settings on first use.  Raises ImproperlyConfigured if they are invalid."""
-        if self._own is _UNREAD:
+        if self.own is UNREAD:
             given = client_configuration()
-            self._configure(given._replace(follows_tests=True))
-            self.timeout = given.timeout
-            client._core._limits = given.limits
+            self.configure(given._replace(follows_tests=True))
+            set_limits(client, given)
 
-    def _new_state(self, loop: Hashable) -> LoopState:
+    def new_state(self, loop: Hashable) -> LoopState:
         self.read_settings()
         if _runs_tests() and not (os.environ.get(TESTING_VARIABLE) or self.overrides):
             raise ImproperlyConfigured(
@@ -50,7 +47,7 @@ class _Context(Context):
                 "or with uring.integrations.django.testing.UringMixin, or name a cluster with "
                 "override_settings(URING=...)"
             )
-        return super()._new_state(loop)
+        return super().new_state(loop)
 
     async def close(self, state: LoopState | None = None) -> None:
         if state is not None or self.runtime.current_loop() in self._states:
@@ -58,17 +55,13 @@ class _Context(Context):
 
 
 class _Client(Client):
-    def __init__(self, context: Context) -> None:
-        self._core = BaseClient(context)
-        Facade._instances[id(self._core)] = self
-
     def __reduce__(self) -> str:
         return "client"
 
 
-context = _Context(DjangoRuntime(present), _UNREAD)
+context = _Context(DjangoRuntime(present), UNREAD)
 context.reuses_threads = False
-client: Client = _Client(context)
+client: Client = client_with(context, _Client)
 """The blocking client configured by ``settings.URING``.  It is thread-safe and fork-safe."""
 
 
@@ -85,7 +78,7 @@ def prepare_client() -> None:
 def _follow_override(setting: str, enter: bool, **arguments: Any) -> None:
     if setting == "URING":
         context.overrides += 1 if enter else -1
-        context._own = _UNREAD
+        context.own = UNREAD
         context.reconfigure()
         prepare_client()
 

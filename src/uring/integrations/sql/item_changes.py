@@ -41,16 +41,16 @@ def rows_to_add(assignments: Any, name: str, data: Any) -> list[Row]:
 
     ``assignments`` is an Assignments object from the blocking or asyncio client.
     """
-    core = core_of(assignments)
-    return [_row(core, name, encode_item(core._data_type.to_json(data)))]
+    return [_row(assignments, name, encode_item(core_of(assignments)._data_type.to_json(data)))]
 
 
 def rows_to_remove(assignments: Any, name: str) -> list[Row]:
-    return [_row(core_of(assignments), name, None)]
+    return [_row(assignments, name, None)]
 
 
-def _row(core: Any, name: str, value: str | None) -> Row:
-    runtime = core._context.runtime
+def _row(assignments: Any, name: str, value: str | None) -> Row:
+    core = core_of(assignments)
+    runtime = core_of(core)._context.runtime
     change_id = runtime.random_bytes(16).hex()
     now = int(runtime.wall_time() * 1000)
     record = None

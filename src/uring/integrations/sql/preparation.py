@@ -13,7 +13,7 @@ from uring.integrations.sql.fence_table import Holder, require_held
 
 
 def begin_preparation(run: Holder) -> None:
-    if (execution := _execution_of(run)) is not None:
+    if (execution := core_of(run)._execution) is not None:
         execution.phase = "preparing"
 
 
@@ -29,19 +29,19 @@ def begin_commit(run: Holder) -> None:
 
 def phase_of(run: Holder) -> Phase | None:
     """Return the attempt's current phase, or None for a test run without a worker."""
-    execution = _execution_of(run)
+    execution = core_of(run)._execution
     return None if execution is None else execution.phase
 
 
 def note_answer(run: Holder) -> None:
     """Record that the database still answers, although the preparation is taking long."""
-    if (execution := _execution_of(run)) is not None:
-        execution.heard_at = core_of(run)._runtime.seconds()
+    if (execution := core_of(run)._execution) is not None:
+        execution.heard_at = core_of(run)._context.runtime.seconds()
 
 
 def note_disconnect(run: Holder) -> bool:
     """Record that the job has lost its connection, and return whether that is still excused."""
-    if (execution := _execution_of(run)) is None:
+    if (execution := core_of(run)._execution) is None:
         return False
     execution.is_disconnected = True
     return execution.excuses_disconnect
@@ -49,23 +49,18 @@ def note_disconnect(run: Holder) -> bool:
 
 def mark_skipped(run: Holder) -> None:
     """Record the attempt as skipped rather than succeeded, because the job did not take effect."""
-    if (execution := _execution_of(run)) is not None:
+    if (execution := core_of(run)._execution) is not None:
         execution.is_skipped = True
 
 
 def mark_duplicate(run: Holder) -> None:
     """Record that the job was not called, because an earlier attempt of the run has committed."""
-    if (execution := _execution_of(run)) is not None:
+    if (execution := core_of(run)._execution) is not None:
         execution.is_duplicate = True
 
 
 def _enter(run: Holder, phase: Phase) -> None:
     require_held(run)
-    if (execution := _execution_of(run)) is not None:
+    if (execution := core_of(run)._execution) is not None:
         execution.restart_clock()
         execution.phase = phase
-
-
-def _execution_of(run: Holder) -> Executing | None:
-    execution: Executing | None = core_of(run)._execution
-    return execution
