@@ -10,7 +10,7 @@ from attrs import asdict
 
 from uring.cli.output import local_time, show_list, show_text
 from uring.cli.settings import Settings
-from uring.client.jobs.past_run import PastRun
+from uring.client import PastRun
 from uring.utils.inputs.escaping import printable
 
 ALL_TRACEBACKS = click.option(

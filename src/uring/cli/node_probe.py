@@ -12,9 +12,8 @@ from attrs import evolve
 
 from uring import errors
 from uring.cli.settings import Settings
-from uring.client.base import BaseClient
-from uring.client.errors import ProtocolError, TlsFailed
-from uring.client.job_summary import omissions, read_summary
+from uring.client import ProtocolError, TlsFailed
+from uring.client.internal import BaseClient, core_of, omissions, read_summary, requester_of
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult, plain
 from uring.core.diagnosis.jobs import process_gaps
 from uring.core.recipes import problems
@@ -45,7 +44,7 @@ async def gather(*work: Awaitable[Any]) -> list[Any]:
 
 def probe_client(settings: Settings, address: str, retry: bool = False) -> BaseClient:
     """Return an async client for a single node, for use with :func:`gather`."""
-    return settings.blocking_client(address, timeout=PROBE_SECONDS, retry=retry)._core
+    return core_of(settings.blocking_client(address, timeout=PROBE_SECONDS, retry=retry))
 
 
 def probe_all(
@@ -102,7 +101,7 @@ def probe_jobs(settings: Settings, results: Sequence[ProbeResult]) -> list[Probe
 async def _with_jobs(settings: Settings, result: ProbeResult) -> ProbeResult:
     client = probe_client(settings, result.address)
     try:
-        summary, error = await _attempt(read_summary(client._core._do))
+        summary, error = await _attempt(read_summary(requester_of(client)))
     finally:
         await client.close()
     if summary is None:

@@ -13,8 +13,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
 from uring.client import Timer
-from uring.client.job_summary import omissions, read_summary, recent_names
-from uring.client.jobs.timers.records import as_timer
+from uring.client.internal import as_timer, omissions, read_summary, recent_names, requester_of
 from uring.client.sync import Client
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
@@ -34,7 +33,7 @@ def _exists(client: Client, set_name: str) -> bool:
 
 def read_sets(client: Client) -> list[dict[str, Any]]:
     """Return the timer sets that could be counted, and warn about the others."""
-    summary = threaded.run(read_summary(client._core._do, "timers"))
+    summary = threaded.run(read_summary(requester_of(client), "timers"))
     for subject, reason in omissions(summary):
         warn(f"the list leaves out {subject}: {reason}")
     return list(summary["timers"])
@@ -59,7 +58,7 @@ def list_timers(
 
 def _similar(client: Client, set_name: str) -> str:
     with suppress(UringError):  # the token or the node may not allow listing the sets
-        return suggestion(set_name, threaded.run(recent_names(client._core._do, "timers")))
+        return suggestion(set_name, threaded.run(recent_names(requester_of(client), "timers")))
     return ""
 
 

@@ -13,6 +13,8 @@ from queue import Empty, SimpleQueue
 from threading import Lock
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+from uring.client.internal import is_running
+
 if TYPE_CHECKING:
     from uring.client.sync import Schedule, Timers
 
@@ -64,7 +66,7 @@ class InlineCalls:
     def __exit__(self, *raised: object) -> None:
         for each in self.services:
             each.stop()
-        while any(each._core._is_running for each in self.services):
+        while any(is_running(each) for each in self.services):
             self.call_next(STOP_POLL_SECONDS)
         # A stopped service has finished its jobs, but a call of its ``rate_limit`` function may
         # still be queued.  Refuse new calls and drain the queue, so that no worker thread stays

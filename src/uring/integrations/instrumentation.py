@@ -5,11 +5,8 @@ from __future__ import annotations
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
-from uring.client.context import Context
-from uring.client.errors import InvalidType
-from uring.client.jobs.tracing import Spans, Tracer, Tracers
-from uring.client.wrappers import core_of
-from uring.client.internal import context_of
+from uring.client import InvalidType
+from uring.client.internal import Context, Spans, Tracer, Tracers, context_of, core_of, execution_of
 
 _process_tracers: Tracers = {}
 """The tracers of all instrumented clients in this process, by name."""
@@ -59,5 +56,5 @@ def _in_spans(run: Any) -> AbstractContextManager[object]:
 
 
 def _spans_of(run: Any) -> Spans | None:
-    execution = core_of(run)._execution
+    execution = execution_of(run)
     return None if execution is None else execution.spans

@@ -16,7 +16,7 @@ from uring.cli.parameter_types import JSON_DATA, KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import AssignmentInfo
-from uring.client.partitions import operator_actions
+from uring.client.internal import core_of, operator_actions
 from uring.client.sync import Client
 from uring.core.recipes.assignments import Keys, placement
 from uring.errors import NotFound
@@ -123,7 +123,7 @@ def _with_owners(
 ) -> list[dict[str, Any]]:
     partitions = None
     with suppress(NotFound):  # no worker has started yet
-        partitions = threaded.run(operator_actions.look(client._core, Keys(set_name).partitions))
+        partitions = threaded.run(operator_actions.look(core_of(client), Keys(set_name).partitions))
     return [asdict(each, recurse=False) | placement(partitions, each.name) for each in items]
 
 

@@ -21,8 +21,8 @@ from uring.cli.parameter_types import Duration, Size
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
+from uring.client.internal import authorization, core_of
 from uring.client.sync import Client
-from uring.client.transport.requests import authorization
 from uring.errors import UringError
 from uring.utils.runtime import threaded
 from uring.utils.runtime.base import Runtime
@@ -87,7 +87,7 @@ def bench(
     if not prefix:
         raise click.UsageError("--prefix is empty: that would be every key")
     if clean:
-        click.echo(f"{threaded.run(remove_all(client._core, prefix))} keys removed")
+        click.echo(f"{threaded.run(remove_all(core_of(client), prefix))} keys removed")
         return
     prefix += f"{os.urandom(6).hex()}/"
     load = Load(
@@ -132,7 +132,7 @@ def _client(runtime: Runtime, settings: Settings, nodes: Sequence[str]) -> Conne
 
 def _remove(client: Client, prefix: str) -> None:
     try:
-        threaded.run(remove_all(client._core, prefix))
+        threaded.run(remove_all(core_of(client), prefix))
     except UringError:
         click.echo(
             f"uring: some keys remain; delete them with uring bench --clean --prefix {prefix}",

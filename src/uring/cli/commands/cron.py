@@ -18,6 +18,7 @@ from uring.cli.output_tail import OutputTail
 from uring.cli.parameter_types import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
+from uring.client.internal import core_of
 from uring.client.sync import Client, Run
 from uring.core.recipes.schedules.state import Missed
 from uring.utils.inputs.units import parse_duration
@@ -102,7 +103,7 @@ def cron(
 
     def stop(number: int) -> None:
         signals.append(number)
-        threaded.process_loop().call_from_thread(schedule._core.stop)
+        threaded.process_loop().call_from_thread(core_of(schedule).stop)
 
     def job(run: Run) -> None:
         variables = {"URING_DUE": run.due.isoformat(), "URING_ATTEMPT": str(run.attempt)}

@@ -11,10 +11,9 @@ from uring.cli.output import show, show_json, show_text
 from uring.cli.parameter_types import literal_prefix
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.base import BaseClient
+from uring.client import delete_op
+from uring.client.internal import BaseClient, core_of, key_to_json, to_json
 from uring.client.sync import Client
-from uring.client.transactions import delete_op
-from uring.client.values import key_to_json, to_json
 from uring.utils.runtime import threaded
 
 _PAGE = 1000
@@ -34,7 +33,7 @@ def del_(
             raise click.UsageError(
                 "--if-revision applies to a single key and cannot be used with --prefix"
             )
-        removed = threaded.run(remove_all(client._core, literal_prefix(key)))
+        removed = threaded.run(remove_all(core_of(client), literal_prefix(key)))
         show(settings, {"deleted": removed}, f"{removed} keys deleted")
         if not removed:
             raise Stop(exit_codes.NOT_FOUND, f"no key begins with {key!r}")

@@ -11,9 +11,9 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import show_json, show_text
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.results import Item
+from uring.client import Item
+from uring.client.internal import key_to_json, to_json
 from uring.client.sync import Client
-from uring.client.values import key_to_json, to_json
 
 revision_option = click.option(
     "--revision",

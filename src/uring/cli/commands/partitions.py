@@ -15,7 +15,7 @@ from uring.cli.output import local_time, one_line, show, show_json, show_list, s
 from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.partitions import operator_actions, partition_count
+from uring.client.internal import core_of, operator_actions, partition_count
 from uring.client.sync import Client
 from uring.core.diagnosis.partitions_and_rings import as_text, describe_aside, describe_heavy
 from uring.core.recipes.partitions import COUNT_MAX, count_in
@@ -68,7 +68,7 @@ def list_(client: Client, settings: Settings) -> None:
 @with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the workers of the set NAME, with their processes and partitions."""
-    found = threaded.run(operator_actions.look(client._core, name))
+    found = threaded.run(operator_actions.look(core_of(client), name))
     if settings.json:
         show_json(found)
         return
@@ -120,7 +120,7 @@ def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
 @with_client
 def moves(client: Client, settings: Settings, name: str) -> None:
     """List recent partition moves in the set NAME and their reasons, newest first."""
-    found = threaded.run(operator_actions.look(client._core, name)).get("moves", [])
+    found = threaded.run(operator_actions.look(core_of(client), name)).get("moves", [])
     rows = (
         (
             local_time(each["at"]),
@@ -140,7 +140,7 @@ def moves(client: Client, settings: Settings, name: str) -> None:
 @with_client
 def resize(client: Client, settings: Settings, name: str, count: int) -> None:
     """Resize the set NAME to COUNT partitions.  COUNT must be a multiple of the current number."""
-    threaded.run(partition_count.resize(client._core, name, count))
+    threaded.run(partition_count.resize(core_of(client), name, count))
     show(settings, {"name": name, "count": count}, count)
 
 
@@ -163,7 +163,7 @@ def drain(client: Client, settings: Settings, name: str, worker: str, wait: floa
     deadline = time.monotonic() + (wait or 0)
     while (left := _owned_by(found, worker)) and time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
-        found = threaded.run(operator_actions.look(client._core, name))
+        found = threaded.run(operator_actions.look(core_of(client), name))
     text = f"{worker} is handing {left} partitions over" if left else f"{worker} is drained"
     if left and not any(each["state"] == "active" for each in found["workers"]):
         text = f"{worker} keeps {left} partitions until another worker can take them"
@@ -209,7 +209,7 @@ def resume(client: Client, settings: Settings, name: str, numbers: Sequence[list
 
 
 def _steer(client: Client, name: str, action: str, **body: Any) -> dict[str, Any]:
-    return threaded.run(operator_actions.act(client._core, name, action, body))
+    return threaded.run(operator_actions.act(core_of(client), name, action, body))
 
 
 def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:

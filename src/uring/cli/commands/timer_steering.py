@@ -15,10 +15,7 @@ from uring.cli.progress import progress_bar, warn
 from uring.cli.settings import Settings
 from uring.cli.timer_sets import require_set
 from uring.cli.with_client import with_client
-from uring.client.jobs.timers.pausing import store_pause
-from uring.client.internal import cancel_page
-from uring.client.jobs.timers.filters import make_filter
-from uring.client.jobs.time_travel import job_time
+from uring.client.internal import cancel_page, context_of, job_time, make_filter, store_pause
 from uring.client.sync import Client
 from uring.core.recipes.timer_filters import TIMER_STATES, TimerState
 from uring.utils.runtime import threaded
@@ -39,7 +36,7 @@ _OUTBOX = "Timers whose rows still wait in an outbox are not seen, and will be s
 def pause(client: Client, settings: Settings, set_name: str) -> None:
     """Stop starting SET's timers.  Running jobs finish."""
     require_set(client, set_name)
-    ignored_by = threaded.run(store_pause(client._core._context, set_name))
+    ignored_by = threaded.run(store_pause(context_of(client), set_name))
     if ignored_by:
         warn(f"workers before 0.6 ignore the pause; stop or upgrade {', '.join(ignored_by)}")
     show(settings, {"ignored_by": ignored_by})
@@ -79,7 +76,7 @@ def cancel_many(
     """
     require_set(client, set_name)
     timers = client.timers(set_name)
-    wanted = make_filter(job_time(client._core._context), prefix, concurrency_key, state)
+    wanted = make_filter(job_time(context_of(client)), prefix, concurrency_key, state)
 
     def pages(only_counts: bool) -> Iterator[int]:
         cursor: str | None = ""

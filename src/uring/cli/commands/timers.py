@@ -56,10 +56,13 @@ from uring.cli.timer_sets import (
 )
 from uring.cli.with_client import with_client
 from uring.client import Timer
-from uring.client.jobs.backoff import DELAY_SECONDS_MAX
-from uring.client.jobs.time_arguments import check_zone
-from uring.client.jobs.timers.history_cleanup import delete_history
-from uring.client.jobs.timers.key_removal import remove_keys
+from uring.client.internal import (
+    DELAY_SECONDS_MAX,
+    check_zone,
+    context_of,
+    delete_history,
+    remove_keys,
+)
 from uring.client.sync import Client
 from uring.core.recipes.due_times import find_zone
 from uring.core.recipes.timer_filters import TimerState
@@ -234,7 +237,7 @@ def keep(client: Client, settings: Settings, set_name: str, duration: float | No
     """
     warn_if_misspelt(client, set_name)
     if duration == 0:
-        threaded.run(delete_history(client._core._context, Keys(set_name)))
+        threaded.run(delete_history(context_of(client), Keys(set_name)))
     elif duration is not None:
         client.put(Keys(set_name).options, SetOptions(math.ceil(duration * 1000)).encode())
     seconds = _stored_keep(client, set_name)
@@ -401,7 +404,7 @@ def remove_keys_(client: Client, settings: Settings, set_name: str | None) -> No
     count = 0
     for name in names:
         warn_if_unknown(client, name)
-        count += threaded.run(remove_keys(client._core._context, Keys(name)))
+        count += threaded.run(remove_keys(context_of(client), Keys(name)))
     show(settings, {"count": count}, str(count))
 
 

@@ -12,9 +12,8 @@ import re
 from attrs import define, field
 
 from uring.cli.import_export.file_format import KeyRecord
-from uring.client.base import BaseClient
-from uring.client.transactions import compare, get_op, put_op
-from uring.client.values import key_to_json
+from uring.client import compare, get_op, put_op
+from uring.client.internal import BaseClient, key_to_json
 from uring.core.recipes import timers
 from uring.core.recipes.keyed_timers import SlotInfo
 from uring.core.recipes.stored_json import Stored

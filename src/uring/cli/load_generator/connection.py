@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, TypeAlias
 
-from uring.client.errors import ProtocolError
+from uring.client import ProtocolError
 from uring.errors import OutcomeUnknown, UringError
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.network import Network, Stream

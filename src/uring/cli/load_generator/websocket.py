@@ -9,8 +9,8 @@ from operator import countOf, itemgetter
 import msgspec
 
 from uring.cli.load_generator.connection import Connection, Kind, Request, Sample, SendTimes
-from uring.client.errors import ProtocolError, error_from
-from uring.client.transport.websocket_frames import NoWebSocket, WebSocket, frame
+from uring.client import ProtocolError
+from uring.client.internal import NoWebSocket, WebSocket, error_from, frame
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.network import Network
 

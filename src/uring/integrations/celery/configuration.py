@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from celery import Celery
 from celery.exceptions import ImproperlyConfigured
 
-from uring.client.argument_checks import TTL_SECONDS, check_text, check_ttl
+from uring.client.internal import TTL_SECONDS, check_text, check_ttl, context_of
 from uring.client.sync import Client
 from uring.integrations.celery.django_project import django_settings
 from uring.integrations.instrumentation import follow_instrumented_clients
@@ -39,7 +39,7 @@ def configure(app: Celery[Any]) -> Configuration:
     with _checked():
         own = shared or _client(**given)
     if shared is None:
-        follow_instrumented_clients(own._core._context)
+        follow_instrumented_clients(context_of(own))
     return Configuration(prefix, ttl, own, shared is not None)
 
 
@@ -68,7 +68,7 @@ def can_use_django_client(app: Celery[Any], own: Client) -> bool:
         return True
     from uring.integrations.django.configuration import client_configuration
 
-    clients = own._core._context.own, client_configuration()
+    clients = context_of(own).own, client_configuration()
     return (
         len({(frozenset(it.endpoints), it.etcd, it.token, it.certificate) for it in clients}) == 1
     )

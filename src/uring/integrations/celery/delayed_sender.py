@@ -15,8 +15,7 @@ from typing import Any
 from celery import Celery
 from celery.canvas import Signature
 
-from uring.client.jobs.error_text import describe_error
-from uring.client.problems import Problem
+from uring.client.internal import Problem, context_of, describe_error
 from uring.client.sync import GiveUp, Run, Snooze, Timers
 from uring.core.recipes.celery_names import delayed_tasks
 from uring.integrations.celery.broker import connect_once, is_caused_by_task
@@ -53,7 +52,7 @@ class DelayedSender:
         self._app = app
         self._configuration = configuration
         self._producers = ReentrantProducers.of(app)
-        self._outage = Problem(configuration.client._core._context, subject(configuration))
+        self._outage = Problem(context_of(configuration.client), subject(configuration))
         self._failed_at = -math.inf
         self._lock = Lock()
         self._sending: set[str] = set()

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from celery import Celery
 
-from uring.client.jobs.time_travel import inline_workers
+from uring.client.internal import context_of, inline_workers
 from uring.client.sync import Run, Timers
 from uring.integrations.celery.django_project import django_settings
 from uring.integrations.celery.signatures import decode
@@ -56,7 +56,7 @@ def _run_due_task(app: Celery[Any], run: Run) -> None:
 
 
 def _node_of(timers: Timers) -> object:
-    return timers._core._context.configuration
+    return context_of(timers).configuration
 
 
 def _apply_timer_changes() -> None:

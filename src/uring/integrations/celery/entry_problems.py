@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-from uring.client.jobs.error_text import describe_error
-from uring.client.problems import Problem
+from uring.client.internal import Problem, context_of, describe_error
 from uring.integrations.celery.configuration import Configuration
 
 
@@ -23,7 +22,7 @@ class EntryProblems:
     """
 
     def __init__(self, configuration: Configuration, failure: str, grace: float = 0.0) -> None:
-        self._problem = Problem(configuration.client._core._context, subject(configuration), grace)
+        self._problem = Problem(context_of(configuration.client), subject(configuration), grace)
         self._failure = failure
         self._errors: dict[str, str | None] = {}
 

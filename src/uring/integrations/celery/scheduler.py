@@ -12,7 +12,7 @@ from typing import Any
 
 from celery import Celery, beat
 
-from uring.client.jobs.schedules.external import ExternalSchedules
+from uring.client.internal import ExternalSchedules, context_of
 from uring.integrations.celery.base_scheduler import BaseScheduler
 from uring.integrations.celery.django_project import close_old_connections, warn_of_database_entries
 from uring.integrations.celery.entry_problems import EntryProblems
@@ -50,7 +50,7 @@ class Scheduler(BaseScheduler):
 
     def _start(self) -> None:
         prefix, ttl, client, _ = self._configuration
-        create = partial(ExternalSchedules, client._core._context, prefix, ttl)
+        create = partial(ExternalSchedules, context_of(client), prefix, ttl)
         schedules = process_loop().call(create)
         sender = Sender(self, self._send, schedules, prefix, ttl, self._problems)
         self._running = schedules, sender, Ticker(sender.tick, self._connected())

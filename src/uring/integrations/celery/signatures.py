@@ -10,8 +10,8 @@ from celery import Celery, Task
 from celery.canvas import Signature, maybe_signature
 from kombu.utils.json import dumps, loads
 
-from uring.client.errors import InvalidType, InvalidValue
-from uring.client.transport import json_text
+from uring.client import InvalidType, InvalidValue
+from uring.client.internal import json_text
 from uring.integrations.celery.caller_context import Headers, add_headers, stored_headers
 
 log = logging.getLogger("uring.celery")

@@ -12,7 +12,7 @@ Start with ``schedules.py``, which registers the jobs that ``manage.py uring_wor
 database logic is in ``uring.integrations.sql``, and ``backend.py`` adapts it to Django.
 """
 
-from uring.client.jobs.timers.records import TimerArguments
+from uring.client import TimerArguments
 from uring.integrations.django.assignment_sets import AssignmentSet, OwnedItem, assignments
 from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client

@@ -6,9 +6,9 @@ from typing import Any, cast
 
 import msgspec
 
-from uring.client import live_settings as core
+from uring.client.internal import live_settings as core
+from uring.client.internal import present
 from uring.client.sync import Settings
-from uring.client.sync.facade import present
 from uring.integrations.django.configuration import name_prefix
 from uring.integrations.django.lazy_client import context
 from uring.utils.runtime.base import Task

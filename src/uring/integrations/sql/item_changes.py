@@ -13,13 +13,20 @@ from typing import Any
 
 import msgspec
 
-from uring.client.assignments.assignments import check_item_name, encode_item
-from uring.client.jobs.batching import CHARACTERS_MAX
-from uring.client.jobs.timers.changes import Changed, TimerChange
-from uring.client.key_calls import KeyCalls
-from uring.client.results import Item
-from uring.client.transactions import compare, delete_op, get_op, holds, put_op
-from uring.client.wrappers import core_of
+from uring.client import Item, compare, delete_op, get_op, put_op
+from uring.client.internal import (
+    CHARACTERS_MAX,
+    Changed,
+    KeyCalls,
+    TimerChange,
+    check_item_name,
+    context_of,
+    core_of,
+    data_type_of,
+    encode_item,
+    holds,
+    tries_of,
+)
 from uring.core.recipes.assignments import Keys
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timer_store import OPERATIONS_MAX
@@ -41,7 +48,7 @@ def rows_to_add(assignments: Any, name: str, data: Any) -> list[Row]:
 
     ``assignments`` is an Assignments object from the blocking or asyncio client.
     """
-    return [_row(assignments, name, encode_item(core_of(assignments)._data_type.to_json(data)))]
+    return [_row(assignments, name, encode_item(data_type_of(assignments).to_json(data)))]
 
 
 def rows_to_remove(assignments: Any, name: str) -> list[Row]:
@@ -49,17 +56,17 @@ def rows_to_remove(assignments: Any, name: str) -> list[Row]:
 
 
 def _row(assignments: Any, name: str, value: str | None) -> Row:
-    core = core_of(assignments)
-    runtime = core_of(core)._context.runtime
+    set_name = outbox_name(core_of(assignments).name)
+    runtime = context_of(assignments).runtime
     change_id = runtime.random_bytes(16).hex()
     now = int(runtime.wall_time() * 1000)
     record = None
     if value is not None:
         record = Record(change_id, now, now, _NO_TIMETABLE, data=msgspec.Raw(value)).encode()
     return Row(
-        digest=timer_digest(outbox_name(core.name), check_item_name(name)),
+        digest=timer_digest(set_name, check_item_name(name)),
         change_id=change_id,
-        timers=quoted(outbox_name(core.name)),
+        timers=quoted(set_name),
         name=quoted(name),
         record=record,
         replaces=True,
@@ -100,7 +107,7 @@ async def _apply(calls: KeyCalls, keys: Keys, batch: Sequence[TimerChange]) -> d
     failed transaction returns the items' current values.  The next attempt then leaves out the
     changes whose conditions those values do not meet.
     """
-    tries = calls._tries(f"the item {batch[0].name!r}")
+    tries = tries_of(calls, f"the item {batch[0].name!r}")
     results = {each.name: Changed(False, False, None, None) for each in batch}
     found: dict[str, Item] = {}
     while batch:

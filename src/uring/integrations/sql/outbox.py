@@ -28,9 +28,7 @@ from typing import TypeVar
 
 from attrs import frozen
 
-from uring.client import endpoint_override
-from uring.client.jobs.time_arguments import now_ms
-from uring.client.key_calls import KeyCalls
+from uring.client.internal import KeyCalls, endpoint_override, now_ms
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.outbox_guards import keys_of, refuse_older_relays

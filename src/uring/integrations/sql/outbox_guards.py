@@ -16,10 +16,8 @@ from typing import Any, Self, TypeAlias
 
 from attrs import evolve, frozen
 
-from uring.client.jobs.timers.changes import TimerChange
-from uring.client.key_calls import KeyCalls
-from uring.client.results import Item
-from uring.client.transactions import compare, put_op
+from uring.client import Item, compare, put_op
+from uring.client.internal import KeyCalls, TimerChange, tries_of
 from uring.core.recipes import assignments, timers
 from uring.core.recipes.stored_json import Stored
 from uring.integrations.sql.item_backend import item_set_name
@@ -147,7 +145,7 @@ async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCall
     """
     wanted = sorted({guard_key(keys, digest) for digest in digests})
     guards = list((await read_guards(keys, wanted, calls)).values())
-    for each in calls._tries("the outbox of the timers"):
+    for each in tries_of(calls, "the outbox of the timers"):
         conditions = [condition for guard in guards for condition in guard.is_unchanged]
         if (await each.txn(conditions, [guard.interrupt() for guard in guards])).succeeded:
             return

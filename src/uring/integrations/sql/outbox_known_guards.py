@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 
 from attrs import evolve
 
-from uring.client.transactions import compare
+from uring.client import compare
 from uring.integrations.sql.outbox_guards import Guard
 
 GUARDS_MAX = 1024

@@ -21,10 +21,7 @@ from typing import NamedTuple, Protocol, TypeVar, cast
 
 from attrs import define, evolve, field
 
-from uring.client.jobs.time_arguments import now_ms
-from uring.client.jobs.timers.changes import Changed, TimerChange, change_timers
-from uring.client.jobs.timers.history import store_keep
-from uring.client.key_calls import KeyCalls
+from uring.client.internal import Changed, KeyCalls, TimerChange, change_timers, now_ms, store_keep
 from uring.core.recipes import assignments
 from uring.errors import DiskFull
 from uring.integrations.sql.change_series import Series

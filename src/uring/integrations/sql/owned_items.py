@@ -10,9 +10,7 @@ from typing import Any, Generic, cast
 
 from attrs import define, frozen
 
-from uring.client.problems import Problem
-from uring.client.values import Data
-from uring.client.wrappers import core_of
+from uring.client.internal import Data, Problem, data_type_of
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import FenceTable, atomic_while_held, require_held
 from uring.integrations.sql.item_connections import turn_to_connect
@@ -74,7 +72,7 @@ class LocalItem:
 
 def local_item(assignments: Any, name: str, data: Any) -> LocalItem:
     """Return an item with ``data`` as a worker would read it, or raise if it has the wrong type."""
-    data_type = core_of(assignments)._data_type
+    data_type = data_type_of(assignments)
     return LocalItem(name, data_type.from_json(data_type.to_json(data)))
 
 

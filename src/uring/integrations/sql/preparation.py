@@ -7,13 +7,12 @@ retry.  The worker waits, reports the problem, and restarts the same attempt.
 
 from __future__ import annotations
 
-from uring.client.jobs.run import Executing, Phase
-from uring.client.wrappers import core_of
+from uring.client.internal import Phase, context_of, execution_of
 from uring.integrations.sql.fence_table import Holder, require_held
 
 
 def begin_preparation(run: Holder) -> None:
-    if (execution := core_of(run)._execution) is not None:
+    if (execution := execution_of(run)) is not None:
         execution.phase = "preparing"
 
 
@@ -29,19 +28,19 @@ def begin_commit(run: Holder) -> None:
 
 def phase_of(run: Holder) -> Phase | None:
     """Return the attempt's current phase, or None for a test run without a worker."""
-    execution = core_of(run)._execution
+    execution = execution_of(run)
     return None if execution is None else execution.phase
 
 
 def note_answer(run: Holder) -> None:
     """Record that the database still answers, although the preparation is taking long."""
-    if (execution := core_of(run)._execution) is not None:
-        execution.heard_at = core_of(run)._context.runtime.seconds()
+    if (execution := execution_of(run)) is not None:
+        execution.heard_at = context_of(run).runtime.seconds()
 
 
 def note_disconnect(run: Holder) -> bool:
     """Record that the job has lost its connection, and return whether that is still excused."""
-    if (execution := core_of(run)._execution) is None:
+    if (execution := execution_of(run)) is None:
         return False
     execution.is_disconnected = True
     return execution.excuses_disconnect
@@ -49,18 +48,18 @@ def note_disconnect(run: Holder) -> bool:
 
 def mark_skipped(run: Holder) -> None:
     """Record the attempt as skipped rather than succeeded, because the job did not take effect."""
-    if (execution := core_of(run)._execution) is not None:
+    if (execution := execution_of(run)) is not None:
         execution.is_skipped = True
 
 
 def mark_duplicate(run: Holder) -> None:
     """Record that the job was not called, because an earlier attempt of the run has committed."""
-    if (execution := core_of(run)._execution) is not None:
+    if (execution := execution_of(run)) is not None:
         execution.is_duplicate = True
 
 
 def _enter(run: Holder, phase: Phase) -> None:
     require_held(run)
-    if (execution := core_of(run)._execution) is not None:
+    if (execution := execution_of(run)) is not None:
         execution.restart_clock()
         execution.phase = phase

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from typing import TypeVar
 
-from uring.client.locks.errors import LockTimeout
+from uring.client import LockTimeout
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.database_errors import driver_codes
 

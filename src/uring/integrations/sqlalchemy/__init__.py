@@ -13,7 +13,7 @@ Start with ``blocking.py``.  Both ``blocking.py`` and ``asyncio.py`` wrap the bl
 ``core.py``.  The asyncio version runs that code in a greenlet, as SQLAlchemy itself does.
 """
 
-from uring.client.jobs.timers.records import TimerArguments
+from uring.client import TimerArguments
 from uring.integrations.sql.item_service import AssignmentOptions, ItemHandlerOptions
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sqlalchemy.asyncio import AsyncDatabase, AsyncTimerSet

@@ -10,10 +10,7 @@ from concurrent.futures import CancelledError
 from contextlib import suppress
 from threading import Event, Thread
 
-from uring.client.errors import is_transient
-from uring.client.jobs.clock import JobClock
-from uring.client.jobs.error_text import describe_error
-from uring.client.problems import Problem
+from uring.client.internal import JobClock, Problem, context_of, describe_error, is_transient
 from uring.client.sync import Leadership
 from uring.core.recipes.celery_names import ACTIVE_BEAT, ELECTION
 from uring.errors import UringError
@@ -107,7 +104,7 @@ class Candidate:
         self._election = client.election(ELECTION + prefix.removesuffix("/"), ttl)
         self._prepare = prepare
         self._work = work
-        context = client._core._context
+        context = context_of(client)
         self._clock = clock = process_loop().call(lambda: JobClock(context, lambda: None))
         self._following = process_loop().call(lambda: context.runtime.start(clock.follow()))
         self._term: Term | None = None
