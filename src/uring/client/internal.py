@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from uring.client.wrappers import core_of
 
 if TYPE_CHECKING:
-    from uring.client import endpoint_override, live_settings, local_cluster
+    from uring.client import endpoint_override, local_cluster
     from uring.client.argument_checks import (
         TTL_SECONDS,
         TTL_SECONDS_MAX,
@@ -98,7 +98,7 @@ if TYPE_CHECKING:
     )
 
 _MODULES = {
-    "": ("endpoint_override", "live_settings", "local_cluster"),
+    "": ("endpoint_override", "local_cluster"),
     "argument_checks": (
         *("TTL_SECONDS", "TTL_SECONDS_MAX", "TTL_SECONDS_MIN", "check_flag"),
         *("check_number", "check_text", "check_timeout", "check_ttl"),
@@ -171,7 +171,7 @@ if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt 
 
 def client_with(context: Context, kind: type[Any]) -> Any:
     """Create a blocking client of the class ``kind`` from a ready-made context."""
-    client = kind.__new__(kind)
+    client = object.__new__(kind)
     client._attach(context)
     return client
 
@@ -180,6 +180,17 @@ def set_limits(client: Any, configuration: Configuration) -> None:
     """Make ``client`` use the timeouts of a configuration that was read after its creation."""
     client._core._context.timeout = configuration.timeout
     client._core._limits = configuration.limits
+
+
+def nested_settings(
+    context: Context, outer_prefix: Callable[[], str], prefix: str, decode: Callable[[Any], Any]
+) -> Any:
+    """Return lazy live settings for ``outer_prefix() + prefix``, computed when they connect."""
+    from uring.client.live_settings import Settings
+
+    settings = Settings(context, prefix, decode, lazy=True)
+    settings._outer_prefix = outer_prefix
+    return settings
 
 
 def context_of(owner: Any) -> Context:

@@ -53,6 +53,9 @@ class Settings(Mapping[str, Decoded]):
         self._context = context
         self._runtime = context.runtime
         self._prefix = check_length("prefix", check_text("prefix", prefix), 0)
+        self._declared_prefix = self._prefix
+        self._outer_prefix: Callable[[], str] = str
+        """Returns the text that goes before the declared prefix, whenever the watch begins."""
         self._decode = decode
         self._is_lazy = lazy
         self._loads_in_background = lazy and not self._runtime.has_blocking_work
@@ -227,6 +230,7 @@ class Settings(Mapping[str, Decoded]):
         return self._following is None or self._following.is_done
 
     def _begin(self) -> Task[None]:
+        self._prefix = self._outer_prefix() + self._declared_prefix
         self._loop = self._runtime.current_loop()
         self._changed = Condition(self._runtime)
         self._begun_at = self._runtime.seconds()

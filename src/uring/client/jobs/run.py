@@ -18,6 +18,7 @@ from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+    from uring.client.jobs.tracing import Spans
 
 RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
 """The format string that names a run in log messages.  The run's ``_log_fields`` fill it in."""
@@ -40,6 +41,7 @@ class Executing(Protocol):
     is_duplicate: bool
     is_disconnected: bool
     in_thread: InThread | None
+    spans: Spans | None
 
     @property
     def has_time_left(self) -> bool: ...
