@@ -12,6 +12,8 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring
+import uring.client
+from uring.client import internal
 
 PACKAGE = Path(uring.__file__).parent
 PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
@@ -70,6 +72,46 @@ BRIDGE = (
 
 SCHEDULER = ("uring", "uring.integrations.celery.database")
 """The only import from a higher package: it happens when Celery looks up ``uring.database``."""
+
+CLIENT_USERS = ("uring.cli", "uring.integrations")
+"""Packages that use the client only through :data:`CLIENT_INTERFACE`."""
+
+CLIENT_INTERFACE = (
+    "uring.client",
+    "uring.client.asyncio",
+    "uring.client.internal",
+    "uring.client.sync",
+    "uring.client.twisted",
+)
+
+NAMESAKES = {"_check", "_fields", "_replace", "_stored"}
+"""The client's private names that also exist on psycopg's pool, named tuples and beat's rows."""
+
+UNCONVERTED = (
+    "uring.integrations.celery.django_project",
+    "uring.integrations.django.assignment_sets",
+    "uring.integrations.django.health_check",
+    "uring.integrations.django.inline_worker",
+    "uring.integrations.django.management",
+    "uring.integrations.django.outbox",
+    "uring.integrations.django.registry",
+    "uring.integrations.django.schedules",
+    "uring.integrations.django.testing",
+    "uring.integrations.django.timer_sets",
+    "uring.integrations.sql.item_service",
+    "uring.integrations.sql.job_options",
+    "uring.integrations.sql.steering",
+    "uring.integrations.sql.timer_changes",
+    "uring.integrations.sqlalchemy.asyncio",
+    "uring.integrations.sqlalchemy.asyncio_items",
+    "uring.integrations.sqlalchemy.blocking",
+    "uring.integrations.sqlalchemy.blocking_items",
+    "uring.integrations.sqlalchemy.core",
+    "uring.integrations.sqlalchemy.items",
+    "uring.integrations.sqlalchemy.jobs",
+    "uring.integrations.sqlalchemy.worker",
+)
+"""Modules that do not use the client's interface yet."""
 
 FILES = ("uring.service",)
 """Names of files that look like modules."""
@@ -208,6 +250,58 @@ def reactor_imports(source: str) -> Iterator[int]:
         if any(below(name, ("twisted.internet.reactor",)) for name in names):
             yield getattr(node, "lineno", 0)
         waiting.extend(ast.iter_child_nodes(node))
+
+
+def own_attributes(tree: ast.AST) -> set[ast.Attribute]:
+    """Return the places where a class uses its own attributes.
+
+    Subclasses of the client's public classes do not count, because they inherit private attributes.
+    """
+    return {
+        node
+        for owner in ast.walk(tree)
+        if isinstance(owner, ast.ClassDef) and not extends_public_class(owner)
+        for node in ast.walk(owner)
+        if isinstance(node, ast.Attribute) and ast.unparse(node.value) in ("self", "cls", "super()")
+    }
+
+
+def extends_public_class(owner: ast.ClassDef) -> bool:
+    bases = (ast.unparse(base).partition("[")[0].rpartition(".")[2] for base in owner.bases)
+    return any(base in uring.client.__all__ for base in bases)
+
+
+def private_members(tree: ast.AST) -> set[str]:
+    """Return the private methods and attributes that the classes in ``tree`` define."""
+    names = set()
+    for owner in ast.walk(tree):
+        for node in ast.walk(owner) if isinstance(owner, ast.ClassDef) else ():
+            match node:
+                case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name):
+                    names.add(name)
+                case ast.Attribute(value=ast.Name(id="self"), attr=name, ctx=ast.Store()):
+                    names.add(name)
+                case ast.Name(id=name, ctx=ast.Store()):
+                    names.add(name)
+    return {name for name in names if re.match("_[^_]", name)}
+
+
+def private_uses(source: str, private: set[str]) -> Iterator[tuple[int, str]]:
+    """Yield the line and the name wherever ``source`` uses a ``private`` member of another object.
+
+    The source does not show an object's type, so this goes by the member's name.
+    """
+    tree = ast.parse(source)
+    own = own_attributes(tree)
+    for node in ast.walk(tree):
+        match node:
+            case ast.Attribute(attr=name) if name in private and node not in own:
+                yield node.lineno, name
+            case ast.Call(
+                func=ast.Name(id="getattr" | "hasattr" | "setattr"),
+                args=[_, ast.Constant(value=str(name)), *_],
+            ) if name in private:
+                yield node.lineno, name
 
 
 @cache
@@ -354,6 +448,53 @@ class LayeringTests(SynchronousTestCase):
         self.assertNotRegex(source, r"(?m)^\s*(from|import) uring")
 
 
+class ClientInterfaceTests(SynchronousTestCase):
+    """The integrations and the command line depend only on the client's explicit interface."""
+
+    def setUp(self) -> None:
+        self.users = {
+            module: path
+            for module, path in modules().items()
+            if below(module, CLIENT_USERS) and not below(module, UNCONVERTED)
+        }
+
+    def test_no_inner_module_is_imported(self) -> None:
+        wrong = [
+            f"{module} imports {target}"
+            for module in self.users
+            for target in sorted(graph()[module])
+            if below(target, ["uring.client"]) and target not in CLIENT_INTERFACE
+        ]
+        self.assertEqual(wrong, [])
+
+    def test_no_private_attribute_is_used(self) -> None:
+        private: set[str] = set()
+        for path in (PACKAGE / "client").rglob("*.py"):
+            private |= private_members(ast.parse(path.read_text("utf-8")))
+        wrong = [
+            f"{module}:{line} uses {name}"
+            for module, path in self.users.items()
+            for line, name in private_uses(path.read_text("utf-8"), private - NAMESAKES)
+        ]
+        self.assertEqual(wrong, [])
+
+    def test_type_checkers_and_programs_see_the_same_names(self) -> None:
+        tree = ast.parse(Path(internal.__file__).read_text("utf-8"))
+        block = next(node for node in tree.body if isinstance(node, ast.If))
+        imported = {
+            f"{node.module}.{alias.name}"
+            for node in block.body
+            if isinstance(node, ast.ImportFrom)
+            for alias in node.names
+        }
+        listed = {
+            ".".join(filter(None, ["uring.client", module, name]))
+            for module, names in internal._MODULES.items()
+            for name in names
+        }
+        self.assertEqual(listed, imported)
+
+
 class CheckerTests(SynchronousTestCase):
     """The checks above would find what they look for."""
 
@@ -391,6 +532,17 @@ class CheckerTests(SynchronousTestCase):
         self.assertFalse(may_import("uring.raft_node.raft.log", "uring.errors"))
         self.assertFalse(may_import("uring.raft_node.node", "uring.server.service"))
         self.assertFalse(may_import("uring.server.api.rest.single_key", "uring.raft_node.node"))
+
+    def test_private_attributes_of_other_objects_are_found(self) -> None:
+        for source in (
+            "client._core.stop()",
+            "getattr(client, '_core', None)",
+            "class A:\n def f(self): self.client._core = None",
+            "class A(sync.Settings[int]):\n def f(self): return self._core",
+        ):
+            self.assertEqual([name for _, name in private_uses(source, {"_core"})], ["_core"])
+        for source in ("class A:\n def f(self): return self._core", "row._replace(a=1)"):
+            self.assertEqual(list(private_uses(source, {"_core"})), [], source)
 
     def test_reactor_forms(self) -> None:
         """A reactor is found at module level, in classes and conditions, but not in functions."""
