@@ -13,10 +13,10 @@ from tests.support.memory_cluster import MemoryCluster
 from tests.support.simulated_process import ExactClock, Process
 from uring.client import Run, put_op
 from uring.client.jobs import execution as job_module
-from uring.client.jobs.batching import Writer
 from uring.client.jobs.job import STUCK_MAX
 from uring.client.jobs.schedules import runner
 from uring.client.jobs.schedules.claim_order import STAND_INS_MAX
+from uring.client.jobs.schedules.writer import Writer
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER

@@ -5,8 +5,9 @@ from collections import Counter
 
 from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
 from uring.client import compare, put_op
-from uring.client.jobs.batching import Writer
 from uring.client.jobs.schedules.claim_order import Offer, Ranking, digest
+from uring.client.jobs.schedules.writer import Writer
+from uring.client.jobs.session import JobSession
 from uring.client.jobs.time_arguments import make_timetable
 from uring.client.results import Item
 from uring.core.recipes.schedules.keys import STATE
@@ -105,7 +106,8 @@ class ScheduleTests(SchedulesTestCase):
 class WriterTests(SchedulesTestCase):
     def write_all(self, *keys):
         """Create each key, all in the same turn of the loop."""
-        writer, started = Writer(self.client, self.client._context.runtime), []
+        writer = Writer(JobSession(self.client._context, "workers/", TTL, None))
+        started = []
 
         async def begin():
             for key in keys:

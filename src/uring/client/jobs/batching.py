@@ -1,56 +1,84 @@
-"""Batches the writes of many runs into a few transactions, since runs are often due together."""
+"""Sends a worker's steps to the cluster, many in one transaction.
+
+A step is a claim, a release, or another small change.  Any request can be lost or delivered twice,
+so each step has conditions that no longer hold once it is applied.  It stays pending until it has
+succeeded, or one of its own conditions has failed.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from copy import copy
-from typing import Any, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias
 
-from attrs import define
-
-from uring.client.errors import is_transient, parsing
+from uring.client.errors import RETRY_SECONDS, is_transient, parsing
+from uring.client.jobs.session import JobSession
 from uring.client.key_calls import KeyCalls
-from uring.client.problems import LapsingProblem
-from uring.client.results import Item, parse_item
+from uring.client.results import Item
 from uring.client.transactions import get_op, holds
 from uring.client.transport.commands import Command
 from uring.client.transport.json_text import Encode, encode, encode_trusted
 from uring.client.transport.requests import Answer
-from uring.errors import DiskFull, Unavailable, UringError
-from uring.utils.runtime.base import Condition, Future, Runtime, Task, resolve
+from uring.client.values import key_from_json
+from uring.core.recipes.timer_store import CHARACTERS_MAX
+from uring.errors import DiskFull, UringError
 
+Operations: TypeAlias = Sequence[dict[str, Any]]
+Found: TypeAlias = dict[str, Item]
 OPERATIONS_MAX = 128
 """The maximum number of comparisons, and of operations, in a uring or etcd transaction."""
-CHARACTERS_MAX = 1 << 18
-"""The maximum total length of a batch's values, which keeps it within etcd's request limit."""
+SHARED_CONDITIONS = 2
+"""The number of conditions that all claims of timers have in common: the worker is registered, and
+the timer set is not paused.  A transaction includes each of them only once."""
 LINGER_SECONDS = 0.005
-"""How long to wait after a transaction, so that further writes can join the next batch."""
-_CLOSED = "the client was closed"
+"""How long a worker waits for the jobs that it has just started, to batch their results.
+
+Without this wait, short jobs split into two groups that alternate, which doubles the number of
+transactions.
+"""
 
 
-class Outcome(NamedTuple):
-    revision: int
-    """The revision of the write, or 0 if a comparison failed."""
-    found: dict[str, Item]
-    """The items that the write read, by key.  If a comparison failed, this holds the current items
-    of the compared keys instead.  Keys that do not exist are left out."""
-
-    def holds(self, comparisons: Sequence[dict[str, Any]]) -> bool:
-        """Return whether ``comparisons`` hold for the keys that a failed write has read back."""
-        return all(holds(each, self.found.get(each["key"])) for each in comparisons)
-
-
-@define(eq=False)
-class _Write:
+class Step:
     name: str
-    comparisons: Sequence[dict[str, Any]]
-    changes: Sequence[dict[str, Any]]
-    once: bool
-    result: Future[Outcome | BaseException]
+    """The timer or schedule to change.  A transaction has at most one step per name."""
+    conditions: Operations = ()
+    operations: Operations = ()
+    shared_conditions = 0
+    characters = 0
+    """The total length of the values that this step stores."""
+    reads: Sequence[str] = ()
+    """The keys to read for :meth:`on_conflict`, in addition to the keys in ``conditions``."""
+    can_wait = False
+    """If True, no job depends on this step, so it can be delayed briefly to share a transaction."""
+    once = False
+    """If True, the conditions still hold after the step, so it is sent with an idempotency key."""
+
+    def plan(self) -> bool:
+        """Set the conditions and operations, or return False if there is nothing left to do."""
+        return True
+
+    def on_success(self, revision: int, results: Sequence[Any]) -> None:
+        """Called after the step was applied.
+
+        For each operation, ``results`` has the key's JSON item from before that operation.
+        """
+
+    def on_conflict(self, found: Found) -> bool:
+        """Handle the failure of a condition, and return whether to try again."""
+        return False
+
+    def on_error(self, error: Exception) -> None:
+        """Handle an error that ends this step.  By default, it stops the whole worker."""
+        raise error
+
+    def on_full_cluster(self) -> None:
+        """Called when the cluster is out of space, so that the step stores as little as it can."""
+
+    def on_end(self) -> None:
+        """Called once, whether the step has succeeded or not."""
 
 
-def _stores(changes: Sequence[dict[str, Any]]) -> bool:
-    return any("Put" in each for each in changes)
+def all_hold(conditions: Operations, found: Found) -> bool:
+    return all(holds(each, found.get(key_from_json(each["key"]))) for each in conditions)
 
 
 class RepeatableCalls(KeyCalls):
@@ -66,151 +94,142 @@ class RepeatableCalls(KeyCalls):
         return await self._run(Command(name, fields, repeatable, encode=encode))
 
 
-class Writer:
-    """Sends one transaction at a time, and collects new writes for the next transaction."""
+class Exchange:
+    """The queue of a worker's pending steps, which it sends in batched transactions.
 
-    def __init__(
-        self, calls: KeyCalls, runtime: Runtime, no_space: LapsingProblem | None = None
-    ) -> None:
-        self._calls = calls
-        self._runtime = runtime
-        self._no_space = no_space
-        self._repeatable_calls = RepeatableCalls(calls._transport, calls._limits)
-        self._waiting: dict[_Write, None] = {}
-        self._sending: Task[None] | None = None
-        self._is_closed = False
-        self._expected = 0
-        """The number of writes that were waiting when the last transaction succeeded."""
-        self._filled = Condition(runtime)
+    ``on_news`` is called when a step is added, and after each :meth:`send`.
+    """
 
-    async def write(
-        self,
-        name: str,
-        comparisons: Sequence[dict[str, Any]],
-        changes: Sequence[dict[str, Any]],
-        once: bool = False,
-    ) -> Outcome:
-        """Apply ``changes`` to the keys of one schedule if ``comparisons`` hold.
+    def __init__(self, session: JobSession, on_news: Callable[[], None]) -> None:
+        self.pending: dict[Step, None] = {}
+        self.failing_since: float | None = None
+        self._session = session
+        self._runtime = session.runtime
+        self._calls = RepeatableCalls(session.calls._transport, session.calls._limits)
+        self._on_news = on_news
 
-        The comparisons must test revisions for equality.  Normally they no longer hold once the
-        changes are applied, which makes the request safe to retry.  If they would still hold, pass
-        ``once=True`` to send an idempotency key.  Raises UringError if the request fails.
-        """
-        if self._is_closed:
-            raise Unavailable(_CLOSED)
-        own = _Write(name, comparisons, changes, once, self._runtime.future())
-        self._waiting[own] = None
-        if self._sending is None:
-            self._sending = self._runtime.start(self._send_all())
-        elif len(self._waiting) == self._expected:
-            self._filled.notify()
+    def add(self, step: Step) -> None:
+        self.pending[step] = None
+        if self._session.error is not None:
+            self._end(step)
+        self._on_news()
+
+    def abandon(self) -> None:
+        while self.pending:
+            self._end(next(iter(self.pending)))
+
+    def _end(self, step: Step) -> None:
+        if step in self.pending:  # closing the session may have ended the step already
+            del self.pending[step]
+            step.on_end()
+
+    async def send(self) -> None:
+        """Send the oldest steps in one transaction.  After a transient error, pause briefly."""
         try:
-            result = await own.result
-        finally:
-            self._waiting.pop(own, None)
-        if isinstance(result, BaseException):
-            # Copied, so each caller gets its own traceback.
-            raise copy(result) from result.__cause__
-        return result
-
-    def close(self) -> None:
-        self._is_closed = True
-        if self._sending is not None:
-            self._sending.cancel()
-        self._end(self._waiting, Unavailable(_CLOSED))
-
-    async def _send_all(self) -> None:
-        await self._runtime.sleep(0)  # let other tasks add their writes to the first batch
-        while self._waiting:
-            self._expected = 0
-            try:
-                await self._send(self._next_batch())
-            except self._runtime.Cancelled:
+            await self._send_or_free_space()
+        except UringError as error:
+            if not is_transient(error):
                 raise
-            except Exception as error:  # fail all queued writes, which would hit the same timeout
-                self._end(self._waiting, error)
-            await self._linger()
-        self._sending = None  # reset here, because asyncio marks the task as done only later
+            self._runtime.log.info("the timers wait: {error}", error=error)
+            if not self.pending:
+                self.failing_since = None
+            elif self.failing_since is None:
+                self.failing_since = self._runtime.seconds()
+            await self._runtime.sleep(RETRY_SECONDS)
+        else:
+            self.failing_since = None
+        self._on_news()
 
-    async def _linger(self) -> None:
-        """Wait briefly, so that the results of jobs that were just claimed join the next batch.
+    async def _send_or_free_space(self) -> None:
+        try:
+            await self._send(self._next_batch(may_store=True))
+        except DiskFull:
+            for step in self.pending:
+                step.on_full_cluster()
+            await self._send_in_full_cluster()
 
-        Without this wait, short jobs split into two groups that alternate, which doubles the number
-        of transactions.
-        """
-        await self._filled.until(lambda: len(self._waiting) >= self._expected, LINGER_SECONDS)
+    async def _send_in_full_cluster(self) -> None:
+        try:
+            # Above its quota, a cluster can accept results although it refuses their history.
+            await self._send(self._next_batch(may_store=True))
+        except DiskFull as error:
+            self._session.no_space.report(f"cannot start or record runs: {error}")
+            # Send the steps that only delete keys, which a full cluster still accepts.
+            await self._send(self._next_batch(may_store=False))
+            raise
 
-    def _next_batch(self) -> list[_Write]:
-        # One write per schedule, because a transaction cannot change a key twice.
-        batch: dict[str, _Write] = {}
+    def _next_batch(self, may_store: bool) -> list[Step]:
+        batch: dict[str, Step] = {}
+        reads = SHARED_CONDITIONS
         operations = 0
         characters = 0
-        for each in self._waiting:
-            operations += max(len(each.comparisons), len(each.changes))
-            characters += sum(len(it["Put"]["store"]) for it in each.changes if "Put" in it)
-            if batch and (operations > OPERATIONS_MAX or characters > CHARACTERS_MAX):
+        for step in list(self.pending):
+            if step.name in batch:
+                continue
+            if not step.plan():
+                self._end(step)
+                continue
+            if step.characters and not may_store:
+                continue
+            reads += len(step.conditions) - step.shared_conditions + len(step.reads)
+            operations += len(step.operations)
+            characters += step.characters
+            if batch and (max(reads, operations) > OPERATIONS_MAX or characters > CHARACTERS_MAX):
                 break
-            batch.setdefault(each.name, each)
+            batch[step.name] = step
         return list(batch.values())
 
-    async def _send(self, batch: list[_Write]) -> None:
-        """Send ``batch`` in one transaction, and pass the result to each write's caller.
-
-        A write that failed only because of another write in the batch stays queued for a retry.
-        """
-        distinct = {tuple(it.values()): it for write in batch for it in write.comparisons}
-        comparisons = list(distinct.values())
-        changes = [each for write in batch for each in write.changes]
-        calls = self._calls if any(each.once for each in batch) else self._repeatable_calls
+    async def _send(self, batch: Sequence[Step]) -> None:
+        if not batch:
+            return
+        conditions = list({id(it): it for step in batch for it in step.conditions}.values())
+        operations = [each for step in batch for each in step.operations]
+        calls = self._session.calls if any(step.once for step in batch) else self._calls
         try:
-            outcome = await self._transact(calls, comparisons, changes)
-        except DiskFull as error:
-            if self._no_space is not None:
-                self._no_space.report(f"cannot start or record runs: {error}")
-            self._end([each for each in batch if _stores(each.changes)] or batch, error)
-            return  # delete-only writes stay queued, because a full cluster accepts them
+            done = await calls._txn(conditions, operations, (), True, encode_trusted)
+            with parsing(done, "the result of a transaction"):
+                revision = int(done["revision"]) if done["succeeded"] else 0
+                results = done["results"]
+            found = {} if revision else await self._read_conflicts(batch, conditions)
         except UringError as error:
             if is_transient(error):
                 raise
-            if len(batch) == 1:
-                self._end(batch, error)
-                return
-            for write in batch:  # send each write alone, because only one may have been rejected
-                await self._send([write])
+            await self._isolate_refusal(batch, error)
             return
-        if self._no_space is not None and _stores(changes):
-            self._no_space.resolve()
-        if outcome.revision:
-            self._expected = len(self._waiting)
-        else:
-            batch = [each for each in batch if not outcome.holds(each.comparisons)]
-        self._end(batch, outcome)
+        if revision:
+            self._succeed(batch, revision, results)
+            return
+        # A step that failed only because of another step in the batch stays pending.
+        for step in batch:
+            if not all_hold(step.conditions, found) and not step.on_conflict(found):
+                self._end(step)
 
-    async def _transact(
-        self,
-        calls: KeyCalls,
-        comparisons: Sequence[dict[str, Any]],
-        changes: Sequence[dict[str, Any]],
-    ) -> Outcome:
-        """Run the transaction.  If a comparison fails, read the compared keys in a second request.
+    async def _isolate_refusal(self, batch: Sequence[Step], error: UringError) -> None:
+        if len(batch) == 1:
+            batch[0].on_error(error)
+            self._end(batch[0])
+            return
+        # Send each step alone, because only one of them, or their total size, may be the problem.
+        for step in batch:
+            await self._send([step])
+
+    def _succeed(self, batch: Sequence[Step], revision: int, results: Sequence[Any]) -> None:
+        start = 0
+        for step in batch:
+            end = start + len(step.operations)
+            if step.characters:
+                self._session.no_space.resolve()
+            step.on_success(revision, results[start:end])
+            self._end(step)
+            start = end
+
+    async def _read_conflicts(self, batch: Sequence[Step], conditions: Operations) -> Found:
+        """Read the keys of a failed transaction.
 
         The transaction's else branch could read those keys, but every node would have to validate
-        that branch each time, and comparisons rarely fail.
+        that branch each time, and conflicts are rare.
         """
-        done = await calls._txn(comparisons, changes, (), repeatable=True, encode=encode_trusted)
-        with parsing(done, "the result of a transaction"):
-            if done["succeeded"]:
-                asked = zip(changes, done["results"], strict=True)
-                items = [parse_item(item) for each, item in asked if item and "Get" in each]
-                return Outcome(int(done["revision"]), {item.key: item for item in items})
-        reads = [get_op(each["key"]) for each in comparisons]
-        read = await self._repeatable_calls.txn(then=reads, repeatable=True)
-        return Outcome(0, {item.key: item for item in read.results if item is not None})
-
-    def _end(self, writes: Iterable[_Write], result: Outcome | BaseException) -> None:
-        ended = list(writes)
-        for each in ended:
-            self._waiting.pop(each, None)
-        # Resolve in a second loop, because with Twisted the caller resumes inside resolve().
-        for each in ended:
-            resolve(each.result, result)
+        keys = [key_from_json(each["key"]) for each in conditions]
+        keys += [key for step in batch for key in step.reads]
+        read = await self._calls.txn(then=[get_op(key) for key in keys], repeatable=True)
+        return {item.key: item for item in read.results if item is not None}

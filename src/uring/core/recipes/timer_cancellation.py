@@ -9,12 +9,16 @@ from attrs import define, field
 
 from uring.core.recipes.timer_filters import TimerFilter
 from uring.core.recipes.timer_history import add_cancellation, keep_of
-from uring.core.recipes.timer_store import OPERATIONS_MAX, TimerStore, Versioned, get_many
+from uring.core.recipes.timer_store import (
+    CHARACTERS_MAX,
+    OPERATIONS_MAX,
+    TimerStore,
+    Versioned,
+    get_many,
+)
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull, Overloaded
 
-CHARACTERS_MAX = 1 << 18
-"""The maximum length of the keys and values in one transaction."""
 BATCH_SIZES = (OPERATIONS_MAX, 8, 1)
 """The maximum number of timers per transaction in each round; later rounds use the last size.
 

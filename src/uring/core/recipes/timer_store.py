@@ -14,6 +14,8 @@ OPERATIONS_MAX = 124
 """The maximum number of operations per transaction.  It leaves room for the operation that detects
 duplicate requests on etcd.
 """
+CHARACTERS_MAX = 1 << 18
+"""The maximum length of a transaction's keys and values, which keeps it within etcd's limit."""
 SCANNED_MAX = 1000
 """The maximum number of keys that one scan returns."""
 NAMES_PER_READ = 40

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from attrs import evolve
 
 from uring.client.errors import RETRY_SECONDS, is_transient
-from uring.client.jobs.claim import Claim, Operations
+from uring.client.jobs.batching import Operations
 from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
 from uring.client.jobs.schedules.claim_order import digest
 from uring.client.jobs.schedules.session import ScheduleSession
@@ -108,7 +108,7 @@ class ExternalSchedules(ScheduleSession):
 
     async def change(self, name: str, stored: Stored, state: State, also: Operations = ()) -> None:
         changes = [*put_state(name, state), *also]
-        await Claim(self, name, RUN + name).retry_txn(is_unchanged(name, stored.item), changes)
+        await self.writer.write_with_retries(name, is_unchanged(name, stored.item), changes)
         await self._await_change(name, stored)
 
     async def claim(

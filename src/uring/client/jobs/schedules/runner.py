@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
-from uring.client.jobs.claim import Operations
+from uring.client.jobs.batching import Operations
 from uring.client.jobs.crash_isolation import Mark
 from uring.client.jobs.execution import Execution, Progress
 from uring.client.jobs.job import STUCK_MAX, Job

@@ -6,8 +6,9 @@ from collections.abc import Awaitable, Iterable
 from typing import TYPE_CHECKING, Protocol
 
 from uring.client.context import process_name
-from uring.client.jobs.claim import BatchingSession
 from uring.client.jobs.schedules.claim_order import Order, Ranking
+from uring.client.jobs.schedules.writer import Writer
+from uring.client.jobs.session import JobSession
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.schedules.keys import LIVE, RUN, WORKER
 from uring.core.recipes.schedules.state import Offer, WorkerInfo, encode
@@ -32,11 +33,12 @@ class Participant(Protocol):
         """Interrupt the current run if its claim or its lease has been lost."""
 
 
-class ScheduleSession(BatchingSession):
+class ScheduleSession(JobSession):
     """Publishes which schedules this process offers to run, and watches other processes' offers."""
 
     def __init__(self, context: Context, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, WORKER, ttl, silent_for)
+        self.writer = Writer(self)
         self.ranking = Ranking()
         self._have_offers_changed = False
 
@@ -68,6 +70,10 @@ class ScheduleSession(BatchingSession):
             if key.startswith(WORKER):
                 self.ranking.read(key, self.keys.get(key))
                 self._have_offers_changed = True
+
+    def _on_closed(self) -> None:
+        super()._on_closed()
+        self.writer.close()
 
     async def _react_to_offers(self) -> None:
         while True:

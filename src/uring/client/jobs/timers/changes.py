@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
-from uring.client.jobs.batching import CHARACTERS_MAX
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
 from uring.client.jobs.tracing import Trace
 from uring.client.key_calls import KeyCalls
@@ -20,7 +19,7 @@ from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.client.transport.json_text import encode_trusted
 from uring.core.recipes.timer_history import add_cancellation, keep_of
-from uring.core.recipes.timer_store import OPERATIONS_MAX
+from uring.core.recipes.timer_store import CHARACTERS_MAX, OPERATIONS_MAX
 from uring.core.recipes.timers import ClaimInfo, Keys, Record
 from uring.errors import DiskFull, UringError
 from uring.utils.batching import batched

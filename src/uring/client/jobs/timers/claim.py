@@ -7,9 +7,9 @@ from functools import partial
 from typing import Any
 
 from uring.client.errors import InvalidValue
+from uring.client.jobs.batching import SHARED_CONDITIONS, Found, Step, all_hold
 from uring.client.jobs.execution import Execution, Progress
 from uring.client.jobs.timers.due_queue import Due
-from uring.client.jobs.timers.exchange import SHARED_CONDITIONS, Found, Step, all_hold
 from uring.client.jobs.timers.grants import Choice
 from uring.client.jobs.timers.isolation_mark import mark_claim
 from uring.client.jobs.timers.release import OwnRelease
@@ -175,9 +175,6 @@ class _RedundantEntry(Step):
         self.operations = _delete_entries(state, due)
         self._queue = state.selection.queue
         self._due = due
-
-    def plan(self) -> bool:
-        return True
 
     def on_conflict(self, found: Found) -> bool:
         # If the entry is unchanged, the conflict means that the run has ended.  Make the entry

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from uring.client.jobs.timers.exchange import Found, Step
+from uring.client.jobs.batching import Found, Step
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.transactions import delete_op, put_op
 from uring.core.recipes.timer_limits import Capacity

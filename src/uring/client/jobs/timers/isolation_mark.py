@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from uring.client.jobs.timers.exchange import Found, Step
+from uring.client.jobs.batching import Found, Step
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.lease_renewal import HeldLease
 from uring.client.transactions import compare, put_op

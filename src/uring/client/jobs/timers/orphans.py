@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from uring.client.errors import InvalidValue
+from uring.client.jobs.batching import Step
 from uring.client.jobs.results import Result
-from uring.client.jobs.timers.exchange import Step
 from uring.client.jobs.timers.release import EndingRemoval, Release
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
@@ -80,9 +80,6 @@ class _AbandonedSlot(Step):
             compare(state.keys.run + info.timer, "created", slot.created, "!="),
         ]
         self.operations = [delete_op(slot.key)]
-
-    def plan(self) -> bool:
-        return True
 
 
 class _Crash(Release):

@@ -11,12 +11,12 @@ from typing import Any
 from msgspec.structs import replace
 
 from uring.client.errors import InvalidValue
+from uring.client.jobs.batching import Found, Operations, Step, all_hold
 from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.execution import Execution
 from uring.client.jobs.results import Result
 from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import Due
-from uring.client.jobs.timers.exchange import Found, Operations, Step, all_hold
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
@@ -175,9 +175,6 @@ class EndingRemoval(Step):
     def __init__(self, state: WorkerState, name: str) -> None:
         self.name = name
         self.operations = [delete_op(state.keys.ending + name)]
-
-    def plan(self) -> bool:
-        return True
 
 
 class OwnRelease(Release):

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 from attrs import define, field
 
 from uring.client.data_types import DataType
+from uring.client.jobs.batching import Exchange
 from uring.client.jobs.job import Job
 from uring.client.jobs.log_filter import log_fields
 from uring.client.jobs.session import JobSession
-from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
 from uring.client.jobs.timers.unusable_timers import UnusableTimers

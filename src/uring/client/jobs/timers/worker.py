@@ -3,7 +3,7 @@
 To follow a timer, read the loop below, and then these files in order:
 
 1. ``selection.py`` chooses the timer.
-2. ``exchange.py`` sends all pending steps, such as claims and releases, in one transaction.
+2. ``../batching.py`` sends all pending steps, such as claims and releases, in one transaction.
 3. ``claim.py`` starts the job once the claim has succeeded.
 4. ``../execution.py`` calls the job, and decides its result.
 5. ``release.py`` turns the result into a step for a later iteration of the loop.
@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
 from uring.client.data_types import DataType
+from uring.client.jobs.batching import LINGER_SECONDS, Exchange
 from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.claim import Claim
 from uring.client.jobs.timers.due_queue import Due
-from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.fair_queue import FairQueue
 from uring.client.jobs.timers.full_marker import FullMarker
 from uring.client.jobs.timers.hanging_jobs import HangingJobs
@@ -45,8 +45,6 @@ from uring.utils.runtime.thread_pool import InThread, ReusedThreads
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-LINGER_SECONDS = 0.005
-"""How long a worker at full capacity waits for newly started jobs, to batch their results."""
 HOLD_SECONDS = 0.01
 """How long after a claim a job's result may be held back, to share the next claim's transaction."""
 
@@ -213,11 +211,7 @@ class TimerWorker(JobSession):
         return min(max((turn - self.clock.now_ms()) / 1000, 0.001), LOOK_SECONDS)
 
     async def _linger(self, claims: Sequence[Claim]) -> None:
-        """Wait briefly for the jobs that were just started, so their results share a transaction.
-
-        Without this wait, short jobs split into two groups that alternate, which doubles the number
-        of transactions.
-        """
+        """Wait briefly for the jobs that were just started, to batch their results."""
         await self._news.until(
             lambda: not any(each.is_running for each in reversed(claims)), LINGER_SECONDS
         )
