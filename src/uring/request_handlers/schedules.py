@@ -13,9 +13,8 @@ from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.schedules.history import history_keys
 from uring.core.recipes.schedules.keys import LIVE, STATE
-from uring.core.recipes.schedules.state import State, encode
+from uring.core.recipes.schedules.state import State, encode, unknown_schedule
 from uring.core.recipes.schedules.views import view_all, view_history
-from uring.errors import NotFound
 from uring.request_handlers.arguments import ChangingTask, Outcome, ReadingTask
 
 _PREFIX = CLIENT + LIVE.encode()
@@ -80,5 +79,5 @@ class SteerSchedule(ChangingTask, frozen=True):
 
 def _state(name: str, found: RangeResult) -> State:
     if not found.items:
-        raise NotFound(f"there is no schedule {name!r}; the first process that runs it creates it")
+        raise unknown_schedule(name)
     return State.decode(found.items[0].value)

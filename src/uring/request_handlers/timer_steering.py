@@ -5,9 +5,7 @@ from __future__ import annotations
 import time
 
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import read, write
-from uring.core.keyspace.commands import Compare, DeleteRange, Put, Txn
-from uring.core.keyspace.records import CLIENT
+from uring.core.engine.requests import read
 from uring.core.recipes.timer_cancellation import Cancellation
 from uring.core.recipes.timer_filters import TimerFilter, TimerSearch, TimerState
 from uring.core.recipes.timer_store import SCANNED_MAX
@@ -28,11 +26,8 @@ class PauseTimers(ChangingTask, frozen=True):
     async def run(self, engine: Engine) -> Outcome:
         keys = writable(engine, self.name)
         await require_set(engine, self.name)
-        key = CLIENT + keys.paused.encode()
         pause = Pause(since=int(time.time() * 1000), by=self.caller)
-        await write(
-            engine, Txn((Compare(key, "mod", "=", 0),), (Put(key, pause.encode().encode()),))
-        )
+        await EngineStore(engine).commit({keys.paused: 0}, {keys.paused: pause.encode()})
         (workers,) = await read(engine, prefix_range(keys.worker))
         return 200, {"ignored_by": ignoring_pause(workers.items)}, None
 
@@ -43,7 +38,7 @@ class ResumeTimers(ChangingTask, frozen=True):
     async def run(self, engine: Engine) -> Outcome:
         keys = writable(engine, self.name)
         await require_set(engine, self.name)
-        await write(engine, Txn((), (DeleteRange(CLIENT + keys.paused.encode()),)))
+        await EngineStore(engine).commit({}, {keys.paused: None})
         return 200, {"name": self.name}, None
 
 

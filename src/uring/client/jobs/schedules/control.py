@@ -11,8 +11,8 @@ from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.core.recipes.retry_and_crash_rules import outcome_of
 from uring.core.recipes.schedules.history import all_keys, history_keys, past_attempts
 from uring.core.recipes.schedules.keys import RUN, STATE
-from uring.core.recipes.schedules.state import State, encode
-from uring.errors import Conflict, NotFound
+from uring.core.recipes.schedules.state import State, encode, unknown_schedule
+from uring.errors import Conflict
 
 
 async def history(calls: KeyCalls, name: str) -> list[PastRun]:
@@ -36,19 +36,6 @@ async def history(calls: KeyCalls, name: str) -> list[PastRun]:
     ]
 
 
-async def pause(calls: KeyCalls, name: str) -> None:
-    await _change(calls, name, State.pause)
-
-
-async def resume(calls: KeyCalls, name: str, now: int) -> None:
-    await _change(calls, name, lambda state: state.resume(now))
-
-
-async def trigger(calls: KeyCalls, name: str, now: int) -> None:
-    """Request an extra run unless one is pending.  Raise NotFound for an unknown schedule."""
-    await _change(calls, name, lambda state: state.trigger(now))
-
-
 async def remove(calls: KeyCalls, name: str) -> None:
     deletes = [delete_op(key) for key in all_keys(name)]
     done = await calls.txn([compare(RUN + name, "created", 0)], deletes)
@@ -57,7 +44,8 @@ async def remove(calls: KeyCalls, name: str) -> None:
     _existing(name, done.results[0])
 
 
-async def _change(calls: KeyCalls, name: str, change: Callable[[State], State]) -> None:
+async def update(calls: KeyCalls, name: str, change: Callable[[State], State]) -> None:
+    """Apply ``change`` to the schedule's state.  Raise NotFound for an unknown schedule."""
     key = STATE + name
     tries = calls._tries(f"the schedule {name!r}")
     item = await next(tries).get(key, detail=True)
@@ -72,5 +60,5 @@ async def _change(calls: KeyCalls, name: str, change: Callable[[State], State]) 
 
 def _existing(name: str, item: Item | None) -> Item:
     if item is None:
-        raise NotFound(f"there is no schedule {name!r}; the first process that runs it creates it")
+        raise unknown_schedule(name)
     return item

@@ -151,23 +151,23 @@ class Schedule(Service):
 
         Raises NotFound if the schedule does not exist.
         """
-        await self._steer(partial(control.pause, self._context.calls, self.name))
+        await self._steer(partial(control.update, self._context.calls, self.name, State.pause))
 
     async def resume(self) -> None:
         """Resume a paused schedule, skipping the runs that were due during the pause.
 
         Raises NotFound if the schedule does not exist.
         """
-        now = now_ms(self._context)
-        await self._steer(partial(control.resume, self._context.calls, self.name, now))
+        resume = partial(State.resume, now=now_ms(self._context))
+        await self._steer(partial(control.update, self._context.calls, self.name, resume))
 
     async def trigger(self) -> None:
         """Request an extra run now, even if the schedule is paused.
 
         Raises NotFound if the schedule does not exist.
         """
-        now = now_ms(self._context)
-        await self._steer(partial(control.trigger, self._context.calls, self.name, now))
+        trigger = partial(State.trigger, now=now_ms(self._context))
+        await self._steer(partial(control.update, self._context.calls, self.name, trigger))
 
     async def remove(self) -> None:
         """Delete the schedule's state and history.

@@ -102,8 +102,8 @@ class TimerChange:
 
 
 @frozen
-class TimerRetry(TimerChange):
-    now: int = 0
+class TimerUpdate(TimerChange):
+    """A change that derives the timer's new record from the old one, in :meth:`applied_to`."""
 
     @property
     def is_cancellation(self) -> bool:
@@ -111,6 +111,11 @@ class TimerRetry(TimerChange):
 
     def overwrites(self, old: Record | None) -> bool:
         return False
+
+
+@frozen
+class TimerRetry(TimerUpdate):
+    now: int = 0
 
     def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
         return old if old is None or claim is not None else old.retry(self.now)

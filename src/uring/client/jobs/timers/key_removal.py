@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from uring.client.errors import InvalidValue
 from uring.client.jobs.time_arguments import now_ms
-from uring.client.jobs.timers.changes import BULK_BATCH, TimerChange, change_timers
+from uring.client.jobs.timers.changes import BULK_BATCH, TimerUpdate, change_timers
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
@@ -22,19 +22,12 @@ if TYPE_CHECKING:
 
 
 @frozen
-class _KeyRemoval(TimerChange):
+class _KeyRemoval(TimerUpdate):
     """A change that removes a timer's concurrency key.
 
     A running timer keeps its concurrency slot until the run ends.  Only then is the timer added to
     the index of due times.
     """
-
-    @property
-    def is_cancellation(self) -> bool:
-        return False
-
-    def overwrites(self, old: Record | None) -> bool:
-        return False
 
     def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
         return old and replace(old, concurrency_key=None)

@@ -18,6 +18,7 @@ from uring.core.recipes.errors import InvalidValue
 from uring.core.recipes.retry_and_crash_rules import crash_pause, retry_pause
 from uring.core.recipes.schedules.keys import HISTORY, STATE
 from uring.core.recipes.stored_json import HasValue, decode
+from uring.errors import NotFound
 
 FORMER_MAX = 20
 """The maximum number of previous timetables that a schedule keeps.
@@ -234,6 +235,10 @@ class State:
                 return due
             time = max(time, end)
         return self.timetable.after(time)
+
+
+def unknown_schedule(name: str) -> NotFound:
+    return NotFound(f"there is no schedule {name!r}; the first process that runs it creates it")
 
 
 class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
