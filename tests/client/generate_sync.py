@@ -30,7 +30,7 @@ CLASSES = (
     "uring.client.groups.Member",
     "uring.client.groups.Group",
     "uring.client.jobs.run.Run",
-    "uring.client.jobs.timers.timer_run.TimerRun",
+    "uring.client.jobs.run.TimerRun",
     "uring.client.jobs.schedules.schedule.Schedule",
     "uring.client.jobs.timers.timers.Timers",
     "uring.client.rate_limits.rate_limit.RateLimit",

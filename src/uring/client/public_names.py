@@ -13,10 +13,10 @@ from uring.client.jobs.past_run import PastRun as PastRun
 from uring.client.jobs.retry_options import GiveUp as GiveUp
 from uring.client.jobs.retry_options import Snooze as Snooze
 from uring.client.jobs.run import Run as Run
+from uring.client.jobs.run import TimerRun as TimerRun
 from uring.client.jobs.schedules.schedule import Schedule as Schedule
 from uring.client.jobs.timers.records import Timer as Timer
 from uring.client.jobs.timers.records import TimerArguments as TimerArguments
-from uring.client.jobs.timers.timer_run import TimerRun as TimerRun
 from uring.client.jobs.timers.timers import Timers as Timers
 from uring.client.live_settings import Settings as Settings
 from uring.client.locks.elections import Election as Election

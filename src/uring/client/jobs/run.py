@@ -1,18 +1,22 @@
-"""The Run class, which represents one attempt to run a scheduled job or timer."""
+"""The Run and TimerRun classes, which represent one attempt to run a scheduled job or timer."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias
+from functools import partial
+from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, Protocol, TypeAlias
 
 from attrs import define, field
 
+from uring.client.data_types import UNTYPED, DataType
+from uring.client.errors import InvalidValue
 from uring.client.fencing import FencedKey
 from uring.client.jobs.log_filter import log_fields
 from uring.client.key_calls import KeyCalls
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import TxnResult
+from uring.client.values import Data
 from uring.utils.runtime.base import Condition, Runtime
 from uring.utils.runtime.thread_pool import InThread
 
@@ -157,3 +161,27 @@ class Run(FencedKey):
             super()._lose(reason)
             if self._execution is not None:
                 self._execution.on_loss()
+
+
+class TimerRun(Run, Generic[Data]):
+    """The :class:`Run` of a timer.
+
+    Annotate a job's argument as ``TimerRun[T]``, where ``T`` is the ``data_type`` of the timer set.
+    """
+
+    timer: str
+    """The name of the timer."""
+    data: Data
+    """The ``data`` with which the timer was set."""
+    _data_type: DataType = UNTYPED
+
+    def _prepare(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+        try:
+            self.data = self._data_type.from_json(self.data)
+        except InvalidValue as error:
+            return partial(_fail, error)  # raise it later, inside the hooks that report failures
+        return function
+
+
+def _fail(error: InvalidValue, run: object) -> NoReturn:
+    raise error

@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from uring.client.jobs.backoff import Backoff
     from uring.client.jobs.past_run import PastRun
     from uring.client.jobs.run import Run as CoreRun
+    from uring.client.jobs.run import TimerRun as CoreTimerRun
     from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
     from uring.client.jobs.timers.filters import KeyFilter
     from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
-    from uring.client.jobs.timers.timer_run import TimerRun as CoreTimerRun
     from uring.client.jobs.timers.timers import Timers as CoreTimers
     from uring.client.live_settings import Settings as CoreSettings
     from uring.client.locks.elections import Election as CoreElection
@@ -1009,7 +1009,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
         return self._core.concurrency_key
 
 
-class TimerRun(Run, Generic[Data], core="uring.client.jobs.timers.timer_run.TimerRun"):
+class TimerRun(Run, Generic[Data], core="uring.client.jobs.run.TimerRun"):
     """The :class:`Run` of a timer.
 
     Annotate a job's argument as ``TimerRun[T]``, where ``T`` is the ``data_type`` of the timer set.

@@ -15,11 +15,10 @@ from uring.client import PastRun
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
 from uring.client.health import Health
-from uring.client.jobs.run import Run
+from uring.client.jobs.run import Run, TimerRun
 from uring.client.jobs.timers.filters import KeyFilter
 from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
-from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.jobs.timers.timers import Timers
 from uring.client.locks.lock import Lock
 from uring.client.values import Data

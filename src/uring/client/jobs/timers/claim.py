@@ -6,21 +6,23 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import SHARED_CONDITIONS, Found, Step, all_hold
 from uring.client.jobs.execution import Execution, Progress
+from uring.client.jobs.run import TimerRun
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.grants import Choice
-from uring.client.jobs.timers.isolation_mark import mark_claim
 from uring.client.jobs.timers.release import OwnRelease
 from uring.client.jobs.timers.state import WorkerState
-from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item, parse_item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.core.recipes.due_times import is_known_zone
 from uring.core.recipes.keyed_timers import SlotInfo
 from uring.core.recipes.timers import ClaimInfo
+from uring.utils.runtime.base import Condition
 
 
 class Claim(Step):
@@ -157,7 +159,57 @@ class Claim(Step):
             run._lose("its lease expired or was revoked")
         else:
             self._unused_grant = None
-        execution.start(partial(mark_claim, state, self.name, info, token, lease))
+        execution.start(partial(_mark_claim, state, self.name, info, token, lease))
+
+
+async def _mark_claim(
+    state: WorkerState, name: str, info: ClaimInfo, token: int, lease: HeldLease, is_alone: bool
+) -> None:
+    """Store in a timer's claim whether its job runs alone, so that a crash can be blamed on it.
+
+    Give up if the claim or the lease is lost.
+    """
+    step = _Mark(state, name, replace(info, is_alone=is_alone).encode(), token, lease)
+    state.exchange.add(step)
+    await step.changed.until(lambda: step.has_ended)
+
+
+class _Mark(Step):
+    """The step that rewrites a claim to say whether its job is running alone.
+
+    The step compares the claim's revision, so a delayed duplicate request cannot undo a later
+    update.
+    """
+
+    def __init__(
+        self, state: WorkerState, name: str, value: str, token: int, lease: HeldLease
+    ) -> None:
+        self.name = name
+        self.characters = len(value)
+        self.has_ended = False
+        self.changed = Condition(state.context.runtime)
+        self._session = state.session
+        self._key = state.keys.run + name
+        self._value = value
+        self._token = token
+        self._revision = token
+        self._lease = lease
+
+    def plan(self) -> bool:
+        self.conditions = [compare(self._key, "revision", self._revision)]
+        self.operations = [put_op(self._key, self._value)]
+        return self._lease is self._session.lease
+
+    def on_conflict(self, found: Found) -> bool:
+        claim = found.get(self._key)
+        if claim is None or claim.created != self._token or claim.value == self._value:
+            return False
+        self._revision = claim.revision
+        return True
+
+    def on_end(self) -> None:
+        self.has_ended = True
+        self.changed.notify()
 
 
 class _RedundantEntry(Step):

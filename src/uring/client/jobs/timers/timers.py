@@ -24,6 +24,7 @@ from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
+from uring.client.jobs.run import TimerRun
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import (
@@ -49,7 +50,6 @@ from uring.client.jobs.timers.records import (
     make_record,
 )
 from uring.client.jobs.timers.store import ClientStore
-from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.jobs.tracing import current_trace
 from uring.client.key_calls import KeyCalls
