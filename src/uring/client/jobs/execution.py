@@ -77,7 +77,7 @@ class Execution:
         """When the attempt began, or when its database last answered during the preparation."""
         self.has_ended = False
         self.is_skipped = False
-        """Whether an integration has found that the run is a duplicate, or was cancelled."""
+        """Whether the history shows the attempt as skipped, because the job did not take effect."""
         self.is_duplicate = False
         """Whether the job was not called, because an earlier attempt of the run had committed."""
         self.is_disconnected = False
@@ -352,7 +352,7 @@ class Execution:
 
     def _deliver(self, result: Result) -> None:
         if self.spans is not None:
-            self.spans.end("snoozed" if result.is_snoozed else result.outcome)
+            self.spans.end("snoozed" if result.resumes_later else result.outcome)
         if self.is_disconnected and not result.is_blocked:
             result = result._replace(disconnects=self._progress.disconnects + 1)
         elif result.is_blocked and self._progress.disconnects:  # the job was not even called

@@ -23,14 +23,14 @@ class Result(NamedTuple):
     is_blocked: bool = False
     """Whether the job could not be called, for example because its database is down."""
     is_skipped: bool = False
-    """Whether the job had nothing to do, because its run was a duplicate or was cancelled."""
+    """Whether the history shows the attempt as skipped, because the job did not take effect."""
     is_duplicate: bool = False
     """Whether the job was not called, because an earlier attempt of the run had committed."""
     disconnects: int = 0
     """The number of consecutive attempts, up to this one, that lost their database connection."""
 
     @property
-    def is_snoozed(self) -> bool:
+    def resumes_later(self) -> bool:
         """Whether the same attempt restarts later, because it was snoozed or blocked."""
         return self.error is None and self.retry_in is not None
 

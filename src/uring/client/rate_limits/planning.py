@@ -1,6 +1,6 @@
 """Decides which of a client's waiting callers get a slot, and which cannot get one in time.
 
-A *slot* is the time at which the rate limit allows a call.
+A *time slot* is the time at which the rate limit allows a call.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ BACKDATE_SECONDS_MAX = 0.1
 retried."""
 
 
-class Slot(NamedTuple):
+class TimeSlot(NamedTuple):
     """A reservation for one call, which has been counted against the rate limit."""
 
     call: Call
@@ -41,7 +41,7 @@ class Waiter:
     changed: Condition
     expected: float = -math.inf
     """The estimated time at which the rate limit will allow this call."""
-    slot: Slot | None = None
+    slot: TimeSlot | None = None
     error: BaseException | None = None
     has_left: bool = False
 
@@ -57,7 +57,7 @@ class Waiter:
 class Plan(NamedTuple):
     """The slots that one transaction reserves, and the rate limit's resulting state."""
 
-    slots: dict[Waiter, Slot]
+    slots: dict[Waiter, TimeSlot]
     state: State
     now: Now
     retry_at: float
@@ -68,7 +68,7 @@ class Round(NamedTuple):
     """The input for one transaction: the callers that need a slot, and the slots to refund."""
 
     waiters: Sequence[Waiter]
-    unused: Sequence[Slot]
+    unused: Sequence[TimeSlot]
     began: float
     last_due: float
     """The time of the last slot that this client has reserved."""
@@ -82,7 +82,7 @@ class Round(NamedTuple):
         # A refund frees only the time from now on, so a backdated slot would gain nothing.
         backdate_max = 0 if self.unused else BACKDATE_SECONDS_MAX
         earliest = now.wall - min(now.monotonic - self.began, backdate_max)
-        slots: dict[Waiter, Slot] = {}
+        slots: dict[Waiter, TimeSlot] = {}
         retry_at = math.inf
         for waiter in (each for each in self.waiters if each.needs_slot):
             state = state.at_rate(now.wall, waiter.call.interval)
@@ -99,7 +99,7 @@ class Round(NamedTuple):
                 break
             state = reserved
             is_delayed = time > now.wall + ROUNDING_SECONDS
-            slots[waiter] = Slot(waiter.call, time, now.to_monotonic(time), is_delayed)
+            slots[waiter] = TimeSlot(waiter.call, time, now.to_monotonic(time), is_delayed)
         return state, Plan(slots, state, now, now.to_monotonic(retry_at))
 
     def forecast(self, plan: Plan) -> list[Waiter]:

@@ -1,8 +1,8 @@
 """Queues the callers in one client that are waiting for a rate limit.
 
-A caller's *slot*, the time at which its call is allowed, is reserved in the cluster only shortly
-before that time.  Until then, the caller waits in this local queue, which it can leave at no cost.
-An unused slot goes to the next caller, or is refunded.
+A caller's *time slot*, the time at which its call is allowed, is reserved in the cluster only
+shortly before that time.  Until then, the caller waits in this local queue, which it can leave at
+no cost.  An unused slot goes to the next caller, or is refunded.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from copy import copy
 from typing import TYPE_CHECKING
 
 from uring.client.rate_limits.errors import RETRY_SECONDS_MAX, RateLimited
-from uring.client.rate_limits.planning import Plan, Round, Slot, Waiter
+from uring.client.rate_limits.planning import Plan, Round, TimeSlot, Waiter
 from uring.client.rate_limits.storage import Storage
 from uring.core.recipes.rate_limits import ROUNDING_SECONDS, Call, State
 from uring.utils.runtime.base import Condition
@@ -45,7 +45,7 @@ class Queue:
         self._storage = Storage.of(context)
         self._name = name
         self._waiters: dict[Waiter, None] = {}
-        self._unused: list[Slot] = []
+        self._unused: list[TimeSlot] = []
         self._returned = State()
         """A local limiter state on the monotonic clock, which spaces out returns from acquire()."""
         self._last_due = -math.inf
@@ -64,7 +64,7 @@ class Queue:
 
     # -- in the caller's task --------------------------------------------------------------------
 
-    async def acquire(self, call: Call, wait: float) -> Slot:
+    async def acquire(self, call: Call, wait: float) -> TimeSlot:
         """Wait until the limit allows ``call``, and return its slot.
 
         Raises RateLimited if that would take more than ``wait`` seconds.
@@ -90,13 +90,13 @@ class Queue:
         self._leave(waiter)
         return slot
 
-    def refund(self, slot: Slot) -> None:
+    def refund(self, slot: TimeSlot) -> None:
         """Take back a slot that :meth:`acquire` has returned, but that was not used."""
         self._returned = self._returned.refund(self._runtime.seconds(), slot.call, slot.due)
         self._unused.append(slot)
         self._request_round()
 
-    async def _until_due(self, waiter: Waiter) -> Slot:
+    async def _until_due(self, waiter: Waiter) -> TimeSlot:
         self._request_round()
         while waiter.error is None:
             if waiter.slot is None:
@@ -134,14 +134,14 @@ class Queue:
         if not self._waiters:
             self._changed.notify()
 
-    def _pass_on(self, slot: Slot) -> None:
+    def _pass_on(self, slot: TimeSlot) -> None:
         """Give an unused ``slot`` to the next caller, and move each later caller up by one slot.
 
         The slot that is left over is refunded.  It should be the latest one, because only the
         latest reservation can be refunded in full.
         """
         now = self._runtime.seconds()
-        spare: Slot | None = slot._replace(is_delayed=True)
+        spare: TimeSlot | None = slot._replace(is_delayed=True)
         moved = []
         for waiter in self._waiters if now < slot.due + JITTER_SECONDS else ():
             if spare is None:

@@ -18,7 +18,7 @@ from uring.client.argument_checks import (
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.rate_limits.errors import REFILL_SECONDS_MAX
 from uring.client.rate_limits.errors import RateLimited as RateLimited
-from uring.client.rate_limits.planning import Slot
+from uring.client.rate_limits.planning import TimeSlot
 from uring.client.rate_limits.queue import Queue
 from uring.client.rate_limits.storage import Now, Storage
 from uring.core.recipes.rate_limits import POSTPONE_SECONDS, PREFIX, Call, State
@@ -73,11 +73,11 @@ class RateLimit:
         await self._acquire(cost, math.inf if wait is None else wait)
         granted.add(self.name)
 
-    async def _acquire(self, cost: int, wait: float) -> Slot:
+    async def _acquire(self, cost: int, wait: float) -> TimeSlot:
         call = Call(cost, self._burst, self._interval)
         return await Queue.of(self._context, self.name).acquire(call, wait)
 
-    def _refund(self, slot: Slot) -> None:
+    def _refund(self, slot: TimeSlot) -> None:
         """Return the capacity of a granted ``slot`` to the limit, because the call was not made."""
         Queue.of(self._context, self.name).refund(slot)
 

@@ -1,6 +1,6 @@
 """The state and rules of a rate limit, based on the generic cell rate algorithm (GCRA).
 
-Times are in seconds since the Unix epoch.  A *slot* is the time at which a call is allowed to
+Times are in seconds since the Unix epoch.  A *time slot* is the time at which a call is allowed to
 happen.  A slot can be reserved only a short time in advance (the *horizon*), so a process that dies
 wastes few slots.
 

@@ -364,7 +364,7 @@ class Runner:
                 lambda it: counted(it).interrupt(), lambda _: writes, needs_lease=True
             )
             return
-        if result.is_snoozed:
+        if result.resumes_later:
             change = State.postpone if result.is_blocked else State.snooze
             pause = no_crash if result.is_blocked else replace(no_crash, crashes=0)
             writes = [*self._put_crashes(pause)]

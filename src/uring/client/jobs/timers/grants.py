@@ -22,7 +22,7 @@ from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX
 from uring.client.problems import LapsingProblem
-from uring.client.rate_limits.planning import Slot
+from uring.client.rate_limits.planning import TimeSlot
 from uring.client.rate_limits.queue import LATE_SECONDS
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
@@ -45,11 +45,11 @@ EXHAUSTED_SECONDS = 0.5
 
 class Grant(NamedTuple):
     limit: RateLimit
-    slot: Slot
+    time_slot: TimeSlot
     expires: float
 
     def refund(self) -> None:
-        self.limit._refund(self.slot)
+        self.limit._refund(self.time_slot)
 
 
 class Choice(NamedTuple):
@@ -203,21 +203,21 @@ class Grants(ABC):
                 self._on_unusable(requests)
             await self._runtime.sleep(RETRY_SECONDS)
             return
-        if grant.slot.is_delayed:
+        if grant.time_slot.is_delayed:
             requests.note_wait(asked_at, self._runtime.seconds())
         self._grants.append(grant)
 
     async def _acquire(self, limit: RateLimit, wait: float) -> Grant:
         """Return a grant, or raise RateLimited.  A UringError is reported before it is raised."""
         try:
-            slot = await limit._acquire(1, wait)
+            time_slot = await limit._acquire(1, wait)
         except UringError as error:
             self._failing = limit.name
             self._outage.report(f"cannot be used: {error}", is_certain=is_unusable(error))
             raise
         if limit.name == self._failing:
             self._outage.resolve()
-        return Grant(limit, slot, self._runtime.seconds() + LATE_SECONDS)
+        return Grant(limit, time_slot, self._runtime.seconds() + LATE_SECONDS)
 
 
 def is_unusable(error: UringError) -> bool:

@@ -197,9 +197,9 @@ class OwnRelease(Release):
 
     def queue_result(self, begun: Record, result: Result) -> None:
         self._change = partial(_after, begun, result, self._state.session.clock.now_ms())
-        if not result.is_snoozed:
+        if not result.resumes_later:
             self._ended = begun, result
-        if not (result.is_snoozed or result.is_interrupted):
+        if not (result.resumes_later or result.is_interrupted):
             self._ending = "succeeded" if result.error is None else "failed"
         self.queue()
 
@@ -233,7 +233,7 @@ def _after(begun: Record, result: Result, now: int, current: Record) -> Record |
         new = begun.interrupt(retry_at)
     elif result.is_blocked:
         new = begun.postpone(retry_at)
-    elif result.is_snoozed:
+    elif result.resumes_later:
         new = begun.snooze(retry_at)
     elif result.is_duplicate and begun.is_requested:
         new = begun.another_run(now)
