@@ -46,7 +46,6 @@ if TYPE_CHECKING:
     from uring.client.jobs import time_travel
     from uring.client.jobs.background import BackgroundWorker
     from uring.client.jobs.backoff import DELAY_SECONDS_MAX, Backoff
-    from uring.client.jobs.batching import CHARACTERS_MAX
     from uring.client.jobs.clock import JobClock
     from uring.client.jobs.error_text import describe_error
     from uring.client.jobs.lifecycle import Service, Waiter
@@ -117,7 +116,6 @@ _MODULES = {
     "jobs": ("time_travel",),
     "jobs.background": ("BackgroundWorker",),
     "jobs.backoff": ("Backoff", "DELAY_SECONDS_MAX"),
-    "jobs.batching": ("CHARACTERS_MAX",),
     "jobs.clock": ("JobClock",),
     "jobs.error_text": ("describe_error",),
     "jobs.lifecycle": ("Service", "Waiter"),

@@ -15,7 +15,6 @@ import msgspec
 
 from uring.client import Item, compare, delete_op, get_op, put_op
 from uring.client.internal import (
-    CHARACTERS_MAX,
     Changed,
     KeyCalls,
     TimerChange,
@@ -29,7 +28,7 @@ from uring.client.internal import (
 )
 from uring.core.recipes.assignments import Keys
 from uring.core.recipes.due_times import Timetable
-from uring.core.recipes.timer_store import OPERATIONS_MAX
+from uring.core.recipes.timer_store import CHARACTERS_MAX, OPERATIONS_MAX
 from uring.core.recipes.timers import Record
 from uring.integrations.sql.backend import quoted
 from uring.integrations.sql.item_backend import outbox_name
