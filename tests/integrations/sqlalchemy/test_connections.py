@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from sqlalchemy import StaticPool, event, make_url, text
-from sqlalchemy.exc import DataError, OperationalError
+from sqlalchemy.exc import DataError, InternalError, OperationalError
 from sqlalchemy.orm import sessionmaker
 
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
@@ -15,6 +15,8 @@ from tests.selection import slow
 from tests.support.waiting import wait_until
 from uring.integrations.sql import backend, deadlines
 from uring.integrations.sqlalchemy import Database
+
+SERVER = text("SELECT pg_backend_pid()")
 
 
 class ConnectionsTestCase(OutboxTestCase):
@@ -142,13 +144,13 @@ class PostgresTests(OpenTransactionTests):
         engine = self.new_engine(self.url, pool_pre_ping=True)
         self.use(engine)
         with engine.connect() as connection:
-            server = connection.scalar(text("SELECT pg_backend_pid()"))
+            server = connection.scalar(SERVER)
         os.kill(server, signal.SIGSTOP)
         self.addCleanup(os.kill, server, signal.SIGCONT)
         with mock.patch.object(backend.Connection, "statement_seconds", 2):
             self.assertEqual(self.database.backlog().size, 0)
 
-    def test_claim_selects_its_rows_once_although_the_statistics_show_an_empty_outbox(self):
+    def test_reservation_selects_its_rows_once_although_the_statistics_show_an_empty_outbox(self):
         timers = {str(number): {"after": 60} for number in range(100)}
         self.sql("ALTER TABLE uring_outbox SET (autovacuum_enabled = off)")
         self.leave_behind(self.timers.set_many, timers)
@@ -178,3 +180,30 @@ class PostgresTests(OpenTransactionTests):
         if not child:
             os._exit(engine.pool.checkedin())
         self.assertEqual((os.waitpid(child, 0)[1], engine.pool.checkedin()), (0, 1))
+
+    def test_connection_whose_commit_is_refused_as_read_only_leaves_the_pool(self):
+        engine = self.use_pool_of_one()
+        self.sql(
+            "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql "
+            "AS 'BEGIN RAISE read_only_sql_transaction; END'"
+        )
+        self.sql(
+            "CREATE CONSTRAINT TRIGGER refuse AFTER UPDATE ON uring_outbox "
+            "INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION refuse()"
+        )
+        self.leave_behind(self.timers.set, "a", after=60)
+        with engine.connect() as connection:
+            demoted = connection.scalar(SERVER)
+        self.assertRaises(InternalError, self.timers.cancel, None, "a")
+        with engine.connect() as connection:
+            self.assertNotEqual(connection.scalar(SERVER), demoted)
+
+    def test_failed_rollback_does_not_take_another_connection_from_the_pool(self):
+        engine = self.use_pool_of_one()
+        detached = []
+        event.listen(engine, "detach", lambda *given: detached.append(given))
+        with self.assertRaises(ZeroDivisionError), self.database._core.backend.connect() as own:
+            [(server,)] = own.execute(SERVER.text)
+            self.sql(f"SELECT pg_terminate_backend({server}, 60000)")
+            raise ZeroDivisionError
+        self.assertEqual(detached, [])

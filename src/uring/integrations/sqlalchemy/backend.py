@@ -73,6 +73,7 @@ class SessionConnection(Connection):
         self.bind = bind or bind_of(session)
         self._session = session
         self._is_of_job = is_of_job
+        self._used: SQLAlchemyConnection | None = None
         self.vendor = self.bind.dialect.name
         if self.vendor not in VENDORS:
             raise InvalidRequestError(f"uring needs PostgreSQL or SQLite, not {self.vendor}")
@@ -96,7 +97,8 @@ class SessionConnection(Connection):
 
     def _connection(self) -> SQLAlchemyConnection:
         with checking_out(self):
-            return self._session.connection(bind_arguments={"bind": self.bind})
+            self._used = self._session.connection(bind_arguments={"bind": self.bind})
+        return self._used
 
     @contextmanager
     def atomic(self) -> Iterator[None]:
@@ -145,7 +147,10 @@ class SessionConnection(Connection):
                 ending.enter_context(self.own_statement(driver))
 
     def retire(self) -> None:
-        self._connection().detach()
+        # Do not ask the session.  After a failed commit it refuses, and after a failed rollback it
+        # takes another connection from the pool.
+        if self._used is not None:
+            self._used.detach()
 
     def on_commit(self, hook: Callable[[], object]) -> None:
         CommitHooks.add(self._session, hook, hook)
