@@ -75,8 +75,7 @@ class DjangoConnection(Connection):
 
     @contextmanager
     def atomic(self) -> Iterator[None]:
-        with without_root_spans(context.tracers):
-            driver = self.driver()
+        driver = self.driver()
         is_outermost = not self._connection.in_atomic_block
         with ExitStack() as ending, ExitStack() as block:
             with self.own_statement(driver):
@@ -116,14 +115,18 @@ class DjangoConnection(Connection):
         transaction.on_commit(call, self._using, robust=True)
 
     def driver(self) -> Any:
-        if self.is_open or self.vendor == "sqlite":
+        if self.is_open:
             self._connection.ensure_connection()
         else:
-            self._connect()
+            with without_root_spans(context.tracers):
+                self._connect()
         return self._connection.connection
 
     def _connect(self) -> None:
         """Connect with deadlines for the pool's check, and for Django's first statements."""
+        if self.vendor == "sqlite":
+            self._connection.ensure_connection()
+            return
         pool: Any = getattr(self._connection, "pool", None)
         check = getattr(pool, "_check", None)
         if check is not None and not isinstance(check, BoundedCheck):
@@ -189,7 +192,7 @@ class DjangoBackend(Backend):
 
     @contextmanager
     def connect(self) -> Iterator[Connection]:
-        with delaying_forks(), without_root_spans(context.tracers):
+        with delaying_forks():
             yield DjangoConnection(self.using)
 
     def prepare_thread(self) -> None:

@@ -68,25 +68,27 @@ class Connection(ABC):
 
     @contextmanager
     def own_statement(self, driver: Any = None, *, is_commit: bool = False) -> Iterator[None]:
-        """Give one of uring's own statements a deadline, and keep it from starting a trace.
+        """Give one of uring's own statements a deadline, and keep it from starting a trace."""
+        with without_root_spans(self.context.tracers), self._deadline(driver, is_commit=is_commit):
+            yield
 
-        A commit gets twice the time, because it can wait for triggers and for a standby.
-        """
-        with without_root_spans(self.context.tracers):
-            if self.vendor == "sqlite" or self._lock_seconds == math.inf:
+    @contextmanager
+    def _deadline(self, driver: Any, *, is_commit: bool = False) -> Iterator[None]:
+        if self.vendor == "sqlite" or self._lock_seconds == math.inf:
+            yield
+            return
+        driver = driver or self.driver()
+        # A commit gets twice the time, because it can wait for triggers and for a standby.
+        seconds = self.statement_seconds * (2 if is_commit else 1) + self._lock_seconds
+        try:
+            with deadline(self.context.runtime, driver, seconds):
                 yield
-                return
-            driver = driver or self.driver()
-            seconds = self.statement_seconds * (2 if is_commit else 1) + self._lock_seconds
-            try:
-                with deadline(self.context.runtime, driver, seconds):
-                    yield
-            except Exception as error:
-                # After a failover, old connections are dead, or lead to a demoted server.
-                if is_closed(driver) or is_read_only(error):
-                    with suppress(Exception):
-                        self.retire()
-                raise
+        except Exception as error:
+            # After a failover, old connections are dead, or lead to a demoted server.
+            if is_closed(driver) or is_read_only(error):
+                with suppress(Exception):
+                    self.retire()
+            raise
 
     def has_failed_before(self, error: Exception) -> bool:
         """Return whether a statement was refused because of an earlier error in its transaction."""
@@ -123,7 +125,7 @@ class Connection(ABC):
 
     @abstractmethod
     def driver(self) -> Any:
-        """Return the database driver's own connection object, connecting first if necessary."""
+        """Return the database driver's own connection.  Connecting, if needed, starts no trace."""
 
     @abstractmethod
     def discard(self) -> None:

@@ -92,8 +92,10 @@ class SessionConnection(Connection):
         return self._run(statement, parameters).rowcount
 
     def _run(self, statement: str, parameters: dict[str, object]) -> CursorResult[Any]:
-        with self.own_statement():
-            return self._connection().execute(text(statement), parameters)
+        with without_root_spans(self.context.tracers):
+            connection = self._connection()
+            with self._deadline(self._driver_of(connection)):
+                return connection.execute(text(statement), parameters)
 
     def _connection(self) -> SQLAlchemyConnection:
         with checking_out(self):
@@ -102,8 +104,7 @@ class SessionConnection(Connection):
 
     @contextmanager
     def atomic(self) -> Iterator[None]:
-        with without_root_spans(self.context.tracers):
-            driver = self.driver()
+        driver = self.driver()
         if self.vendor == "sqlite":
             # The sqlite3 driver begins transactions lazily.  Without an explicit BEGIN, the
             # savepoint would be the outermost transaction, and releasing it would commit.
@@ -159,8 +160,12 @@ class SessionConnection(Connection):
         self._session.flush()
 
     def driver(self) -> Any:
+        with without_root_spans(self.context.tracers):
+            return self._driver_of(self._connection())
+
+    def _driver_of(self, connection: SQLAlchemyConnection) -> Any:
         # A connection that was detached from its pool has no driver_connection.
-        adapted = self._connection().connection.dbapi_connection
+        adapted = connection.connection.dbapi_connection
         return self.bind.dialect.get_driver_connection(cast("Any", adapted))
 
     def discard(self) -> None:
@@ -209,7 +214,6 @@ class SessionBackend(Backend):
     def connect(self) -> Iterator[Connection]:
         with (
             self._delaying_forks(),
-            without_root_spans(self.context.tracers),
             self.flask.context(),
             ExitStack() as spares,
             self.unwrap(self.new_session()) as session,
