@@ -29,11 +29,7 @@ from uring.integrations.sql.forks import delaying_forks
 from uring.integrations.sql.pool_checks import checking_out
 from uring.integrations.sqlalchemy.binds import bind_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
-from uring.integrations.sqlalchemy.open_sessions import (
-    is_immediate_call,
-    open_sessions,
-    track_sessions,
-)
+from uring.integrations.sqlalchemy.open_sessions import may_hold, open_sessions, track_sessions
 from uring.integrations.sqlalchemy.pools import (
     bound_pings,
     forget_after_fork,
@@ -221,13 +217,11 @@ class SessionBackend(Backend):
             connection = SessionConnection(self, session)
             engine = connection.bind.engine
             forget_after_fork(engine)
-            callers = open_sessions(engine.pool)
-            if callers and has_one_connection(engine):
+            if has_one_connection(engine) and (callers := open_sessions(engine.pool)):
                 yield SessionConnection(self, callers[-1])  # a commit would end its transaction
                 return
             # Never wait for a pool of which the caller may hold a part.
-            may_hold = callers or is_immediate_call.get()
-            if may_hold and connection.bind is engine and is_exhausted(engine):
+            if connection.bind is engine and is_exhausted(engine) and may_hold(engine.pool):
                 spare = spares.enter_context(spare_engine(engine))
                 connection = SessionConnection(self, session, bind=spare)
             with connection.transaction():

@@ -29,17 +29,17 @@ class _Begun(NamedTuple):
 
 
 _begun: ContextVar[tuple[_Begun, ...]] = ContextVar("begun", default=())
-is_immediate_call: ContextVar[bool] = ContextVar("is_immediate_call", default=False)
+_is_immediate_call: ContextVar[bool] = ContextVar("is_immediate_call", default=False)
 """Whether such a call is in progress.  Its caller can hold connections that are not known here."""
 
 
 @contextmanager
 def immediate_call() -> Iterator[None]:
-    previous = is_immediate_call.set(True)
+    previous = _is_immediate_call.set(True)
     try:
         yield
     finally:
-        is_immediate_call.reset(previous)
+        _is_immediate_call.reset(previous)
 
 
 def track_sessions() -> None:
@@ -56,6 +56,11 @@ def open_sessions(pool: Pool) -> list[Session]:
         if each.is_open() and session and connection and connection.engine.pool is pool:
             found.append(session)
     return found
+
+
+def may_hold(pool: Pool) -> bool:
+    """Return whether the caller holds a connection of ``pool``, or might hold an unknown one."""
+    return _is_immediate_call.get() or bool(open_sessions(pool))
 
 
 def note_open(session: Session, connection: Connection) -> None:
