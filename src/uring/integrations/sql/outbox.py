@@ -80,6 +80,14 @@ def _batches(sets: Mapping[str, str]) -> list[tuple[str, Sequence[str]]]:
     return [(timers, it) for timers in grouped for it in batched(grouped[timers], BATCH_ROWS)]
 
 
+def _relay_all(relay: Relay, reservations: Iterable[Reservation]) -> None:
+    """Relay the rows of all sets, and raise Unavailable if one cannot be decoded."""
+    for timers, of_set in by_set(reservations).items():
+        relay.relay(timers, of_set)
+    if relay.undecodable:
+        raise Unavailable(undecodable(relay.undecodable[0]))
+
+
 @frozen
 class OpenTransaction:
     """The transaction of a caller who makes a change that takes effect immediately."""
@@ -206,17 +214,12 @@ class Outbox:
 
     def _apply_locked(self, digests: Collection[str]) -> None:
         """Apply what was committed to these rows, and leave deleting them to the sweeper."""
-        backend = self.backend
         rows = self.table.read(digests)
         if not rows:
             return
-        relay = Relay(self.table, self._ask, backend.context.timeout, deletes=False)
-        reservations = [Reservation(row.digest, row.change_id, row.set_name) for row in rows]
-        for timers, of_set in by_set(reservations).items():
-            relay.relay(timers, of_set)
-        if relay.undecodable:
-            raise Unavailable(undecodable(relay.undecodable[0]))
-        backend.wait(backend.wait(Sweeper.of(backend)).start())
+        relay = Relay(self.table, self._ask, self.backend.context.timeout, deletes=False)
+        _relay_all(relay, [Reservation(row.digest, row.change_id, row.set_name) for row in rows])
+        self._start_sweeper()
         applied = {row.digest for row in relay.applied}
         if self.table.read([row.digest for row in rows if row.digest not in applied]):
             raise Unavailable(
@@ -234,11 +237,7 @@ class Outbox:
         while waiting:
             relay = Relay(table, self._ask, timeout)
             with suppress(RowBusy):
-                reserved = table.reserve(waiting, self._now_ms(), force=True)
-                for timers, reservations in by_set(reserved).items():
-                    relay.relay(timers, reservations)
-            if relay.undecodable:
-                raise Unavailable(undecodable(relay.undecodable[0]))
+                _relay_all(relay, table.reserve(waiting, self._now_ms(), force=True))
             # If a row that this call applied has changed again, stop waiting for it.  The new
             # change was made after the flush began, so the flush does not have to include it.
             applied = {row.digest: row.change_id for row in relay.applied}
@@ -306,7 +305,7 @@ class Outbox:
                     pass
         except RowBusy:
             raise Unavailable("an open transaction has locked the outbox row") from None
-        backend.wait(backend.wait(Sweeper.of(backend)).start())
+        self._start_sweeper()
 
     def access(self) -> Access:
         return self.table.access()
@@ -327,6 +326,10 @@ class Outbox:
     @property
     def table(self) -> OutboxTable:
         return OutboxTable(self.backend, self.backend.context.timeout)
+
+    def _start_sweeper(self) -> None:
+        sweeper = self.backend.wait(Sweeper.of(self.backend))
+        self.backend.wait(sweeper.start())
 
     def _ask(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
         async def ask() -> T:
