@@ -167,7 +167,7 @@ class SqliteTests(OutboxTestCase):
 
     def test_late_commit_leaves_rows_to_the_background_with_their_commit_time(self):
         self.patch(endpoint_override, "is_active", lambda: False)
-        self.patch(outbox, "RELAY_SECONDS", -1)
+        self.patch(outbox, "SHORT_TIMEOUTS", outbox.Timeouts(0.3, total_seconds=-1))
         self.patch(outbox, "BATCH_ROWS", 2)
         idle = self.patch(OutboxTable, "reserve_leftovers", lambda table: [])
         self.commit(self.timers.set_many, {name: {"after": 60} for name in "abcde"})

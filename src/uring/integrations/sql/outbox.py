@@ -49,10 +49,6 @@ from uring.integrations.sql.timer_cancellation import running_timer
 from uring.utils.batching import batched
 
 T = TypeVar("T")
-ANSWER_SECONDS = 0.3
-"""The timeout for each cluster request after a commit.  On timeout, the sweeper takes over."""
-RELAY_SECONDS = 0.5
-"""The total time to spend relaying after a commit.  The sweeper relays any remaining rows."""
 BUSY_SECONDS = 0.1
 """How long a relay waits for SQLite's write lock after a commit.
 
@@ -60,6 +56,20 @@ The wait is short, because the timer that was just set may already be running a 
 lock.
 """
 _POLL_SECONDS = 0.05
+
+
+@frozen
+class Timeouts:
+    """How long a commit waits for the cluster.  After that, the sweeper relays its rows."""
+
+    answer_seconds: float | None
+    """The timeout for each cluster request, or None for the client's."""
+    total_seconds: float
+
+
+SHORT_TIMEOUTS = Timeouts(answer_seconds=0.3, total_seconds=0.5)
+TEST_TIMEOUTS = Timeouts(answer_seconds=None, total_seconds=math.inf)
+"""Tests get no short timeouts, so that they do not fail on a slow machine."""
 
 
 def sets_by_digest(rows: Iterable[Row]) -> dict[str, str]:
@@ -122,30 +132,30 @@ class Outbox:
         ``sets`` maps each row's digest to the name of its timer set.
         """
         backend = self.backend
+        timeouts = TEST_TIMEOUTS if endpoint_override.is_active() else SHORT_TIMEOUTS
         sweeper = None
         try:
             sweeper = backend.wait(Sweeper.of(backend))
-            if self._relay_quickly(sweeper, sets):
+            if self._relay_quickly(sweeper, sets, timeouts):
                 return
         except RowBusy:
             pass
         except Exception:
             backend.log.exception("cannot relay changes after a commit; they remain in the outbox")
         if sweeper is not None:
-            if endpoint_override.is_active():
+            if timeouts is TEST_TIMEOUTS:
                 sweeper.hold_test_clock(list(sets))
             backend.wait(sweeper.start())
 
-    def _relay_quickly(self, sweeper: Sweeper, sets: Mapping[str, str]) -> bool:
+    def _relay_quickly(self, sweeper: Sweeper, sets: Mapping[str, str], timeouts: Timeouts) -> bool:
         """Relay the rows within a short time limit, and return whether all have left the outbox."""
         context = self.backend.context
-        is_test = endpoint_override.is_active()
         relay = Relay(
             OutboxTable(self.backend, BUSY_SECONDS),
-            self._ask_briefly,
-            seconds=context.timeout if is_test else ANSWER_SECONDS,
+            partial(self._ask_briefly, seconds=timeouts.answer_seconds),
+            seconds=timeouts.answer_seconds or context.timeout,
             known_guards=sweeper.known_guards,
-            deadline=math.inf if is_test else context.runtime.seconds() + RELAY_SECONDS,
+            deadline=context.runtime.seconds() + timeouts.total_seconds,
         )
         now = self._now_ms()
         is_done = True
@@ -181,16 +191,15 @@ class Outbox:
             return False
         return relay.deleted == expected or not relay.table.read(digests)
 
-    def _ask_briefly(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
+    def _ask_briefly(self, request: Callable[[KeyCalls], Awaitable[T]], seconds: float | None) -> T:
         context = self.backend.context
 
         async def ask() -> T:
             transport = context.transport
             calls = KeyCalls(transport, transport.limits._replace(wait_for_ready=False))
-            # Tests get no short timeout, so that they do not fail on a slow machine.
-            if endpoint_override.is_active():
+            if seconds is None:
                 return await request(calls)
-            return await context.runtime.timeout(ANSWER_SECONDS, request(calls))
+            return await context.runtime.timeout(seconds, request(calls))
 
         return self.backend.wait(ask())
 
