@@ -13,19 +13,18 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager, nullcontext
 from contextvars import copy_context
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from django.db import Error, connections
 
 from uring.integrations.django.commit_hooks import is_in_real_transaction
 from uring.integrations.django.databases import bypass_pool, unpooled
 from uring.integrations.django.job_connections import call_and_clean_up
-from uring.integrations.django.lazy_client import context
-from uring.integrations.sql.bounded_calls import RETRY_SECONDS
+from uring.integrations.sql.bounded_calls import LateCall
 
 T = TypeVar("T")
-_hanging: dict[str, tuple[Future[Any], float]] = {}
-"""For each database alias, the future of the last call that timed out, and when it timed out."""
+_hanging: dict[str, LateCall] = {}
+"""The last call that timed out, for each database alias."""
 
 
 class NoAnswer(Exception):
@@ -45,11 +44,9 @@ def call_in_thread(
     If the caller is not connected, and ``avoids_pool`` is True or no pool is open yet, the thread
     uses a connection of its own instead.
     """
-    clock = context.runtime.seconds
-    if seconds is not None and using in _hanging:
-        earlier, since = _hanging[using]
-        if not earlier.done() and clock() < since + RETRY_SECONDS:
-            raise NoAnswer
+    late = _hanging.setdefault(using, LateCall())
+    if seconds is not None and late.blocks_new_calls():
+        raise NoAnswer
     loan = _Loan(using, function, avoids_pool)
     if not loan.start():
         return function()
@@ -58,7 +55,7 @@ def call_in_thread(
     finally:
         has_ended = loan.take_back()
     if not has_ended:
-        _hanging[using] = loan.outcome, clock()
+        late.remember(loan.outcome)
         raise NoAnswer
     return loan.outcome.result()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, wait
@@ -27,6 +28,22 @@ After a test run, DROP DATABASE waits for that connection for only five seconds.
 _Request: TypeAlias = tuple[Callable[[], Any], Future[Any]]
 
 
+class LateCall:
+    """Remembers the last call that timed out, so that new calls can fail while it hangs."""
+
+    def __init__(self) -> None:
+        self._answer: Any = None
+        self._retry_at = -math.inf
+
+    def remember(self, answer: Any) -> None:
+        """Note that the future or task ``answer`` has just timed out."""
+        self._answer = answer
+        self._retry_at = monotonic() + RETRY_SECONDS
+
+    def blocks_new_calls(self) -> bool:
+        return monotonic() < self._retry_at and not self._answer.done()
+
+
 class BoundedCalls:
     """Runs queries in one background thread, so callers share a connection and can time out."""
 
@@ -39,8 +56,7 @@ class BoundedCalls:
         self._prepare_thread = prepare_thread
         self._thread: _QueryThread | None = None
         self._lock = threading.Lock()
-        self._late: Any = None
-        self._retry_at = 0.0
+        self._late = LateCall()
 
     def call(self, function: Callable[[], T]) -> T:
         """Call ``function`` in the thread and return its result, or raise TimeoutError.
@@ -48,13 +64,12 @@ class BoundedCalls:
         ``function`` must be read-only, because it is retried once after an error.  While an earlier
         call is still hanging, new calls fail immediately for ``RETRY_SECONDS``.
         """
-        if self._late is None or self._late.done() or monotonic() >= self._retry_at:
+        if not self._late.blocks_new_calls():
             answer = self._wait_for(partial(self._call_with_retry, function))
             if answer.done():
                 result: T = answer.result()
                 return result
-            self._retry_at = monotonic() + RETRY_SECONDS
-            self._late = answer
+            self._late.remember(answer)
         raise TimeoutError(f"no answer within {WAIT_SECONDS:g} s")
 
     def _wait_for(self, function: Callable[[], Any]) -> Any:
