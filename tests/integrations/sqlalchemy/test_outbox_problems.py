@@ -48,6 +48,17 @@ class SqliteTests(OutboxTestCase):
             self.wait_for_problem("the disk is nearly full")
         self.assertTrue(self.client.health())
 
+    def test_old_rows_are_not_reported_while_another_process_relays_them(self):
+        self.leave_behind(self.timers.set_many, {name: {"after": 60} for name in "abc"})
+        self.sql("UPDATE uring_outbox SET created = created - 60000")
+        problems = outbox_problems.OutboxProblems(self.database._core.outbox.table)
+        self.addCleanup(problems.close)
+        problems.check_backlog()
+        self.assertFalse(self.client.health())
+        self.sql("DELETE FROM uring_outbox WHERE name = 'a'")
+        problems.check_backlog()
+        self.assertTrue(self.client.health())
+
     def test_database_errors_are_reported_while_they_last(self):
         def fail(table):
             raise OperationalError("SELECT", {}, OSError("connection lost"))

@@ -10,7 +10,7 @@ from uring.client import HealthProblem
 from uring.client.internal import describe_error
 from uring.integrations.sql.backend import Backend
 from uring.integrations.sql.outbox import Outbox, total_backlog
-from uring.integrations.sql.outbox_problems import STUCK_SECONDS
+from uring.integrations.sql.outbox_problems import OldRows
 from uring.integrations.sql.table_access import Access, table_access
 
 PROGRESS_SECONDS = 1.0
@@ -45,29 +45,21 @@ def _inspect(backend: Backend, outboxes: Sequence[Outbox]) -> list[HealthProblem
 
 
 def _delays(backend: Backend, outboxes: Sequence[Outbox], call: Call) -> list[HealthProblem]:
-    size, age = call(partial(total_backlog, outboxes))
-    if age < STUCK_SECONDS or not any(_is_stuck(each, call) for each in outboxes):
+    if not any(_is_stuck(each, call) for each in outboxes):
         return []
+    size, age = call(partial(total_backlog, outboxes))
     text = f"the outbox of {backend.title} is {age:.0f} s behind; waiting changes: {size}"
     return [HealthProblem(text, "outbox")]
 
 
 def _is_stuck(outbox: Outbox, call: Call) -> bool:
-    """Return whether the outbox has old rows, and no relay in any process is removing them.
-
-    Old rows alone are no problem.  A large ``set_many`` takes long to relay, and the rows of a long
-    transaction are already old when it commits.
-    """
-    backend = outbox.backend
-    runtime = backend.context.runtime
-    cutoff = call(outbox.table.time) - STUCK_SECONDS * 1000
-    count_old = partial(call, partial(outbox.table.count_created_before, cutoff))
-    previous = count_old()
+    runtime = outbox.backend.context.runtime
+    old_rows = OldRows(outbox.table)
+    if call(old_rows.stuck_row) is None:
+        return False
     deadline = runtime.seconds() + PROGRESS_SECONDS
-    while previous and runtime.seconds() < deadline:
-        backend.wait(runtime.sleep(_POLL_SECONDS))
-        count = count_old()
-        if count < previous:
+    while runtime.seconds() < deadline:
+        outbox.backend.wait(runtime.sleep(_POLL_SECONDS))
+        if call(old_rows.stuck_row) is None:
             return False
-        previous = count
-    return bool(previous)
+    return True

@@ -16,6 +16,32 @@ STUCK_SECONDS = 10
 """How long a row can wait in the outbox before the outbox is reported as stuck."""
 
 
+class OldRows:
+    """Finds out whether an outbox is stuck: it has old rows, and no relay is removing them.
+
+    Old rows alone are no problem.  A large ``set_many`` takes long to relay, and the rows of a long
+    transaction are already old when it commits.  So look repeatedly before reporting a row.
+    """
+
+    def __init__(self, table: OutboxTable) -> None:
+        self._table = table
+        self._cutoff: int | None = None
+        """Fixed while rows are watched, so that rows that grow old do not hide any progress."""
+        self._count = 0
+
+    def stuck_row(self) -> Row | None:
+        """Return the oldest row, unless none is old, or some have left since the previous call."""
+        if (row := self._table.oldest(STUCK_SECONDS)) is not None:
+            self._cutoff = self._cutoff or self._table.time() - STUCK_SECONDS * 1000
+            previous = self._count
+            self._count = self._table.count_created_before(self._cutoff)
+            if self._count and self._count >= previous:
+                return row
+        self._cutoff = None
+        self._count = 0
+        return None
+
+
 class OutboxProblems:
     """Tracks and reports the problems that one sweeper (background relay) runs into."""
 
@@ -25,7 +51,7 @@ class OutboxProblems:
 
         If False, failed sweeps are logged, but do not make the process unhealthy.
         """
-        self._table = table
+        self._old_rows = OldRows(table)
         self._backend = table.backend
         subject = f"the outbox of {table.backend.title}"
         self._failing = Problem(table.backend.context, subject, GRACE_SECONDS, kind="outbox")
@@ -54,7 +80,7 @@ class OutboxProblems:
 
     def check_backlog(self) -> None:
         """Report the oldest row if it is stuck.  Call this after a sweep that deleted no rows."""
-        row = self._table.oldest(STUCK_SECONDS)
+        row = self._old_rows.stuck_row()
         if row is None:
             self._stuck.resolve()
         elif not self._is_closed:
