@@ -98,7 +98,7 @@ class ProbeResult:
     ring_nodes: tuple[Mapping[str, Any], ...] = ()
     """The workers of the hash ring, from GET /mring/handoff."""
     unchecked: tuple[tuple[str, str], ...] = ()
-    """What could not be read, or not completely, as (subject, reason) pairs."""
+    """The parts that could not be read, or not completely, as (subject, reason) pairs."""
     checks: tuple[str, ...] = ()
     """The failed checks of GET /readyz, which needs no token."""
 

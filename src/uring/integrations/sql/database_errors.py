@@ -20,7 +20,7 @@ _WRONG_SETTINGS = re.compile(
     r'|(database|role) ".*" (does not exist|is not permitted to log in)'
     r"|permission denied for database|certificate verify failed"
 )
-"""What PostgreSQL and PgBouncer say when they refuse a login.  psycopg gives no code for it."""
+"""PostgreSQL's and PgBouncer's messages for a refused login, for which psycopg gives no code."""
 
 
 def driver_codes(error: BaseException | None) -> list[str]:

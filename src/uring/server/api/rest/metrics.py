@@ -193,7 +193,7 @@ class JobCollector(Collector):
     assignments: Sequence[Mapping[str, Any]] = ()
     activities: Mapping[bytes, TimerActivity] = Factory(dict)
     left_out: Sequence[Omission] | None = None
-    """What the summary leaves out, or None if this node does not export jobs."""
+    """The jobs that the summary leaves out, or None if this node does not export jobs."""
     age: float | None = None
 
     @classmethod
