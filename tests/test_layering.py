@@ -87,31 +87,6 @@ CLIENT_INTERFACE = (
 NAMESAKES = {"_check", "_fields", "_replace", "_stored"}
 """The client's private names that also exist on psycopg's pool, named tuples and beat's rows."""
 
-UNCONVERTED = (
-    "uring.integrations.celery.django_project",
-    "uring.integrations.django.assignment_sets",
-    "uring.integrations.django.health_check",
-    "uring.integrations.django.inline_worker",
-    "uring.integrations.django.management",
-    "uring.integrations.django.outbox",
-    "uring.integrations.django.registry",
-    "uring.integrations.django.schedules",
-    "uring.integrations.django.testing",
-    "uring.integrations.django.timer_sets",
-    "uring.integrations.sql.item_service",
-    "uring.integrations.sql.job_options",
-    "uring.integrations.sql.steering",
-    "uring.integrations.sql.timer_changes",
-    "uring.integrations.sqlalchemy.asyncio",
-    "uring.integrations.sqlalchemy.asyncio_items",
-    "uring.integrations.sqlalchemy.blocking",
-    "uring.integrations.sqlalchemy.blocking_items",
-    "uring.integrations.sqlalchemy.core",
-    "uring.integrations.sqlalchemy.items",
-    "uring.integrations.sqlalchemy.jobs",
-    "uring.integrations.sqlalchemy.worker",
-)
-"""Modules that do not use the client's interface yet."""
 
 FILES = ("uring.service",)
 """Names of files that look like modules."""
@@ -453,9 +428,7 @@ class ClientInterfaceTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.users = {
-            module: path
-            for module, path in modules().items()
-            if below(module, CLIENT_USERS) and not below(module, UNCONVERTED)
+            module: path for module, path in modules().items() if below(module, CLIENT_USERS)
         }
 
     def test_no_inner_module_is_imported(self) -> None:

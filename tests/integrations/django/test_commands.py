@@ -50,7 +50,8 @@ def slow(run):
     run.wait_lost(run.data)
 """
 ONLY_ITEMS = """
-from uring.integrations.django import assignments, registry
+from uring.integrations.django import assignments
+from uring.integrations.django.registry import registry
 registry.jobs.clear()
 @assignments("accounts", count=2, ttl=600).handler
 def poll(account):
@@ -64,7 +65,8 @@ def poll(account):
 LAZY_IMPORT = """
 @timers("imports").handler()
 def import_more(run):
-    schedule(name="forgotten", every=1)(lambda run: None)
+    schedule(name="invalid", cron="61 * * * *")(lambda run: None)
+    schedule(name="late", every=1)(lambda run: print("called", run.name, flush=True))
 """
 HOOK = """
 from contextlib import contextmanager
@@ -148,15 +150,16 @@ class WorkerTests(ProjectTestCase):
         read_until(worker, "begun")
         return worker
 
-    def test_job_declared_after_the_start_is_reported(self):
+    def test_job_declared_after_the_start_runs_unless_it_is_invalid(self):
         node = self.enterContext(fresh_node())
         self.settings["URING"] = {"ENDPOINTS": node.endpoint}
         self.manage("migrate", "--run-syncdb")
         client = self.enterContext(Client(node.endpoint))
         client.timers("imports").set("a", after=0)
         worker = self.start("uring_worker", jobs=LAZY_IMPORT)
-        self.assertIn("'forgotten'", read_until(worker, "declared after the worker started"))
-        wait_until(lambda: "'forgotten'" in str(client.findings()))
+        self.assertIn("'invalid'", read_until(worker, "does not run"))
+        read_until(worker, "called late")
+        wait_until(lambda: "'invalid'" in str(client.findings()))
 
     def test_hooks_enclose_jobs_and_the_health_file_follows_the_cluster(self):
         node, healthy = self.enterContext(fresh_node()), Path(self.environment["DIRECTORY"], "ok")

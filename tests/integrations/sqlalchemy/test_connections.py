@@ -14,6 +14,7 @@ from tests.integrations.sqlalchemy.support import EFFECTS, Base, Effect
 from tests.selection import slow
 from tests.support.waiting import wait_until
 from uring.integrations.sql import backend, deadlines
+from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sqlalchemy import Database
 
 SERVER = text("SELECT pg_backend_pid()")
@@ -159,7 +160,7 @@ class PostgresTests(OpenTransactionTests):
         self.leave_behind(self.timers.set_many, timers)
         sent = []
         event.listen(self.engine, "before_cursor_execute", lambda *given: sent.append(given[2:4]))
-        table = self.database._core.outbox.table
+        table = Outbox(self.database._application.backend).table
         table.reserve(table.digests(), 0, force=True)
         with self.engine.begin() as connection:
             statement, parameters = sent[-1]

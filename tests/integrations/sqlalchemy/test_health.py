@@ -5,6 +5,7 @@ import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from threading import Event
 
 import flask
@@ -19,7 +20,7 @@ from tests.support.probes import probe
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, wait_until
 from uring.client.assignments import runner
 from uring.client.sync import Client
-from uring.integrations import health_port
+from uring.integrations.application import probes
 from uring.integrations.sql import bounded_calls, health
 from uring.integrations.sqlalchemy import Database
 
@@ -196,6 +197,16 @@ class BlockingTests(OutboxTestCase):
         error = self.assertRaises(OSError, self.database.run, health_port=port)
         self.assertIn(f"health port 127.0.0.1:{port}", str(error))
 
+    def test_health_file_exists_while_the_worker_runs(self):
+        path = Path(self.mktemp()).resolve()
+        pool = self.enterContext(ThreadPoolExecutor(1))
+        self.addCleanup(self.database.stop)
+        worker = pool.submit(self.database.run, health_file=path)
+        wait_until(path.exists)
+        self.database.stop()
+        worker.result()
+        self.assertFalse(path.exists())
+
 
 class AsyncioTests(AsyncTestCase):
     @in_loop
@@ -216,7 +227,7 @@ class AsyncioTests(AsyncTestCase):
         [port] = free_ports(1)
         worker = asyncio.create_task(self.database.run(health_port=port))
         await self.until(lambda: asyncio.to_thread(probe, port, "/readyz"), (200, []))
-        self.patch(health_port, "LOOP_SECONDS", 0.05)
+        self.patch(probes, "LOOP_SECONDS", 0.05)
         self.assertEqual(probe(port, "/livez")[0], 503)  # this call blocks the loop
         self.database.stop()
         await worker

@@ -80,7 +80,7 @@ class AsyncioTests(AsyncTestCase):
     async def test_handler_runs_while_the_database_hangs(self):
         seen = self.add_handler()
         answered = asyncio.Event()
-        wait = self.database._core.backend.wait
+        wait = self.database._blocking._application.backend.wait
         module = "uring.integrations.sql.pending_cancellations"
         self.enterContext(mock.patch("uring.integrations.sqlalchemy.backend.WAIT_SECONDS", 0.05))
         self.enterContext(

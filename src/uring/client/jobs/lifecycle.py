@@ -163,6 +163,7 @@ class Waiter:
     """Waits for several schedules or timer sets to finish, and stops them together."""
 
     def __init__(self, context: Context) -> None:
+        self._context = context
         self._runtime = context.runtime
         self._services: dict[Service, None] = {}
         self._error: BaseException | None = None
@@ -211,6 +212,19 @@ class Waiter:
         if self._error is not None:
             raise self._error
 
+    async def wait_for_all(self) -> None:
+        """Like :meth:`wait`, for every service that the client has started, or starts later."""
+        waiters = self._context.state.shared(Waiter)
+        for each in list(self._context.state.workers):
+            if isinstance(each, Service):
+                self.add(each)
+        waiters[None] = self
+        try:
+            await self.wait()
+        finally:
+            if waiters.get(None) is self:
+                del waiters[None]
+
     async def _hurry(self, services: Iterable[Service]) -> None:
         """Interrupt the running jobs, and wait for them to end.
 
@@ -232,14 +246,5 @@ class Waiter:
 async def run_all(context: Context) -> None:
     """Wait for all of a client's schedules and timer sets, and stop them on SIGTERM."""
     waiter = Waiter(context)
-    waiters = context.state.shared(Waiter)
-    for each in list(context.state.workers):
-        if isinstance(each, Service):
-            waiter.add(each)
-    waiters[None] = waiter
-    try:
-        with context.runtime.stopped_by_sigterm(waiter.stop):
-            await waiter.wait()
-    finally:
-        if waiters.get(None) is waiter:
-            del waiters[None]
+    with context.runtime.stopped_by_sigterm(waiter.stop):
+        await waiter.wait_for_all()

@@ -29,15 +29,15 @@ def close_old_connections() -> None:
 
 def as_handler(function: Callable[[Any], None], name: str, ttl: float) -> Callable[[Any], None]:
     """Return a job that calls ``function`` as ``uring_worker`` calls the handler of a timer set."""
-    from django.db import DEFAULT_DB_ALIAS
+    from uring.integrations.application.timer_sets import TimerHandler
+    from uring.integrations.django.project import project
+    from uring.integrations.django.timer_sets import timers
 
-    from uring.integrations.django.timer_sets import Handler, timers
-
-    handler = Handler(
+    handler = TimerHandler(
+        application=project,
         name=name,
         function=function,
-        atomic=False,
-        using=DEFAULT_DB_ALIAS,
+        using=None,
         timer_set=timers(name, ttl=ttl),
         options={},
     )

@@ -8,21 +8,24 @@ For example::
 
 You can import this package without a running cluster, and before Django's settings are configured.
 
-Start with ``schedules.py``, which registers the jobs that ``manage.py uring_worker`` runs.  The
-database logic is in ``uring.integrations.sql``, and ``backend.py`` adapts it to Django.
+Start with ``project.py``, which adapts the rules in ``uring.integrations.application`` to Django.
+The database logic is in ``uring.integrations.sql``, which ``backend.py`` adapts.
 """
 
 from uring.client import TimerArguments
+from uring.integrations.application.options import (
+    AssignmentOptions,
+    HandlerOptions,
+    ItemHandlerOptions,
+    ScheduleOptions,
+)
 from uring.integrations.django.assignment_sets import AssignmentSet, OwnedItem, assignments
-from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.live import live_settings
 from uring.integrations.django.locks import atomic_lock
-from uring.integrations.django.outbox import backlog, start_relay
+from uring.integrations.django.monitoring import backlog, health, start_relay
 from uring.integrations.django.schedules import schedule
 from uring.integrations.django.timer_sets import TimerSet, timers
-from uring.integrations.sql.item_service import AssignmentOptions, ItemHandlerOptions
-from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 
 __all__ = [
     "AssignmentOptions",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from typing import Any
@@ -15,13 +14,9 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.dispatch import receiver
 
 from uring.integrations.django.configuration import prefixed
+from uring.integrations.django.registry import registry
 from uring.integrations.sql.backend import STATEMENT_SECONDS, VENDORS
 from uring.integrations.sql.item_backend import outbox_name
-
-timer_sets: defaultdict[str | None, set[str]] = defaultdict(set)
-"""The names of the declared timer sets, by their ``using`` argument."""
-item_sets: defaultdict[str | None, set[str]] = defaultdict(set)
-"""The same for assignment sets.  Without any, the item outbox table is never queried."""
 
 
 def relayed_sets(alias: str) -> list[str] | None:
@@ -31,8 +26,8 @@ def relayed_sets(alias: str) -> list[str] | None:
     """
     if alias == DEFAULT_DB_ALIAS:
         return None
-    timers = [name for using in (None, alias) for name in list(timer_sets.get(using, ()))]
-    items = [name for using in (None, alias) for name in list(item_sets.get(using, ()))]
+    timers = [name for it in (None, alias) for name in list(registry.timer_sets.get(it, ()))]
+    items = [name for it in (None, alias) for name in list(registry.item_sets.get(it, ()))]
     return [*map(prefixed, timers), *(outbox_name(prefixed(name)) for name in items)]
 
 

@@ -5,17 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
+from uring.integrations.application.item_sets import ItemHandler
 from uring.integrations.django.commit_hooks import Hook, waiting_hooks
 from uring.integrations.django.lazy_client import context
-from uring.integrations.django.registry import Job, add_job_hooks, jobs
+from uring.integrations.django.project import add_job_hooks, project
 from uring.integrations.inline_calls import InlineCalls
 
-if TYPE_CHECKING:
-    from uring.client.sync import Run
-
+T = TypeVar("T")
 _applied: WeakKeyDictionary[Hook, object] = WeakKeyDictionary()
 """Maps each applied commit hook to the client configuration that it was applied with.
 
@@ -36,12 +35,13 @@ def inline_worker() -> Iterator[Callable[[float], None]]:
     apply_timer_changes()
     add_job_hooks()
     with InlineCalls() as calls:
-        for job in jobs:
-            call = partial(calls.hand_over, _call_job, job)
-            calls.services.append(job.start(call, calls.hand_over))
+        for job in project.registry.jobs:
+            if not isinstance(job, ItemHandler):
+                calls.services.append(job.start(partial(calls.hand_over, _call_and_apply)))
         yield calls.call_next
 
 
-def _call_job(job: Job, run: Run) -> None:
-    job.call(run)
+def _call_and_apply(function: Callable[[Any], T], argument: object) -> T:
+    result = function(argument)
     apply_timer_changes()
+    return result

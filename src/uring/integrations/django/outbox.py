@@ -22,9 +22,7 @@ from uring.integrations.django.commit_hooks import (
 )
 from uring.integrations.django.databases import (
     is_supported,
-    item_sets,
     outbox_databases,
-    timer_sets,
 )
 from uring.integrations.django.lazy_client import context
 from uring.integrations.django.lent_connections import (
@@ -33,11 +31,14 @@ from uring.integrations.django.lent_connections import (
     outside_transaction,
     with_reconnect,
 )
-from uring.integrations.django.registry import jobs
-from uring.integrations.sql.item_backend import ItemBackend, item_set_name
-from uring.integrations.sql.outbox import OpenTransaction, Outbox, sets_by_digest, total_backlog
-from uring.integrations.sql.outbox_table import Backlog, Row
-from uring.integrations.sql.steering import BulkCancellation, Trigger, is_known_empty
+from uring.integrations.sql.item_backend import item_set_name
+from uring.integrations.sql.outbox import (
+    OpenTransaction,
+    Outbox,
+    outbox_of,
+    sets_by_digest,
+)
+from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.table_access import Access
 
 T = TypeVar("T")
@@ -52,39 +53,8 @@ _has_outbox: dict[Outbox, bool] = {}
 """Whether each outbox was usable when this process last checked it."""
 
 
-def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
-    """Report the committed timer and item changes that have not reached the cluster yet.
-
-    Returns a named tuple with the number of pending changes in the database ``using`` as ``size``,
-    and the age of the oldest one in seconds as ``age``.
-    """
-    check_alias(using)
-    # Changes on an unsupported database bypass the outbox.
-    if not is_supported(connections[using]):
-        return Backlog(0, 0.0)
-    return total_backlog(used_outboxes(using))
-
-
-def start_relay() -> None:
-    """Start sending leftover changes from every database's outbox to the cluster.
-
-    The relay runs in the background until the client is closed.  ``manage.py uring_worker`` starts
-    it automatically, so call this only in other long-running processes.
-    """
-    used = used_databases()
-    for using in outbox_databases():
-        for outbox in used_outboxes(using):
-            outbox.backend.wait(outbox.start_relay(is_used=using in used))
-
-
-def used_outboxes(alias: str) -> list[Outbox]:
-    backend = DjangoBackend(alias)
-    return [Outbox(backend), Outbox(ItemBackend(backend))] if item_sets else [Outbox(backend)]
-
-
 def _outbox_of(set_name: str, alias: str) -> Outbox:
-    backend = DjangoBackend(alias)
-    return Outbox(backend if item_set_name(set_name) is None else ItemBackend(backend))
+    return outbox_of(DjangoBackend(alias), set_name)
 
 
 def _title(set_name: str) -> str:
@@ -150,31 +120,11 @@ def _change_directly(
         outbox.supersede(set_name, rows, access)
 
     for alias in outbox_databases(using):
-        _call_with_access(set_name, alias, _outbox_of(set_name, alias), supersede, is_committed)
+        call_with_access(set_name, alias, _outbox_of(set_name, alias), supersede, is_committed)
     return change()
 
 
-def before_trigger(trigger: Trigger, using: str | None) -> None:
-    set_name = trigger.timers.name
-    for alias in outbox_databases(using):
-        outbox = _outbox_of_caller(set_name, alias)
-        if not is_known_empty(outbox, set_name, trigger.selects):
-            _call_with_access(set_name, alias, outbox, trigger.prepare)
-
-
-def before_cancel_many(cancellation: BulkCancellation, using: str | None) -> int:
-    """Prepare each outbox, and return the count of the timers that were cancelled in them."""
-    set_name = cancellation.timers.name
-    count = 0
-    for alias in outbox_databases(using):
-        outbox = _outbox_of_caller(set_name, alias)
-        if not is_known_empty(outbox, set_name, cancellation.selects):
-            count += _call_with_access(set_name, alias, outbox, cancellation.prepare) or 0
-            count += cancellation.cancel_uncommitted(outbox)
-    return count
-
-
-def _outbox_of_caller(set_name: str, alias: str) -> Outbox:
+def outbox_of_caller(set_name: str, alias: str) -> Outbox:
     """Return a database's outbox, along with any transaction that this thread has open there."""
     outbox = _outbox_of(set_name, alias)
     chosen = connections[alias]
@@ -187,7 +137,7 @@ def _outbox_of_caller(set_name: str, alias: str) -> Outbox:
     return evolve(outbox, caller=OpenTransaction(connection, changed, write, not is_real))
 
 
-def _call_with_access(
+def call_with_access(
     set_name: str,
     alias: str,
     outbox: Outbox,
@@ -240,12 +190,6 @@ def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
     is_failover = access is Access.READ_ONLY and _has_outbox.get(outbox, alias == DEFAULT_DB_ALIAS)
     _has_outbox[outbox] = access is Access.WRITABLE or is_failover
     return access if _has_outbox[outbox] else None
-
-
-def used_databases() -> list[str]:
-    """Return the databases that have an outbox and are known to be used by the project."""
-    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs), *timer_sets, *item_sets}
-    return [each for each in outbox_databases() if each in used]
 
 
 @cache

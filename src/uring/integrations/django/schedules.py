@@ -5,47 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar, Unpack
 
-from attrs import frozen
-from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.integrations.django.configuration import prefixed
-from uring.integrations.django.job_connections import call_and_clean_up
-from uring.integrations.django.lazy_client import client
-from uring.integrations.django.registry import Caller, Job, jobs
-from uring.integrations.sql.job_options import ScheduleOptions, check_timetable, dotted_path
+from uring.integrations.application.options import ScheduleOptions
+from uring.integrations.application.schedules import declare_schedule
+from uring.integrations.django.project import project
 
 if TYPE_CHECKING:
-    from uring.client.sync import Run, Schedule
-    from uring.client.sync.facade import JobResult
+    from uring.client.internal import JobResult
+    from uring.client.sync import Run
 
 F = TypeVar("F", bound="Callable[[Run], JobResult]")
-
-
-@frozen(kw_only=True)
-class ScheduledJob(Job):
-    cron: str | None
-    options: ScheduleOptions
-
-    @property
-    def title(self) -> str:
-        return f"the schedule {self.name!r}"
-
-    def schedule(self) -> Schedule:
-        options: ScheduleOptions = {"zone": settings.TIME_ZONE or "UTC", **self.options}
-        return client.schedule(prefixed(self.name), self.cron, **options)
-
-    def check(self) -> None:
-        super().check()
-        check_timetable(self.cron, self.options)
-        self.schedule()
-
-    def start(
-        self, call: Callable[[Run], JobResult], caller: Caller = call_and_clean_up
-    ) -> Schedule:
-        started = self.schedule()
-        started.start(call)
-        return started
 
 
 def schedule(
@@ -69,20 +39,4 @@ def schedule(
     :param options: Any other options of :meth:`uring.client.sync.Client.schedule`.  ``zone``
         defaults to Django's ``TIME_ZONE``.
     """
-    if callable(cron):
-        raise TypeError('@schedule needs arguments, as in @schedule(cron="0 3 * * *")')
-
-    def register(function: F) -> F:
-        jobs.append(
-            ScheduledJob(
-                name=dotted_path(function) if name is None else name,
-                function=function,
-                atomic=atomic,
-                using=using,
-                cron=cron,
-                options=options,
-            )
-        )
-        return function
-
-    return register
+    return declare_schedule(project, cron, name, atomic, using, options)

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 from unittest import TestCase, TestResult
 
-from uring.errors import NotFound
+from uring.integrations.application.jobs import STORED, run_locally
 from uring.integrations.django.conversions import as_aware
 from uring.integrations.django.inline_worker import apply_timer_changes
-from uring.integrations.django.registry import jobs
-from uring.integrations.django.schedules import ScheduledJob
-from uring.integrations.django.timer_sets import Handler
+from uring.integrations.django.project import project
 
 if TYPE_CHECKING:
     from uring.testing.node import UringNode
@@ -24,8 +21,6 @@ else:
     _Base = object
 
 __all__ = ["UringMixin", "run_job"]
-
-_STORED: Any = object()
 
 
 class UringMixin(_Base):
@@ -77,7 +72,7 @@ def run_job(
     function: Callable[[Any], object],
     timer: str | None = None,
     *,
-    data: Any = _STORED,
+    data: Any = STORED,
     due: datetime | None = None,
     concurrency_key: str | None = None,
 ) -> Any:
@@ -94,39 +89,7 @@ def run_job(
     :param concurrency_key: The value for ``run.concurrency_key``.  Without ``data``, it
         defaults to the timer's stored key.
     """
-    due = as_aware(due)
-    kind = ScheduledJob if timer is None else Handler
-    job = next(
-        (each for each in jobs if isinstance(each, kind) and each.function is function), None
-    )
-    if isinstance(job, ScheduledJob):
-        run = job.schedule().local_run(due)
-        # The run's ID derives from its due time.  If the test has frozen the clock, a second call
-        # would get the same ID and be skipped as a duplicate, so use a random ID.
-        if due is None:
-            run._core.id = os.urandom(16).hex()
-    elif isinstance(job, Handler) and timer is not None:
-        if data is _STORED:
-            found = job.timer_set.get(timer)
-            if found is None:
-                raise NotFound(
-                    f"the timer {timer!r} is not set, or still waits for a commit; "
-                    "call apply_timer_changes() first, or pass data="
-                )
-            data = found.data
-            due = due or found.due
-            if concurrency_key is None:
-                concurrency_key = found.concurrency_key
-        timers = job.timer_set._timers
-        run = timers.local_run(
-            timer, job.timer_set._as_data(data), due, concurrency_key=concurrency_key
-        )
-    else:
-        raise ValueError(
-            f"{function!r} is not a job of this kind; call run_job(function) for a schedule, and "
-            "run_job(function, timer) for a timer handler"
-        )
-    return job.call(run, is_local=True)
+    return run_locally(project, function, timer, data, as_aware(due), concurrency_key)
 
 
 def _fresh_node() -> AbstractContextManager[UringNode]:

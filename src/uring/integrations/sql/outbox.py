@@ -31,6 +31,7 @@ from attrs import frozen
 from uring.client.internal import KeyCalls, endpoint_override, now_ms
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
+from uring.integrations.sql.item_backend import ItemBackend, item_set_name
 from uring.integrations.sql.outbox_guards import keys_of, refuse_older_relays
 from uring.integrations.sql.outbox_problems import undecodable
 from uring.integrations.sql.outbox_relay import Relay, by_set
@@ -348,6 +349,11 @@ class Outbox:
 
     def _now_ms(self) -> int:
         return now_ms(self.backend.context)
+
+
+def outbox_of(backend: Backend, set_name: str) -> Outbox:
+    """Return the outbox for the changes of a timer set, or of an assignment set."""
+    return Outbox(backend if item_set_name(set_name) is None else ItemBackend(backend))
 
 
 def total_backlog(outboxes: Iterable[Outbox]) -> Backlog:

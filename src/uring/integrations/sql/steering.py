@@ -12,9 +12,7 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.jobs.time_travel import job_time
-from uring.client.jobs.timers.filters import KeyFilter, make_filter
-from uring.client.wrappers import core_of
+from uring.client.internal import KeyFilter, context_of, job_time, make_filter
 from uring.core.recipes.timer_filters import TimerFilter, TimerState
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull
@@ -36,8 +34,10 @@ class Trigger:
     def selects(self, name: str) -> bool:
         return name == self.name
 
-    def prepare(self, outbox: Outbox, access: Access) -> None:
+    def prepare(self, outbox: Outbox, access: Access) -> int:
+        """Relay the timer's committed change.  Like all preparations, count what it cancels."""
         outbox.flush_if_used([row.digest for row in rows_to_cancel(self.timers, self.name)], access)
+        return 0
 
 
 @frozen
@@ -52,7 +52,7 @@ class BulkCancellation:
 
     def _filter(self) -> TimerFilter:
         """Return the filter as of now.  A row's delay can start as late as its first relay."""
-        now = job_time(core_of(self.timers)._context)
+        now = job_time(context_of(self.timers))
         return make_filter(now, self.prefix, self.concurrency_key, self.state)
 
     def selects(self, name: str) -> bool:

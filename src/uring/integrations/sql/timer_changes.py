@@ -9,52 +9,56 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from uring.client.data_types import UNTYPED
-from uring.client.jobs.time_travel import job_time
-from uring.client.jobs.timers.changes import TimerChange
-from uring.client.jobs.timers.records import Replace
-from uring.client.jobs.timers.timers import prepare_change, prepare_changes
-from uring.client.jobs.tracing import current_trace
-from uring.client.wrappers import core_of
+from uring.client.internal import (
+    UNTYPED,
+    Replace,
+    TimerChange,
+    context_of,
+    current_trace,
+    data_type_of,
+    job_time,
+    keep_of,
+    prepare_change,
+    prepare_changes,
+)
 from uring.integrations.sql.backend import quoted
 from uring.integrations.sql.change_series import Series, Step
 from uring.integrations.sql.outbox_table import Row, timer_digest
 
 
 def rows_to_set(timers: Any, name: str, given: Mapping[str, Any]) -> list[Row]:
-    now = job_time(core_of(timers)._context)
-    change = prepare_change(now, name, given, core_of(timers)._data_type)
-    trace = current_trace(core_of(timers)._context.tracers)
+    now = job_time(context_of(timers))
+    change = prepare_change(now, name, given, data_type_of(timers))
+    trace = current_trace(context_of(timers).tracers)
     return [_row(timers, change.with_trace(trace), now, given)]
 
 
 def rows_to_set_many(timers: Any, given: Mapping[str, Any], replace: Replace) -> list[Row]:
-    now = job_time(core_of(timers)._context)
-    changes = prepare_changes(now, given, replace, core_of(timers)._data_type)
-    trace = current_trace(core_of(timers)._context.tracers)
+    now = job_time(context_of(timers))
+    changes = prepare_changes(now, given, replace, data_type_of(timers))
+    trace = current_trace(context_of(timers).tracers)
     return [_row(timers, each.with_trace(trace), now, given[each.name]) for each in changes]
 
 
 def rows_to_cancel(timers: Any, name: str) -> list[Row]:
-    now = job_time(core_of(timers)._context)
+    now = job_time(context_of(timers))
     prepare_change(now, name, {"after": 0}, UNTYPED)
     return [_row(timers, TimerChange(name, None), now, {})]
 
 
 def _row(timers: Any, change: TimerChange, now: float, arguments: Mapping[str, Any]) -> Row:
-    core = core_of(timers)
     called = int(now * 1000)
     committed = called if arguments.get("after") is None else None
-    change_id = core._runtime.random_bytes(16).hex()
+    change_id = context_of(timers).runtime.random_bytes(16).hex()
     series = Series(change_id, (Step(change.record, change.replace, called, committed),))
     return Row(
-        digest=timer_digest(core.name, change.name),
+        digest=timer_digest(timers.name, change.name),
         change_id=change_id,
-        timers=quoted(core.name),
+        timers=quoted(timers.name),
         name=quoted(change.name),
         record=series.encode(),
         replaces=series.replaces,
-        keep=core._keep,
+        keep=keep_of(timers),
         called=called,
         committed=committed,
     )

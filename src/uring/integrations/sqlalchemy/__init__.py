@@ -9,17 +9,27 @@ For example::
         session.add(order)
         reminders.set(session, f"order/{order.number}", after=3600)
 
-Start with ``blocking.py``.  Both ``blocking.py`` and ``asyncio.py`` wrap the blocking code in
-``core.py``.  The asyncio version runs that code in a greenlet, as SQLAlchemy itself does.
+Start with ``database.py``.  The rules are in ``uring.integrations.application``, which
+``application.py`` adapts to sessions.  ``asyncio.py`` is generated from the blocking classes, and
+runs them in a greenlet, as SQLAlchemy itself does.
 """
 
 from uring.client import TimerArguments
-from uring.integrations.sql.item_service import AssignmentOptions, ItemHandlerOptions
-from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
-from uring.integrations.sqlalchemy.asyncio import AsyncDatabase, AsyncTimerSet
-from uring.integrations.sqlalchemy.asyncio_items import AsyncAssignmentSet, AsyncOwnedItem
-from uring.integrations.sqlalchemy.blocking import Database, TimerSet
-from uring.integrations.sqlalchemy.blocking_items import AssignmentSet, OwnedItem
+from uring.integrations.application.options import (
+    AssignmentOptions,
+    HandlerOptions,
+    ItemHandlerOptions,
+    ScheduleOptions,
+)
+from uring.integrations.sqlalchemy.assignment_sets import AssignmentSet, OwnedItem
+from uring.integrations.sqlalchemy.asyncio import (
+    AsyncAssignmentSet,
+    AsyncDatabase,
+    AsyncOwnedItem,
+    AsyncTimerSet,
+)
+from uring.integrations.sqlalchemy.database import Database
+from uring.integrations.sqlalchemy.timer_sets import TimerSet
 
 __all__ = [
     "AssignmentOptions",

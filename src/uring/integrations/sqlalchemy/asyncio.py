@@ -1,57 +1,72 @@
-"""The SQLAlchemy integration for asyncio code, such as FastAPI applications."""
+"""The asyncio classes.
+
+Do not edit: run ``python -m tests.integrations.sqlalchemy.generate_asyncio``.
+"""
+# mypy: disable-error-code="no-any-return"
+# ruff: noqa: E501
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from contextlib import AbstractAsyncContextManager
 from datetime import datetime, timedelta
-from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeAlias, TypeVar, Unpack, overload
 
 from sqlalchemy import MetaData
 from sqlalchemy.util import greenlet_spawn
 
-from uring.client import PastRun
-from uring.client.argument_checks import TTL_SECONDS
+from uring.client import (
+    AssignmentInfo,
+    Health,
+    Lock,
+    Owner,
+    PastRun,
+    Run,
+    Timer,
+    TimerArguments,
+    TimerRun,
+)
 from uring.client.asyncio import Client
-from uring.client.health import Health
-from uring.client.jobs.run import Run, TimerRun
-from uring.client.jobs.timers.filters import KeyFilter
-from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
-from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
-from uring.client.jobs.timers.timers import Timers
-from uring.client.locks.lock import Lock
-from uring.client.values import Data
+from uring.client.internal import ANY_KEY, TTL_SECONDS, Data, KeyFilter, Replace, warn_of_none_key
 from uring.core.recipes.timer_filters import NoKey, TimerState
-from uring.integrations.health_port import LOOPBACK
+from uring.integrations.application.jobs import STORED
+from uring.integrations.application.options import (
+    AssignmentOptions,
+    HandlerOptions,
+    ItemHandlerOptions,
+    ScheduleOptions,
+)
+from uring.integrations.application.probes import LOOPBACK
 from uring.integrations.sql.fence_table import KEEP_DAYS
-from uring.integrations.sql.item_service import AssignmentOptions
-from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
-from uring.integrations.sqlalchemy.asyncio_items import AsyncAssignmentSet, AsyncOwnedItem
-from uring.integrations.sqlalchemy.backend import AsyncSessionBackend, in_greenlet
-from uring.integrations.sqlalchemy.core import Core
-from uring.integrations.sqlalchemy.items import Items
-from uring.integrations.sqlalchemy.jobs import STORED, Jobs
-from uring.integrations.sqlalchemy.worker import Worker
+from uring.integrations.sqlalchemy.application import AsyncSessionApplication
+from uring.integrations.sqlalchemy.backend import in_greenlet
+from uring.integrations.sqlalchemy.database import Database
 
 # Importing AsyncSession at runtime needs greenlet, which programs without asyncio may not have.
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncSession
+
+    _Handler: TypeAlias = Callable[["AsyncOwnedItem[Data]"], Coroutine[Any, Any, object]]
 
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 PlainF = TypeVar("PlainF", bound=Callable[[Run], Awaitable[object]])
 R = TypeVar("R", bound=Awaitable[object])
 
 
-class AsyncDatabase:
-    """The asyncio version of :class:`Database`, which ties timers and jobs to transactions.
+class _Database(Database):
+    _application_class = AsyncSessionApplication
 
-    Jobs must be ``async def`` functions.  To run the registered jobs, await :meth:`run`, or use
-    ``async with database:`` to run them in the background.
+
+class AsyncDatabase:
+    """Ties timers, jobs and locks to the transactions of a PostgreSQL or SQLite database.
+
+    Jobs must be ``async def`` functions.  To run them, await :meth:`run`, or use ``async with database:`` to run them in the
+    background.
 
     :param client: A client from :mod:`uring.client.asyncio`.
-    :param sessions: A session factory for PostgreSQL or SQLite, such as an ``async_sessionmaker``.
+    :param sessions: A session factory, such as an ``async_sessionmaker``.
     :param metadata: Your application's ``MetaData``.  uring adds two tables to it, which you create
         like your own tables.
     :param prefix: A prefix for the names of timer sets, schedules and locks, such as "staging.".
@@ -68,12 +83,8 @@ class AsyncDatabase:
         keep_days: int = KEEP_DAYS,
     ) -> None:
         """Add uring's tables to ``metadata``, without connecting to the cluster or the database."""
-        if not isinstance(client, Client):
-            raise TypeError("AsyncDatabase needs uring.client.asyncio.Client; or use Database")
-        self._core = Core(AsyncSessionBackend, client, sessions, metadata, prefix, keep_days)
-        self._jobs = Jobs(self._core)
-        self._items = Items(self._core, AsyncOwnedItem)
-        self._worker = Worker(self._jobs, self._items)
+        given: tuple[Any, Any] = client, sessions
+        self._blocking: Any = _Database(*given, metadata, prefix=prefix, keep_days=keep_days)
 
     def timers(
         self,
@@ -91,11 +102,7 @@ class AsyncDatabase:
             timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
         :param data_type: The type of the timers' data, such as a dataclass or a pydantic model.
         """
-        core = self._core
-        make = partial(
-            core.client.timers, core.prefixed(name), ttl=ttl, keep=keep, data_type=data_type
-        )
-        return AsyncTimerSet(self._jobs, make)
+        return AsyncTimerSet(self._blocking.timers(name, ttl=ttl, keep=keep, data_type=data_type))
 
     def assignments(
         self,
@@ -112,8 +119,7 @@ class AsyncDatabase:
         :param options: The options of :meth:`uring.client.Client.assignments`, such as
             ``count`` and ``ttl``, except ``value``.
         """
-        make = self._items.declare(name, data_type=data_type, **options)
-        return AsyncAssignmentSet(self._items, make)
+        return AsyncAssignmentSet(self._blocking.assignments(name, data_type=data_type, **options))
 
     @overload
     def schedule(
@@ -154,10 +160,9 @@ class AsyncDatabase:
             it runs.  Use this for slow calls to other services.
         :param options: Any other options of :meth:`uring.client.Client.schedule`.
         """
-        return self._jobs.schedule(cron, name, atomic, options)
+        return self._blocking.schedule(cron, name=name, atomic=atomic, **options)
 
-    @asynccontextmanager
-    async def lock(
+    def lock(
         self,
         session: AsyncSession,
         name: str,
@@ -165,7 +170,7 @@ class AsyncDatabase:
         wait: float | timedelta | None = None,
         ttl: float | timedelta = TTL_SECONDS,
         witness: bool = False,
-    ) -> AsyncIterator[Lock]:
+    ) -> AbstractAsyncContextManager[Lock]:
         """Hold the lock ``name``, and run the ``async with`` block in a savepoint of ``session``.
 
         The next holder starts only after the session's transaction commits or rolls back.  Raises
@@ -177,8 +182,7 @@ class AsyncDatabase:
         :param witness: If True, a small helper process releases the lock as soon as this process
             dies.
         """
-        async with in_greenlet(self._core.lock(session, name, wait, ttl, witness)) as lock:
-            yield lock
+        return in_greenlet(self._blocking.lock(session, name, wait=wait, ttl=ttl, witness=witness))
 
     async def backlog(self) -> Backlog:
         """Report the committed timer and item changes that have not reached the cluster yet.
@@ -186,7 +190,7 @@ class AsyncDatabase:
         Returns a named tuple with the number of pending changes as ``size``, and the age of the
         oldest one in seconds as ``age``.
         """
-        return await greenlet_spawn(self._core.backlog)
+        return await greenlet_spawn(self._blocking.backlog)
 
     async def health(self) -> Health:
         """Check the client, the database and the age of the outbox, for a readiness probe.
@@ -194,9 +198,15 @@ class AsyncDatabase:
         Returns a :class:`~uring.client.Health`, whose problems include those of this process's jobs
         and assignments.  A database that does not answer within three seconds counts as a problem.
         """
-        return await greenlet_spawn(self._core.health)
+        return await greenlet_spawn(self._blocking.health)
 
-    async def run(self, *, health_port: int | None = None, health_host: str = LOOPBACK) -> None:
+    async def run(
+        self,
+        *,
+        health_port: int | None = None,
+        health_host: str = LOOPBACK,
+        health_file: str | Path | None = None,
+    ) -> None:
         """Run the registered jobs and the handlers of items until SIGTERM or :meth:`stop`.
 
         The worker also sends any leftover changes from the outbox tables to the cluster.
@@ -204,19 +214,26 @@ class AsyncDatabase:
         :param health_port: A port on which to answer ``GET /readyz`` with :meth:`health`.  There,
             ``GET /livez`` fails only if the worker's event loop is blocked.
         :param health_host: The address on which that port listens, such as "0.0.0.0".
+        :param health_file: A file that is touched every second while the client is healthy, and
+            deleted otherwise.
         """
-        await greenlet_spawn(self._worker.run, health_host, health_port)
+        await greenlet_spawn(
+            self._blocking.run,
+            health_port=health_port,
+            health_host=health_host,
+            health_file=health_file,
+        )
 
     def stop(self) -> None:
         """Stop this worker gracefully: running jobs can finish, but no new ones start."""
-        self._worker.stop()
+        self._blocking.stop()
 
     async def __aenter__(self) -> Self:
-        await greenlet_spawn(self._worker.start)
+        await greenlet_spawn(self._blocking.__enter__)
         return self
 
     async def __aexit__(self, *raised: object) -> None:
-        await greenlet_spawn(self._worker.finish)
+        await greenlet_spawn(self._blocking.__exit__, *raised)
 
     async def run_job(
         self,
@@ -238,14 +255,21 @@ class AsyncDatabase:
         :param concurrency_key: The value for ``run.concurrency_key``.  Without ``data``, it
             defaults to the timer's stored key.
         """
-        return await greenlet_spawn(self._jobs.run_job, function, timer, data, due, concurrency_key)
+        return await greenlet_spawn(
+            self._blocking.run_job,
+            function,
+            timer,
+            data=data,
+            due=due,
+            concurrency_key=concurrency_key,
+        )
 
     async def apply_timer_changes(self) -> None:
         """Send the timer and item changes in the outbox tables to the cluster now.
 
         Use this in tests whose transaction is never committed.
         """
-        await greenlet_spawn(self._core.flush_outboxes)
+        await greenlet_spawn(self._blocking.apply_timer_changes)
 
 
 class AsyncTimerSet(Generic[Data]):
@@ -255,11 +279,13 @@ class AsyncTimerSet(Generic[Data]):
     session, the change takes effect immediately.
     """
 
-    def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers[Data]]) -> None:
-        self._jobs = jobs
-        self._core = jobs.core
-        self._make_timers = make_timers
-        self.name = make_timers().name
+    def __init__(self, blocking: Any) -> None:
+        self._blocking = blocking
+
+    @property
+    def name(self) -> str:
+        """The name of the set, including the prefix."""
+        return self._blocking.name
 
     async def set(
         self, session: AsyncSession | None, name: str, **options: Unpack[TimerArguments[Data]]
@@ -269,7 +295,7 @@ class AsyncTimerSet(Generic[Data]):
         If ``session`` is None, the timer is set immediately.  Takes the same options as
         :meth:`uring.client.Timers.set`, such as ``after`` and ``data``.
         """
-        await greenlet_spawn(self._core.set, self._make_timers(), session, name, options)
+        await greenlet_spawn(self._blocking.set, session, name, **options)
 
     async def set_many(
         self,
@@ -283,7 +309,7 @@ class AsyncTimerSet(Generic[Data]):
         ``timers`` maps each timer's name to its options for :meth:`set`.  ``replace`` has the same
         meaning as there.
         """
-        await greenlet_spawn(self._core.set_many, self._make_timers(), session, timers, replace)
+        await greenlet_spawn(self._blocking.set_many, session, timers, replace=replace)
 
     async def cancel(self, session: AsyncSession | None, name: str) -> None:
         """Delete the timer ``name`` when ``session`` commits.
@@ -291,39 +317,34 @@ class AsyncTimerSet(Generic[Data]):
         If ``session`` is None, the timer is deleted immediately.  Cancelling a timer that does not
         exist is not an error.
         """
-        await greenlet_spawn(self._core.cancel, self._make_timers(), session, name)
+        await greenlet_spawn(self._blocking.cancel, session, name)
 
-    async def history(self, name: str) -> list[PastRun]:
-        """Return the recent attempts and cancellations of the timer ``name``, newest first.
+    @overload
+    def handler(self, function: Callable[[TimerRun[Data], Any], R], /) -> Callable[..., R]: ...
 
-        The list is empty unless history has been enabled with the ``keep`` argument of
-        :meth:`AsyncDatabase.timers`.
+    @overload
+    def handler(
+        self, /, *, atomic: Literal[True] = True, **options: Unpack[HandlerOptions]
+    ) -> Callable[[Callable[[TimerRun[Data], Any], R]], Callable[..., R]]: ...
+
+    @overload
+    def handler(
+        self, /, *, atomic: Literal[False], **options: Unpack[HandlerOptions]
+    ) -> Callable[[Callable[[TimerRun[Data]], R]], Callable[..., R]]: ...
+
+    def handler(
+        self, function: Any = None, /, *, atomic: bool = True, **options: Unpack[HandlerOptions]
+    ) -> Any:
+        """Register the decorated ``function(run, session)`` as the job for this set's timers.
+
+        The session is committed when the function returns, so the function must not commit it.  The
+        same transaction records the run, so each run's changes are committed only once.  Takes the
+        same options as :meth:`uring.client.Timers.run`, such as ``retries``.
+
+        :param atomic: If False, the function takes only ``run``, and no transaction is open while
+            it runs.  Use this for slow calls to other services.
         """
-        return await self._make_timers().history(name)
-
-    async def get(self, name: str) -> Timer[Data] | None:
-        """Return the timer ``name``, or None if it does not exist.
-
-        The result does not reflect changes that are uncommitted or still in the outbox.
-        """
-        return await self._make_timers().get(name)
-
-    async def list(
-        self,
-        prefix: str = "",
-        *,
-        limit: int | None = None,
-        concurrency_key: str | NoKey | None = None,
-        state: TimerState | None = None,
-    ) -> list[Timer[Data]]:
-        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
-
-        The result does not reflect changes that are uncommitted or still in the outbox.
-        ``concurrency_key`` and ``state`` select timers as in :meth:`cancel_many`.
-        """
-        return await self._make_timers().list(
-            prefix, limit=limit, concurrency_key=concurrency_key, state=state
-        )
+        return self._blocking.handler(function, atomic=atomic, **options)
 
     async def cancel_many(
         self,
@@ -342,9 +363,10 @@ class AsyncTimerSet(Generic[Data]):
         :param state: Only timers that are "given_up", or only those that are "due": one-off timers
             whose due time has passed, also if they are running or retrying.
         """
-        key = warn_of_none_key(prefix, concurrency_key, state)
-        timers = self._make_timers()
-        return await greenlet_spawn(self._core.cancel_many, timers, prefix, key, state)
+        concurrency_key = warn_of_none_key(prefix, concurrency_key, state)
+        return await greenlet_spawn(
+            self._blocking.cancel_many, prefix, concurrency_key=concurrency_key, state=state
+        )
 
     async def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.
@@ -354,7 +376,7 @@ class AsyncTimerSet(Generic[Data]):
         The call is made immediately, after any committed change to the timer that is still in the
         outbox.
         """
-        return await greenlet_spawn(self._core.trigger, self._make_timers(), name)
+        return await greenlet_spawn(self._blocking.trigger, name)
 
     async def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.
@@ -362,44 +384,159 @@ class AsyncTimerSet(Generic[Data]):
         Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
         0.6 ignore the pause; if there are any, a warning is logged.
         """
-        await self._make_timers().pause()
+        await greenlet_spawn(self._blocking.pause)
 
     async def resume(self) -> None:
         """End a pause.  The timers that became due in the meantime then run."""
-        await self._make_timers().resume()
+        await greenlet_spawn(self._blocking.resume)
 
     async def is_paused(self) -> bool:
         """Return whether the set is paused."""
-        return await self._make_timers().is_paused()
+        return await greenlet_spawn(self._blocking.is_paused)
 
     async def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now if it has failed, and return whether it was retried."""
-        return await self._make_timers().retry(name)
+        """Retry the timer ``name`` now if it has failed, and return whether it was retried.
+
+        The retry does not wait for the current transaction to commit.
+        """
+        return await greenlet_spawn(self._blocking.retry, name)
 
     async def retry_failed(self, prefix: str = "") -> int:
         """Retry all failed timers whose names start with ``prefix``, and return their count."""
-        return await self._make_timers().retry_failed(prefix)
+        return await greenlet_spawn(self._blocking.retry_failed, prefix)
 
-    @overload
-    def handler(
-        self, *, atomic: Literal[True] = True, **options: Unpack[HandlerOptions]
-    ) -> Callable[[Callable[[TimerRun[Data], Any], R]], Callable[..., R]]: ...
+    async def history(self, name: str) -> list[PastRun]:
+        """Return the recent attempts and cancellations of the timer ``name``, newest first.
 
-    @overload
-    def handler(
-        self, *, atomic: Literal[False], **options: Unpack[HandlerOptions]
-    ) -> Callable[[Callable[[TimerRun[Data]], R]], Callable[..., R]]: ...
-
-    def handler(
-        self, *, atomic: bool = True, **options: Unpack[HandlerOptions]
-    ) -> Callable[[Any], Any]:
-        """Register the decorated ``function(run, session)`` as the job for this set's timers.
-
-        The session is committed when the function returns, so the function must not commit it.  The
-        same transaction records the run, so each run's changes are committed only once.  Takes the
-        same options as :meth:`uring.client.Timers.run`, such as ``retries``.
-
-        :param atomic: If False, the function takes only ``run``, and no transaction is open while
-            it runs.  Use this for slow calls to other services.
+        The list is empty unless history has been enabled with the set's ``keep`` argument.
         """
-        return self._jobs.handler(self._make_timers, atomic, options)
+        return await greenlet_spawn(self._blocking.history, name)
+
+    async def get(self, name: str) -> Timer[Data] | None:
+        """Return the timer ``name``, or None if it does not exist.
+
+        The result does not reflect changes that are uncommitted or still in the outbox.
+        """
+        return await greenlet_spawn(self._blocking.get, name)
+
+    async def list(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        concurrency_key: str | NoKey | None = None,
+        state: TimerState | None = None,
+    ) -> list[Timer[Data]]:
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
+
+        The result does not reflect changes that are uncommitted or still in the outbox.
+        ``concurrency_key`` and ``state`` select timers as in :meth:`cancel_many`.
+        """
+        return await greenlet_spawn(
+            self._blocking.list, prefix, limit=limit, concurrency_key=concurrency_key, state=state
+        )
+
+
+class AsyncAssignmentSet(Generic[Data]):
+    """A named set of items, returned by :meth:`AsyncDatabase.assignments`.
+
+    Each change takes effect when the ``session`` that you pass commits.  If you pass None as the
+    session, the change takes effect immediately.  ``get``, ``list`` and ``owner`` do not reflect
+    changes that are uncommitted or still in the outbox.
+    """
+
+    def __init__(self, blocking: Any) -> None:
+        self._blocking = blocking
+        blocking._wrap_item = AsyncOwnedItem
+
+    @property
+    def name(self) -> str:
+        """The name of the set, including the prefix."""
+        return self._blocking.name
+
+    async def add(self, session: AsyncSession | None, name: str, data: Data | None = None) -> None:
+        """Add the item ``name``.  If it exists with other ``data``, its handler is restarted."""
+        await greenlet_spawn(self._blocking.add, session, name, data)
+
+    async def remove(self, session: AsyncSession | None, name: str) -> None:
+        """Remove the item ``name`` if it exists, which stops its handler."""
+        await greenlet_spawn(self._blocking.remove, session, name)
+
+    @overload
+    def handler(self, function: _Handler[Data], /) -> _Handler[Data]: ...
+
+    @overload
+    def handler(
+        self, /, **options: Unpack[ItemHandlerOptions]
+    ) -> Callable[[_Handler[Data]], _Handler[Data]]: ...
+
+    def handler(self, function: Any = None, /, **options: Unpack[ItemHandlerOptions]) -> Any:
+        """Register the decorated ``function(item)``, which the worker calls for each of its items.
+
+        The function is cancelled when its item is removed, changed or moved.
+        If it returns or raises earlier, it is restarted with backoff.  Takes the same options as
+        :meth:`uring.client.Assignments.run`.
+        """
+        return self._blocking.handler(function, **options)
+
+    async def get(self, name: str) -> AssignmentInfo[Data] | None:
+        """Return the item ``name``, or None if it does not exist."""
+        return await greenlet_spawn(self._blocking.get, name)
+
+    async def owner(self, name: str) -> Owner | None:
+        """Return the owner of the item ``name``, or None if it is unowned or missing."""
+        return await greenlet_spawn(self._blocking.owner, name)
+
+    async def run_handler(self, name: str, data: Data = STORED) -> Any:
+        """Call the handler for the item ``name``, and return its result.  Intended for tests.
+
+        ``wait_lost`` returns True at its first call, so a polling loop runs once.  ``data``
+        defaults to the item's stored data.
+        """
+        return await greenlet_spawn(self._blocking.run_handler, name, data)
+
+    async def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo[Data]]:
+        """Return the items whose names start with ``prefix``, or only the ``failing`` ones."""
+        return await greenlet_spawn(self._blocking.list, prefix, failing=failing)
+
+
+class AsyncOwnedItem(Generic[Data]):
+    """An item that this worker owns, passed to the handler of an :class:`AsyncAssignmentSet`."""
+
+    def __init__(self, blocking: Any) -> None:
+        self._blocking = blocking
+
+    async def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
+        """Wait up to ``timeout`` seconds, and return True as soon as the item is lost."""
+        return await greenlet_spawn(self._blocking.wait_lost, timeout)
+
+    def transaction(self) -> AbstractAsyncContextManager[AsyncSession]:
+        """Open a session and a transaction, which commits at the end of the block.
+
+        Raises LockLost, and commits nothing, if the item is lost or a later owner has committed.
+        The next owner's transactions wait for this one, so keep it short.
+        """
+        return in_greenlet(self._blocking.transaction())
+
+    def __repr__(self) -> str:
+        return repr(self._blocking).replace("<", "<Async", 1)
+
+    @property
+    def name(self) -> str:
+        """The name of the item."""
+        return self._blocking.name
+
+    @property
+    def data(self) -> Data:
+        """The data with which the item was added."""
+        return self._blocking.data
+
+    @property
+    def token(self) -> int:
+        """The fencing token, which increases whenever the item is moved, changed or added again."""
+        return self._blocking.token
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this worker still owns the item."""
+        return self._blocking.is_held

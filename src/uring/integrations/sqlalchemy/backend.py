@@ -13,7 +13,6 @@ from contextlib import (
     nullcontext,
     suppress,
 )
-from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from sqlalchemy import Connection as SQLAlchemyConnection
@@ -37,7 +36,7 @@ from uring.integrations.sqlalchemy.pools import (
     is_exhausted,
     spare_engine,
 )
-from uring.integrations.sqlalchemy.scopes import FlaskApplication, removing_scoped_session
+from uring.integrations.sqlalchemy.scopes import FlaskApplication
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 
 if TYPE_CHECKING:
@@ -244,24 +243,8 @@ class SessionBackend(Backend):
             )
         return found
 
-    def check_job(self, function: object) -> None:
-        self.context.runtime.check_blocking(function)
-
-    def as_job(self, call: Callable[..., object]) -> Callable[..., Any]:
-        """Adapt the blocking function ``call`` into a job that the client can run."""
-        return call
-
     def finish_job(self, result: Any) -> Any:
         return result
-
-    def call_without_session(self, function: Callable[[Any], Any], argument: Any) -> Any:
-        """Call a user's function, and remove any scoped session that it has opened."""
-        with self.flask.context(), removing_scoped_session(self.given_sessions, self.wait):
-            return self.finish_job(function(argument))
-
-    def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
-        """Wrap ``function``, which uses database sessions, so that any thread can call it."""
-        return function
 
 
 class _BoundedTasks(BoundedCalls):
@@ -313,22 +296,11 @@ class AsyncSessionBackend(SessionBackend):
     async def in_background(self, function: Callable[[], None]) -> None:
         await greenlet_spawn(function)
 
-    def check_job(self, function: object) -> None:
-        if not inspect.iscoroutinefunction(inspect.unwrap(cast("Any", function))):
-            raise TypeError(f"{function!r} must be an `async def` function")
-
-    def as_job(self, call: Callable[..., object]) -> Callable[..., Any]:
-        return partial(greenlet_spawn, call)
-
     def finish_job(self, result: Any) -> Any:
         return self.wait(result)
 
     def bounded_calls(self) -> BoundedCalls:
         return _BoundedTasks(self.release_connection)
-
-    def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
-        loop = asyncio.get_running_loop()
-        return lambda: asyncio.run_coroutine_threadsafe(greenlet_spawn(function), loop).result()
 
 
 @asynccontextmanager

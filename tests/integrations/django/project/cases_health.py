@@ -15,14 +15,14 @@ from tests.integrations.django.project.jobs import reminders
 from tests.integrations.django.project.models import Effect, effects
 from tests.support.waiting import WAIT_SECONDS
 from uring.integrations.django import (
-    databases,
     health,
-    health_check,
     lent_connections,
     outbox,
+    project,
     timers,
 )
 from uring.integrations.django.models import Outbox
+from uring.integrations.django.registry import registry
 
 
 class HealthTests(cases_outbox.OutboxTestCase):
@@ -31,7 +31,7 @@ class HealthTests(cases_outbox.OutboxTestCase):
         self.addCleanup(answer.set)
         with (
             mock.patch("uring.integrations.sql.health._inspect", lambda *_: answer.wait()),
-            mock.patch.object(health_check, "WAIT_SECONDS", 0.05),
+            mock.patch.object(project, "WAIT_SECONDS", 0.05),
             mock.patch.object(lent_connections, "_hanging", {}),
             transaction.atomic(),
         ):
@@ -41,8 +41,8 @@ class HealthTests(cases_outbox.OutboxTestCase):
         self.assertEqual(effects(), ["before"])
 
     def test_database_of_a_timer_set_without_a_handler_is_checked(self):
-        self.enterContext(mock.patch.object(health_check, "WAIT_SECONDS", WAIT_SECONDS))
-        self.enterContext(mock.patch.dict(databases.timer_sets, clear=True))
+        self.enterContext(mock.patch.object(project, "WAIT_SECONDS", WAIT_SECONDS))
+        self.enterContext(mock.patch.dict(registry.timer_sets, clear=True))
         with transaction.atomic("other"), mock.patch.object(outbox, "relay_on_commit"):
             timers("invoices", using="other").set("a", after=60)
         Outbox.objects.using("other").update(created=F("created") - 60_000)
@@ -56,12 +56,12 @@ class HealthTests(cases_outbox.OutboxTestCase):
             Outbox.objects.update(created=F("created") - 60_000)
 
         await leave_old_row()
-        with mock.patch.object(health_check, "WAIT_SECONDS", WAIT_SECONDS):
+        with mock.patch.object(project, "WAIT_SECONDS", WAIT_SECONDS):
             self.assertRegex(str(health().problems), "'default' is .* behind")
 
     @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
     def test_lost_connection_is_replaced(self):
-        self.enterContext(mock.patch.object(health_check, "WAIT_SECONDS", WAIT_SECONDS))
+        self.enterContext(mock.patch.object(project, "WAIT_SECONDS", WAIT_SECONDS))
         connection.ensure_connection()
         with closing(socket.socket(fileno=os.dup(connection.connection.fileno()))) as lost:
             lost.shutdown(socket.SHUT_RDWR)

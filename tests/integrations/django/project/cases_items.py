@@ -22,11 +22,24 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import LockLost
 from uring.client.assignments.assignment import Assignment
 from uring.errors import NotFound
+from uring.integrations.application.item_sets import ItemHandler
 from uring.integrations.django import assignments, backlog, client, start_relay
-from uring.integrations.django.assignment_sets import ItemHandler
 from uring.integrations.django.models import ItemOutbox, Outbox
+from uring.integrations.django.project import project
 from uring.integrations.django.testing import UringMixin
 from uring.integrations.sql.owned_items import LocalItem
+
+
+def handler_of(function):
+    """Return a handler of ``accounts`` that is not registered."""
+    return ItemHandler(
+        application=project,
+        name="accounts",
+        function=function,
+        using=None,
+        item_set=accounts,
+        options={},
+    )
 
 
 @dataclass
@@ -106,7 +119,7 @@ class ChangeTests(OutboxTestCase):
             owned.put(account)
             account.wait_lost()
 
-        ItemHandler(accounts, hold, {}).start()
+        handler_of(hold).start()
         commit(accounts.add, "a", data=1)
         old = owned.get(timeout=WAIT_SECONDS)
         write(old, "old")
@@ -126,7 +139,7 @@ class ChangeTests(OutboxTestCase):
                     Effect.objects.create(pk=effect.pk)
 
         with self.assertRaises(transaction.TransactionManagementError):
-            ItemHandler(accounts, charge, {}).call(LocalItem("a", None))
+            handler_of(charge).call(LocalItem("a", None))
         self.assertEqual(effects(), [])
 
 

@@ -17,7 +17,7 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Run
 from uring.integrations.django import client, schedule
 from uring.integrations.django.models import Fence
-from uring.integrations.django.registry import jobs
+from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import run_job
 from uring.integrations.sql.atomic_jobs import UnfinishedHooks
 from uring.testing.node import fresh_node
@@ -29,7 +29,7 @@ NEVER = "0 0 29 2 *"
 class JobTestCase(ThreadsTestCase):
     def declare(self, function, **options):
         schedule(name="job", **{"atomic": True, **options})(function)
-        self.addCleanup(jobs.pop)
+        self.addCleanup(registry.jobs.pop)
 
     def trigger(self, function, **options):
         self.declare(function, cron=NEVER, **options)
@@ -159,7 +159,7 @@ class UnfinishedWorkTests(JobTestCase):
             transaction.on_commit(refuse)
 
         reminders.handler(atomic=True, retries=1)(job)
-        self.addCleanup(jobs.pop)
+        self.addCleanup(registry.jobs.pop)
         reminders.set("a", after=0)
         with self.assertLogs("uring.client", "ERROR"):
             start(job)

@@ -8,7 +8,7 @@ from tests.integrations.django.project.support import ThreadsTestCase, start
 from tests.support.waiting import wait_until
 from uring.client.sync import RateLimited
 from uring.integrations.django import backlog, client, timers
-from uring.integrations.django.registry import jobs
+from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import UringMixin, run_job
 
 hooks = timers("hooks")
@@ -22,7 +22,7 @@ def deliver(run):
 
 def declare(test, **options):
     hooks.handler(atomic=True, **options)(deliver)
-    test.addCleanup(jobs.pop)
+    test.addCleanup(registry.jobs.pop)
 
 
 class AdvanceTests(UringMixin, TestCase):

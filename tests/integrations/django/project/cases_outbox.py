@@ -22,7 +22,7 @@ from uring.integrations.django import backlog, client, start_relay, timers
 from uring.integrations.django.backend import DjangoBackend
 from uring.integrations.django.models import Outbox as Rows
 from uring.integrations.django.outbox import _warn_once
-from uring.integrations.django.registry import jobs
+from uring.integrations.django.registry import registry
 from uring.integrations.sql import outbox, timer_cancellation
 from uring.integrations.sql.outbox_table import OutboxTable
 
@@ -84,7 +84,7 @@ class OutboxTestCase(ThreadsTestCase):
 
     def handle(self, function, **options):
         reminders.handler(**{"atomic": True, **options})(function)
-        self.addCleanup(jobs.pop)
+        self.addCleanup(registry.jobs.pop)
         return start(function)
 
 

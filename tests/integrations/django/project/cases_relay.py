@@ -17,9 +17,10 @@ from tests.integrations.django.project.cases_outbox import commit, not_relayed, 
 from tests.integrations.django.project.jobs import reminders
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.errors import Unavailable
-from uring.integrations.django import backlog, client, databases, start_relay, timers
+from uring.integrations.django import backlog, client, start_relay, timers
 from uring.integrations.django import outbox as django_outbox
 from uring.integrations.django.backend import DjangoConnection
+from uring.integrations.django.registry import registry
 from uring.integrations.sql import outbox_problems, outbox_sweeper
 
 
@@ -27,7 +28,7 @@ class RelayTests(cases_outbox.OutboxTestCase):
     def setUp(self):
         super().setUp()
         self.enterContext(mock.patch.dict(django_outbox._has_outbox, clear=True))
-        self.enterContext(mock.patch.dict(databases.timer_sets, {None: {"reminders"}}, clear=True))
+        self.enterContext(mock.patch.dict(registry.timer_sets, {None: {"reminders"}}, clear=True))
         self.enterContext(mock.patch.object(outbox_sweeper, "SWEEP_SECONDS", 0.05))
         self.enterContext(mock.patch.object(outbox_problems, "GRACE_SECONDS", 0))
 

@@ -13,7 +13,7 @@ from tests.support.waiting import wait_until
 from uring.integrations.celery import Scheduler
 from uring.integrations.django import atomic_lock, client, schedule, timers
 from uring.integrations.django.models import Fence
-from uring.integrations.django.registry import jobs
+from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import run_job
 
 
@@ -77,7 +77,7 @@ class NaiveTimeTests(ThreadsTestCase):
             Effect.objects.create(text="", time=run.due)
             return Effect.objects.filter(time__lt=run.due + timedelta(seconds=1)).count(), run.due
 
-        self.addCleanup(jobs.pop)
+        self.addCleanup(registry.jobs.pop)
         self.assertEqual(run_job(job, due=DUE), (1, DUE))
         self.assertEqual(Effect.objects.get().time, datetime(2030, 1, 1, 3))
         self.assertEqual(run_job(job, due=datetime(2030, 1, 1, 3)), (2, DUE))

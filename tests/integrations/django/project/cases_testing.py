@@ -14,7 +14,7 @@ from tests.integrations.django.test_project import README_TIMER
 from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.integrations.django import atomic_lock, client
-from uring.integrations.django.registry import jobs
+from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import UringMixin, run_job
 from uring.testing.node import fresh_node
 
@@ -60,9 +60,9 @@ class MixinTests(UringMixin, TestCase):
 
     def test_readme_reminds_of_an_order_after_an_hour(self):
         program = {"Reminder": mock.Mock()}
-        self.addCleanup(jobs.extend, jobs[:])
-        self.addCleanup(jobs.clear)
-        jobs.clear()
+        self.addCleanup(registry.jobs.extend, registry.jobs[:])
+        self.addCleanup(registry.jobs.clear)
+        registry.jobs.clear()
         exec(README_TIMER, program)
         program["place"](order := Effect(text="order"))
         self.advance(hours=1)

@@ -9,7 +9,7 @@ from django.test import TransactionTestCase
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.integrations.django import client
 from uring.integrations.django.models import Fence
-from uring.integrations.django.registry import jobs
+from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import UringMixin
 
 
@@ -51,8 +51,8 @@ class ThreadsTestCase(UringMixin, TransactionTestCase):
 
 
 def start(function):
-    job = next(job for job in jobs if job.function is function)
-    return job.start(job.call)
+    job = next(job for job in registry.jobs if job.function is function)
+    return job.start()
 
 
 def refuse():

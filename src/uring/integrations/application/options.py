@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import timedelta
-from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
-from uring.client.argument_checks import check_number
-from uring.client.jobs.backoff import Backoff
-from uring.client.jobs.retry_options import Options
-from uring.client.jobs.timers.limits import CONCURRENCY_MAX, Limits
+from uring.client.internal import (
+    CONCURRENCY_MAX,
+    Backoff,
+    Limits,
+    Options,
+    check_number,
+    check_timeout,
+)
 from uring.utils.runtime.base import Runtime
 
 if TYPE_CHECKING:
@@ -45,6 +48,26 @@ class ScheduleOptions(_RetryOptions, total=False):
     ttl: float | timedelta
 
 
+class AssignmentOptions(TypedDict, total=False):
+    """The options of :meth:`uring.client.Client.assignments` that the integrations pass on."""
+
+    count: int
+    worker: str | None
+    grace: float | timedelta
+    ttl: float | timedelta
+    weight: int
+    zone: str
+    silent_for: float | timedelta | None
+    on_stuck: Literal["kill"] | None
+
+
+class ItemHandlerOptions(TypedDict, total=False):
+    """The options of :meth:`uring.client.Assignments.run`."""
+
+    stop_within: float | timedelta | None
+    max_items: int | None
+
+
 def check_handler_options(given: HandlerOptions) -> None:
     if unknown := given.keys() - HandlerOptions.__annotations__.keys():
         raise TypeError(f"handler() got an unexpected keyword argument {min(unknown)!r}")
@@ -57,13 +80,12 @@ def check_limits(runtime: Runtime, given: HandlerOptions) -> None:
     Limits.check(runtime, 1, given.get("per_key"), given.get("rate_limit"))
 
 
-def with_limit_caller(given: HandlerOptions, caller: Callable[..., object]) -> dict[str, Any]:
-    """Return a copy of the options in which a ``rate_limit`` function is called through ``caller``.
-
-    The worker then calls ``caller(function, key)`` instead of ``function(key)``.
-    """
-    function = given.get("rate_limit")
-    return {**given, "rate_limit": partial(caller, function)} if callable(function) else {**given}
+def check_item_options(given: ItemHandlerOptions) -> None:
+    for name in given.keys() - ItemHandlerOptions.__annotations__.keys():
+        raise TypeError(f"a handler of items takes stop_within and max_items, but not {name}")
+    check_timeout("stop_within", given.get("stop_within"))
+    if (max_items := given.get("max_items")) is not None:
+        check_number("max_items", max_items, 1)
 
 
 def check_timetable(cron: str | None, given: ScheduleOptions) -> None:

@@ -8,8 +8,9 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
+from pathlib import Path
 from socketserver import ThreadingTCPServer
-from threading import Event, Thread
+from threading import Event, Lock, Thread
 from typing import Any, TypeAlias
 
 from uring.client import Health
@@ -19,6 +20,7 @@ LOOPBACK = "127.0.0.1"
 LOOP_SECONDS = 5.0
 """How long the client's event loop can be blocked before the liveness probe fails."""
 POLL_SECONDS = 0.1
+TOUCH_SECONDS = 1.0
 CallInLoop: TypeAlias = Callable[[Callable[[], object]], None]
 
 
@@ -54,6 +56,36 @@ def serving_probes(
             yield
         finally:
             server.shutdown()
+
+
+@contextmanager
+def touching_file(path: Path | None, health: Callable[[], Health]) -> Iterator[None]:
+    """During the block, touch the file every second while ``health()`` is ok, or else delete it."""
+    if path is None:
+        yield
+        return
+    has_ended = Event()
+    writing = Lock()
+
+    def monitor() -> None:
+        while not has_ended.wait(TOUCH_SECONDS):
+            is_healthy = health()
+            # If the file cannot be touched, the probe fails, which is the right outcome.
+            with writing, suppress(OSError):
+                if is_healthy and not has_ended.is_set():
+                    path.touch()
+                else:
+                    path.unlink()
+
+    path.touch()
+    path.unlink()
+    Thread(target=monitor, name="uring-health-file", daemon=True).start()
+    try:
+        yield
+    finally:
+        with writing:
+            has_ended.set()
+            path.unlink(missing_ok=True)
 
 
 def _liveness(call_in_loop: CallInLoop) -> Health:

@@ -1,0 +1,187 @@
+"""What a framework provides to the job application, and the operations that span all sets."""
+
+from __future__ import annotations
+
+import inspect
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from typing import Any, ClassVar, Generic, TypeVar, cast
+
+from uring.client import Health
+from uring.integrations.application.registry import Registry
+from uring.integrations.sql.backend import Backend
+from uring.integrations.sql.health import database_problems
+from uring.integrations.sql.item_backend import ItemBackend
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox_table import Row
+from uring.integrations.sql.pending_cancellations import OutboxReader
+from uring.integrations.sql.table_access import Access
+
+T = TypeVar("T")
+B = TypeVar("B", bound=Backend)
+
+
+class Application(ABC, Generic[B]):
+    """A program's client, databases and declared jobs.
+
+    ``using`` is the database that a set or job has chosen, or None if it has not chosen one.  The
+    differences between the frameworks are listed in docs/reference/applications.md.
+    """
+
+    defers_checks: ClassVar[bool] = False
+    """Whether the framework checks jobs after all are declared, instead of in their decorators."""
+    owns_client: ClassVar[bool] = False
+    """Whether the worker also waits for, and stops, what the program starts through the client."""
+    passes_session: ClassVar[bool] = False
+    """Whether an atomic job receives a session as its last argument."""
+    commit_advice: ClassVar[str]
+    """Ends the message about a missing timer or item: how a test makes a change take effect."""
+
+    def __init__(self, client: Any, backend: B, registry: Registry) -> None:
+        self.client = client
+        """The blocking or asyncio client.  Pass the results of its methods to :meth:`wait`."""
+        self.backend = backend
+        """The default database."""
+        self.registry = registry
+        self.context = backend.context
+        self._outbox_readers: dict[Backend, OutboxReader] = {}
+
+    def wait(self, result: T) -> T:
+        """Wait for ``result`` if it is awaitable.  It is typed as the blocking client's result."""
+        return self.backend.wait(cast("Awaitable[T]", result))
+
+    # -- databases -------------------------------------------------------------------------------
+
+    def databases(self, using: str | None = None) -> list[B]:
+        """Return the databases whose outbox can hold changes for a set."""
+        return [self.backend]
+
+    def used_databases(self) -> list[B]:
+        """Return the databases that have an outbox, and that the program is known to use."""
+        return [self.backend]
+
+    def database_of(self, using: str | None) -> B:
+        """Return the database in which a job's transactions run."""
+        return self.backend
+
+    def outboxes(self, backend: Backend) -> list[Outbox]:
+        of_items = [Outbox(ItemBackend(backend))] if self.registry.item_sets else []
+        return [Outbox(backend), *of_items]
+
+    def outbox_reader(self, backend: Backend) -> OutboxReader:
+        if backend not in self._outbox_readers:
+            self._outbox_readers[backend] = OutboxReader(backend)
+        return self._outbox_readers[backend]
+
+    @abstractmethod
+    def check_tables(self) -> None:
+        """Raise if a migration is missing, but only warn if a database is down.
+
+        The database may still be starting, and the worker can wait for it.
+        """
+
+    @abstractmethod
+    def query_briefly(self, backend: B, query: Callable[[], T]) -> T:
+        """Call ``query`` outside the caller's transaction, and raise if it takes too long."""
+
+    # -- changes ---------------------------------------------------------------------------------
+
+    @abstractmethod
+    def change(
+        self, set_name: str, target: Any, rows: Sequence[Row], directly: Callable[[], Any]
+    ) -> Any:
+        """Write ``rows`` to an outbox, or else return the result of ``directly()``.
+
+        :param target: Selects the transaction: a session, or the alias of a database.
+        :param directly: Makes the same changes in the cluster.
+        """
+
+    @abstractmethod
+    def with_caller(self, backend: B, set_name: str) -> Outbox:
+        """Return a set's outbox, along with any transaction that the caller has open there."""
+
+    @abstractmethod
+    def call_with_access(
+        self, backend: B, set_name: str, outbox: Outbox, function: Callable[[Outbox, Access], T]
+    ) -> T | None:
+        """Call ``function`` where it sees only committed rows, unless the outbox is not in use."""
+
+    def immediate_call(self) -> AbstractContextManager[object]:
+        """Mark a call that uses the outbox at a time when its caller may hold connections."""
+        return nullcontext()
+
+    def time_defaults(self) -> dict[str, Any]:
+        """Return the framework's defaults for the arguments of timers and schedules."""
+        return {}
+
+    def as_time(self, value: Any) -> Any:
+        """Convert one of the framework's datetimes for the client."""
+        return value
+
+    def as_data(self, data: Any, data_type: type | None) -> Any:
+        """Convert the data of a timer or item for the client."""
+        return data
+
+    def flush_for_test(self, outbox: Outbox, rows: Sequence[Row]) -> None:
+        """Relay the earlier changes that ``rows`` would replace, if tests should see them."""
+
+    # -- jobs ------------------------------------------------------------------------------------
+
+    def check_database(self, using: str | None, *, atomic: bool) -> None:
+        """Raise if the database is unknown, or if an ``atomic`` job cannot use it."""
+
+    def check_function(self, function: object) -> None:
+        if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
+            raise TypeError("a job must be an ordinary function, without `async def` or `yield`")
+        self.context.runtime.check_blocking(function)
+
+    def as_job(self, call: Callable[..., object]) -> Callable[..., Any]:
+        """Adapt the blocking function ``call`` into a job that the client can run."""
+        return call
+
+    def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
+        """Wrap the blocking ``function`` so that any thread can call it."""
+        return function
+
+    @abstractmethod
+    def call(self, function: Callable[..., Any], *arguments: object) -> Any:
+        """Call the program's ``function`` in a job, without a transaction."""
+
+    def call_outside_job(self, function: Callable[..., Any], *arguments: object) -> Any:
+        """Like :meth:`call`, in a thread that the client does not prepare as it does a job's."""
+        return self.call(function, *arguments)
+
+    @abstractmethod
+    def call_atomically(
+        self, function: Callable[..., Any], run: Any, using: str | None, is_local: bool
+    ) -> Any:
+        """Call ``function`` in a transaction that records ``run``, unless an attempt has committed.
+
+        ``is_local`` is True for a run that a test has created without a cluster.
+        """
+
+    # -- all sets --------------------------------------------------------------------------------
+
+    def prefixed(self, name: str) -> str:
+        # Leave an empty or non-string name unchanged, so that the client rejects it whether or not
+        # there is a prefix.
+        return self.backend.prefix + name if name and isinstance(name, str) else name
+
+    def start_relays(self) -> list[Outbox]:
+        used = self.used_databases()
+        started = []
+        for backend in self.databases():
+            for outbox in self.outboxes(backend):
+                backend.wait(outbox.start_relay(is_used=backend in used))
+                started.append(outbox)
+        return started
+
+    def health(self) -> Health:
+        problems = []
+        for backend in self.used_databases():
+            query = partial(self.query_briefly, backend)
+            problems += database_problems(backend, self.outboxes(backend), query)
+        found = self.client.health()
+        return Health([*found.problems, *problems], found.notices)

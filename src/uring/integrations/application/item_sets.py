@@ -1,0 +1,144 @@
+"""The rules of assignment sets, and the public methods that are the same in all frameworks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Generic
+
+from attrs import define, field, frozen
+
+from uring.client.internal import Data
+from uring.errors import NotFound
+from uring.integrations.application.base import Application
+from uring.integrations.application.item_service import ItemService
+from uring.integrations.application.jobs import STORED, Caller, Job
+from uring.integrations.application.options import (
+    AssignmentOptions,
+    ItemHandlerOptions,
+    check_item_options,
+)
+from uring.integrations.sql.item_backend import ItemBackend, outbox_name
+from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.owned_items import local_item
+
+if TYPE_CHECKING:
+    from uring.client import AssignmentInfo, Owner
+    from uring.client.sync import Assignments
+
+
+@define(eq=False, slots=False)
+class BaseAssignmentSet(Generic[Data]):
+    """A framework's subclass adds the methods whose signature selects a transaction.
+
+    It passes that selection on as ``target``; see :meth:`Application.change`.
+    """
+
+    _application: Application[Any] = field(repr=False)
+    _declared_name: str
+    _using: str | None
+    _data_type: type[Data] | None
+    _options: AssignmentOptions
+
+    def _assignments(self) -> Assignments[Data]:
+        application = self._application
+        name = application.prefixed(self._declared_name)
+        assignments: Assignments[Data] = application.client.assignments(
+            name, data_type=self._data_type, **self._options
+        )
+        return assignments
+
+    def _present(self, item: Any) -> Any:
+        """Wrap the client's ``item`` in the object that the handler receives."""
+        raise NotImplementedError
+
+    def _add(self, target: Any, name: str, data: Any) -> None:
+        assignments = self._assignments()
+        data = self._application.as_data(data, self._data_type)
+        rows = rows_to_add(assignments, name, data)
+        directly = partial(assignments.add, name, data)
+        self._application.change(outbox_name(assignments.name), target, rows, directly)
+
+    def _remove(self, target: Any, name: str) -> None:
+        assignments = self._assignments()
+        rows = rows_to_remove(assignments, name)
+        directly = partial(assignments.remove, name)
+        self._application.change(outbox_name(assignments.name), target, rows, directly)
+
+    def _handler(self, function: Callable[..., Any] | None, options: ItemHandlerOptions) -> Any:
+        """Register ``function``, or return a decorator if it is None."""
+        if function is None:
+            return partial(self._handler, options=options)
+        handler = ItemHandler(
+            application=self._application,
+            name=self._declared_name,
+            function=function,
+            using=self._using,
+            item_set=self,
+            options=options,
+        )
+        handler.declare()
+        return function
+
+    def get(self, name: str) -> AssignmentInfo[Data] | None:
+        """Return the item ``name``, or None if it does not exist."""
+        return self._application.wait(self._assignments().get(name))
+
+    def owner(self, name: str) -> Owner | None:
+        """Return the owner of the item ``name``, or None if it is unowned or missing."""
+        return self._application.wait(self._assignments().owner(name))
+
+    def run_handler(self, name: str, data: Data = STORED) -> Any:
+        """Call the handler for the item ``name``, and return its result.  Intended for tests.
+
+        ``wait_lost`` returns True at its first call, so a polling loop runs once.  ``data``
+        defaults to the item's stored data.
+        """
+        application = self._application
+        assignments = self._assignments()
+        handlers = (job for job in application.registry.jobs if isinstance(job, ItemHandler))
+        handler = next((it for it in handlers if it.name == self._declared_name), None)
+        if handler is None:
+            raise ValueError(f"the items {self._declared_name!r} have no handler")
+        if data is STORED:
+            outbox = Outbox(ItemBackend(application.backend))
+            application.flush_for_test(outbox, rows_to_remove(assignments, name))
+            found = self.get(name)
+            if found is None:
+                advice = application.commit_advice
+                raise NotFound(f"the item {name!r} does not exist{advice}, or pass data=")
+            data = found.data
+        data = application.as_data(data, self._data_type)
+        return handler.call(local_item(assignments, name, data))
+
+    def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo[Data]]:
+        """Return the items whose names start with ``prefix``, or only the ``failing`` ones."""
+        return self._application.wait(self._assignments().list(prefix, failing=failing))
+
+
+@frozen(kw_only=True, eq=False)
+class ItemHandler(Job):
+    item_set: BaseAssignmentSet[Any]
+    options: ItemHandlerOptions
+
+    @property
+    def title(self) -> str:
+        return f"the handler of the items {self.name!r}"
+
+    def check(self) -> None:
+        super().check()
+        self.application.check_database(self.using, atomic=False)
+        self.item_set._assignments()  # validates the set's arguments
+        check_item_options(self.options)
+
+    def _arguments(self) -> tuple[list[str], str]:
+        return ["item"], "one argument, the item"
+
+    def start(self, caller: Caller | None = None) -> ItemService:
+        service = ItemService(self.application.context, self.item_set._assignments())
+        self.application.backend.wait(service.start(self._for_client(caller), self.options))
+        return service
+
+    def call(self, run: Any, is_local: bool = False) -> Any:
+        return super().call(self.item_set._present(run))

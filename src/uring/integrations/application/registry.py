@@ -1,0 +1,41 @@
+"""The jobs and sets that a program has declared."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any
+
+
+class Registry:
+    """All names are as the program has declared them, without the environment's prefix."""
+
+    def __init__(self) -> None:
+        self.jobs: list[Any] = []
+        """The instances of the subclasses of ``jobs.Job``, in the order of their declaration."""
+        self.timer_sets: defaultdict[str | None, set[str]] = defaultdict(set)
+        """The names of the timer sets, by their ``using`` argument."""
+        self.item_sets: defaultdict[str | None, set[str]] = defaultdict(set)
+        """The same for assignment sets.  Without any, the item outbox table is never queried."""
+        self.on_change: Callable[[], None] = lambda: None
+        """Tells the worker about a new job or set.  Any thread can call it."""
+
+    def add_job(self, job: Any) -> None:
+        self.jobs.append(job)
+        self.on_change()
+
+    def add_timer_set(self, name: str, using: str | None) -> None:
+        self._add_set(self.timer_sets, name, using)
+
+    def add_item_set(self, name: str, using: str | None) -> None:
+        self._add_set(self.item_sets, name, using)
+
+    def _add_set(self, sets: dict[str | None, set[str]], name: str, using: str | None) -> None:
+        # The first use of the set reports a name that is not a string.
+        if isinstance(name, str) and name not in sets[using]:
+            sets[using].add(name)
+            self.on_change()
+
+    def is_duplicate(self, job: Any) -> bool:
+        """Return whether an earlier job has the same schedule or set."""
+        return next((each for each in self.jobs if each.title == job.title), job) is not job

@@ -1,0 +1,274 @@
+"""The rules of timer sets, and the public methods that are the same in all frameworks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from datetime import datetime, timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Any, Generic
+
+from attrs import define, field, frozen
+
+from uring.client.internal import ANY_KEY, Data, KeyFilter, Replace, warn_of_none_key
+from uring.core.recipes.timer_filters import NoKey, TimerState
+from uring.errors import NotFound
+from uring.integrations.application.base import Application
+from uring.integrations.application.jobs import STORED, Caller, Job
+from uring.integrations.application.options import (
+    HandlerOptions,
+    check_handler_options,
+    check_limits,
+)
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.pending_cancellations import skip_if_superseded
+from uring.integrations.sql.steering import BulkCancellation, Trigger, is_known_empty
+from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
+
+if TYPE_CHECKING:
+    from uring.client.sync import PastRun, Timer, Timers
+
+
+@define(unsafe_hash=True, slots=False)
+class BaseTimerSet(Generic[Data]):
+    """A framework's subclass adds the methods whose signature selects a transaction.
+
+    It passes that selection on as ``target``; see :meth:`Application.change`.
+    """
+
+    _application: Application[Any] = field(repr=False)
+    _declared_name: str
+    _using: str | None
+    _ttl: float | timedelta
+    _keep: float | timedelta | None
+    _data_type: type[Data] | None
+
+    def _timers(self) -> Timers[Data]:
+        """Return a new object of the client.  Each one can run a worker only once at a time."""
+        application = self._application
+        name = application.prefixed(self._declared_name)
+        timers: Timers[Data] = application.client.timers(
+            name, ttl=self._ttl, keep=self._keep, data_type=self._data_type
+        )
+        return timers
+
+    def _as_data(self, data: Any) -> Any:
+        return self._application.as_data(data, self._data_type)
+
+    def _for_client(self, options: Any) -> Any:
+        if not isinstance(options, Mapping):
+            return options  # Let the client reject the invalid value.
+        application = self._application
+        converted = {**application.time_defaults(), **options}
+        if "at" in options:
+            converted["at"] = application.as_time(options["at"])
+        if "data" in options:
+            converted["data"] = self._as_data(options["data"])
+        return converted
+
+    def _set(self, target: Any, name: str, options: Mapping[str, Any]) -> Any:
+        timers = self._timers()
+        given = self._for_client(options)
+        rows = rows_to_set(timers, name, given)
+        directly = partial(timers.set, name, **given)
+        return self._application.change(timers.name, target, rows, directly)
+
+    def _set_many(self, target: Any, given: Mapping[str, Any], replace: Replace) -> None:
+        timers = self._timers()
+        if isinstance(given, Mapping):
+            given = {name: self._for_client(options) for name, options in given.items()}
+        rows = rows_to_set_many(timers, given, replace)
+        directly = partial(timers.set_many, given, replace=replace)
+        self._application.change(timers.name, target, rows, directly)
+
+    def _cancel(self, target: Any, name: str) -> Any:
+        timers = self._timers()
+        rows = rows_to_cancel(timers, name)
+        return self._application.change(timers.name, target, rows, partial(timers.cancel, name))
+
+    def _handler(
+        self,
+        function: Callable[..., Any] | None,
+        atomic: bool,
+        using: str | None,
+        options: HandlerOptions,
+    ) -> Any:
+        """Register ``function``, or return a decorator if it is None."""
+        application = self._application
+        check_limits(application.context.runtime, options)
+        if not application.defers_checks:
+            check_handler_options(options)
+        if function is None:
+            return partial(self._handler, atomic=atomic, using=using, options=options)
+        handler = TimerHandler(
+            application=application,
+            name=self._declared_name,
+            function=function,
+            atomic=atomic,
+            using=using or self._using,
+            timer_set=self,
+            options=options,
+        )
+        handler.declare()
+        return function
+
+    def _prepare_outboxes(self, steering: Trigger | BulkCancellation) -> int:
+        """Keep the outboxes from undoing a direct call.  Return the count of cancelled timers."""
+        application = self._application
+        name = steering.timers.name
+        count = 0
+        with application.immediate_call():
+            for backend in application.databases(self._using):
+                outbox = application.with_caller(backend, name)
+                if is_known_empty(outbox, name, steering.selects):
+                    continue
+                count += application.call_with_access(backend, name, outbox, steering.prepare) or 0
+                if isinstance(steering, BulkCancellation):
+                    count += steering.cancel_uncommitted(outbox)
+        return count
+
+    def cancel_many(
+        self,
+        prefix: str = "",
+        *,
+        concurrency_key: KeyFilter = ANY_KEY,
+        state: TimerState | None = None,
+    ) -> int:
+        """Delete all timers whose names start with ``prefix``, and return their count.
+
+        Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
+        takes effect immediately, and includes committed timers that are still in the outbox.
+        Timers that the caller's open transaction has set are cancelled in that transaction.
+
+        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
+        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
+            whose due time has passed, also if they are running or retrying.
+        """
+        key = warn_of_none_key(prefix, concurrency_key, state)
+        timers = self._timers()
+        in_outboxes = self._prepare_outboxes(BulkCancellation(timers, prefix, key, state))
+        in_cluster = timers.cancel_many(prefix, concurrency_key=key, state=state)
+        return in_outboxes + self._application.wait(in_cluster)
+
+    def trigger(self, name: str) -> bool:
+        """Make the timer ``name`` due now, and return whether it exists.
+
+        A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
+        due is left unchanged.  If it is running, the trigger takes effect when that attempt ends.
+        The call is made immediately, after any committed change to the timer that is still in the
+        outbox.
+        """
+        timers = self._timers()
+        self._prepare_outboxes(Trigger(timers, name))
+        return self._application.wait(timers.trigger(name))
+
+    def pause(self) -> None:
+        """Keep all workers from starting this set's timers until :meth:`resume` is called.
+
+        Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
+        0.6 ignore the pause; if there are any, a warning is logged.
+        """
+        timers: Any = self._timers()
+        self._application.wait(timers.pause())
+
+    def resume(self) -> None:
+        """End a pause.  The timers that became due in the meantime then run."""
+        timers: Any = self._timers()
+        self._application.wait(timers.resume())
+
+    def is_paused(self) -> bool:
+        """Return whether the set is paused."""
+        return self._application.wait(self._timers().is_paused())
+
+    def retry(self, name: str) -> bool:
+        """Retry the timer ``name`` now if it has failed, and return whether it was retried.
+
+        The retry does not wait for the current transaction to commit.
+        """
+        return self._application.wait(self._timers().retry(name))
+
+    def retry_failed(self, prefix: str = "") -> int:
+        """Retry all failed timers whose names start with ``prefix``, and return their count."""
+        return self._application.wait(self._timers().retry_failed(prefix))
+
+    def history(self, name: str) -> list[PastRun]:
+        """Return the recent attempts and cancellations of the timer ``name``, newest first.
+
+        The list is empty unless history has been enabled with the set's ``keep`` argument.
+        """
+        return self._application.wait(self._timers().history(name))
+
+    def get(self, name: str) -> Timer[Data] | None:
+        """Return the timer ``name``, or None if it does not exist.
+
+        The result does not reflect changes that are uncommitted or still in the outbox.
+        """
+        return self._application.wait(self._timers().get(name))
+
+    def list(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        concurrency_key: str | NoKey | None = None,
+        state: TimerState | None = None,
+    ) -> list[Timer[Data]]:
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
+
+        The result does not reflect changes that are uncommitted or still in the outbox.
+        ``concurrency_key`` and ``state`` select timers as in :meth:`cancel_many`.
+        """
+        found = self._timers().list(
+            prefix, limit=limit, concurrency_key=concurrency_key, state=state
+        )
+        return self._application.wait(found)
+
+
+@frozen(kw_only=True, eq=False)
+class TimerHandler(Job):
+    timer_set: BaseTimerSet[Any]
+    options: HandlerOptions
+
+    @property
+    def title(self) -> str:
+        return f"the handler of the timers {self.name!r}"
+
+    def check(self) -> None:
+        super().check()
+        self.timer_set._timers()  # validates the set's arguments
+        check_handler_options(self.options)
+
+    def start(self, caller: Caller | None = None) -> Any:
+        application = self.application
+        options: dict[str, Any] = {**self.options}
+        if callable(limit_of_key := options.get("rate_limit")):
+            outside_job = caller or application.as_job(application.call_outside_job)
+            options["rate_limit"] = partial(outside_job, limit_of_key)
+        timers = self.timer_set._timers()
+        timers.start(self._for_client(caller), **options)
+        return timers
+
+    def work(self, run: Any) -> Any:
+        # Skip the run if an outbox holds its cancellation.  An atomic job checks its own database
+        # later, inside its transaction, so only the other databases are checked here.
+        application = self.application
+        own = application.database_of(self.using) if self.atomic else None
+        others = [it for it in application.databases(self.timer_set._using) if it != own]
+        readers = [application.outbox_reader(each) for each in others]
+        return None if skip_if_superseded(run, readers) else self.call(run)
+
+    def local_run(self, timer: str | None, data: Any, due: datetime | None, key: str | None) -> Any:
+        if timer is None:
+            return None
+        application = self.application
+        timers = self.timer_set._timers()
+        if data is STORED:
+            application.flush_for_test(Outbox(application.backend), rows_to_cancel(timers, timer))
+            found = self.timer_set.get(timer)
+            if found is None:
+                advice = application.commit_advice
+                raise NotFound(f"the timer {timer!r} is not set{advice}, or pass data=")
+            data = found.data
+            due = due or found.due
+            key = found.concurrency_key if key is None else key
+        data = self.timer_set._as_data(data)
+        return timers.local_run(timer, data, due, concurrency_key=key)

@@ -1,0 +1,187 @@
+"""Runs an application's jobs, and relays its outboxes to the cluster."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from uring.client import Health
+from uring.client.internal import BackgroundWorker, Problem, Service, Waiter, core_of, worker_health
+from uring.integrations.application.base import Application
+from uring.integrations.application.jobs import Job
+from uring.integrations.application.probes import serving_probes, touching_file
+from uring.integrations.sql.outbox import Outbox
+from uring.utils.runtime.base import Condition
+
+
+class Worker:
+    def __init__(
+        self, application: Application[Any], on_start: Callable[[Job], object] = lambda job: None
+    ) -> None:
+        self._application = application
+        self._on_start = on_start
+        self._context = application.context
+        self._runtime = application.context.runtime
+        self._backend = application.backend
+        self._known_jobs: set[Job] = set()
+        self._services: list[Service] = []
+        self._relayed: list[Outbox] = []
+        self._waiter: Waiter | None = None
+        self._changed = Condition(self._runtime)
+        self._in_loop: Callable[[Callable[[], object]], None] | None = None
+        self._process: int | None = None
+        self._has_new_jobs = False
+        self._is_stopping = False
+
+    @property
+    def _is_running(self) -> bool:
+        """Whether the worker is running here.  A forked child does not inherit its threads."""
+        return self._process == os.getpid()
+
+    def health_port(self, host: str, port: int | None) -> AbstractContextManager[None]:
+        health = self._for_probe(self._application.health)
+        return serving_probes(host, port, health, self._runtime.threadsafe())
+
+    def health_file(self, path: str | Path | None) -> AbstractContextManager[None]:
+        health = self._for_probe(self._application.client.health)
+        return touching_file(None if path is None else Path(path), health)
+
+    def _for_probe(self, health: Callable[[], Health]) -> Callable[[], Health]:
+        # worker_health() reports unhealthy until the cluster has responded once.  A worker without
+        # jobs only relays the outbox, and may never send a request, so it skips that check.
+        if self._application.registry.jobs:
+            health = partial(worker_health, self._context, health)
+        return self._application.for_threads(health)
+
+    def run(self, *probes: AbstractContextManager[None]) -> None:
+        """Run until SIGTERM or :meth:`stop`, with ``probes`` entered meanwhile."""
+        self._mark_running()
+        try:
+            with self._runtime.stopped_by_sigterm(self.stop), ExitStack() as block:
+                for each in probes:
+                    block.enter_context(each)
+                self._start()
+                self._backend.wait(self._until_stopped())
+        finally:
+            self._process = None
+
+    def start(self) -> None:
+        self._mark_running()
+        self._start()
+
+    def _mark_running(self) -> None:
+        if self._is_running:
+            raise RuntimeError("the worker of this database is already running")
+        self._is_stopping = False
+        self._known_jobs = set()
+        self._services = []
+        self._waiter = None
+        self._application.registry.on_change = self._note_declaration
+        self._in_loop = self._runtime.threadsafe()
+        self._process = os.getpid()
+
+    def _start(self) -> None:
+        try:
+            self._application.check_tables()
+            self._start_declared()
+            self._backend.wait(self._begin_following())
+        except BaseException:
+            self.finish()
+            raise
+
+    def _start_declared(self, *, are_late: bool = False) -> None:
+        """Start the jobs and relays that are not running yet."""
+        self._has_new_jobs = False
+        for job in list(self._application.registry.jobs):
+            if job not in self._known_jobs:
+                self._known_jobs.add(job)
+                if not are_late or self._passes_checks(job):
+                    self._services.append(core_of(job.start()))
+                    self._on_start(job)
+        self._relayed = self._application.start_relays()
+
+    def _passes_checks(self, job: Job) -> bool:
+        """Check a job that was declared too late for the framework's own checks."""
+        try:
+            job.check()
+            job.check_unique()
+        except Exception as error:
+            Problem(self._context, job.title, fails_health=False).report(f"does not run: {error}")
+            return False
+        return True
+
+    def _note_declaration(self) -> None:
+        self._has_new_jobs = True
+        self._call_in_loop(self._changed.notify)
+
+    async def _begin_following(self) -> None:
+        """Start the service that starts later declarations, such as those of a lazy import.
+
+        It also keeps :meth:`run` from returning while there are no jobs.
+        """
+
+        async def follow() -> None:
+            while True:
+                await self._changed.until(lambda: self._has_new_jobs or follower.is_stopping)
+                if follower.is_stopping:
+                    return
+                try:
+                    await self._backend.in_background(partial(self._start_declared, are_late=True))
+                finally:
+                    self._add_to_waiter()
+                    if follower.is_stopping:
+                        self._stop_services()
+
+        title = "the jobs declared after the start"
+        follower = BackgroundWorker(self._context, title, follow, self._changed.notify)
+        self._services.append(follower)
+        follower.begin()
+
+    def stop(self) -> None:
+        self._is_stopping = True
+        self._call_in_loop(self._stop_services)
+
+    def finish(self) -> None:
+        """Stop the worker, and wait for the running jobs.
+
+        If an error has stopped a schedule or timer set, this raises that error.
+        """
+        if self._is_running:
+            self._is_stopping = True
+            self._backend.wait(self._until_stopped())
+
+    def _call_in_loop(self, function: Callable[[], object]) -> None:
+        if self._is_running and (in_loop := self._in_loop) is not None:
+            in_loop(function)
+
+    def _stop_services(self) -> None:
+        for each in list(self._services):
+            each.stop()
+        if self._waiter is not None:
+            self._waiter.stop()
+
+    def _add_to_waiter(self) -> None:
+        if self._waiter is not None:
+            for each in list(self._services):
+                self._waiter.add(each)
+
+    async def _until_stopped(self) -> None:
+        waiter = Waiter(self._context)
+        self._waiter = waiter
+        try:
+            self._add_to_waiter()
+            if self._is_stopping:
+                waiter.stop()
+            await (waiter.wait_for_all() if self._application.owns_client else waiter.wait())
+        finally:
+            try:
+                for outbox in self._relayed:
+                    await outbox.stop_relay()
+            finally:
+                self._services = []
+                self._waiter = None
+                self._process = None
