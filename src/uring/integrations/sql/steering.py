@@ -19,7 +19,7 @@ from uring.errors import DiskFull
 from uring.integrations.sql.backend import Connection, unquoted
 from uring.integrations.sql.fence_table import look
 from uring.integrations.sql.outbox import Outbox
-from uring.integrations.sql.outbox_fences import Fence, fence_key
+from uring.integrations.sql.outbox_guards import Guard, guard_key
 from uring.integrations.sql.outbox_table import BATCH_ROWS, Row, read_names, read_rows
 from uring.integrations.sql.table_access import Access, outbox_access
 from uring.integrations.sql.timer_changes import rows_to_cancel
@@ -144,7 +144,7 @@ def _records(outbox: Outbox, row: Row) -> tuple[Record | None, Record | None]:
     """Return the timer as it is stored, and as it would be stored if ``row`` were relayed now."""
     backend = outbox.backend
     keys = Keys(row.set_name)
-    key = fence_key(keys, row.digest)
-    change = Fence.of(key, backend.wait(look(backend, key))).unrelayed(row)
+    key = guard_key(keys, row.digest)
+    change = Guard.of(key, backend.wait(look(backend, key))).unrelayed(row)
     stored = Record.of(backend.wait(look(backend, keys.timer + unquoted(row.name))))
     return stored, stored if change is None else change.applied_to(stored, None)

@@ -170,7 +170,7 @@ class SessionApplication(Application[SessionBackend]):
         outbox.flush([row.digest for row in rows])
 
     def _write(self, outbox: Outbox, session: Session, rows: Sequence[Row]) -> None:
-        connection = self._outbox_connection(session)
+        connection = self._outbox_connection(session, self._connection_of_relays())
         if not outbox.add(connection, rows):
             raise _missing(connection.outbox_table)
         note_open(session, connection_of(session))
@@ -188,7 +188,7 @@ class SessionApplication(Application[SessionBackend]):
         hook = CommitHooks.get(session, outbox)
         is_shared = has_one_connection(engine) or of_relays.bind is not engine
         caller = OpenTransaction(
-            self._outbox_connection(session),
+            self._outbox_connection(session, of_relays),
             frozenset(hook.sets if hook else ()),
             partial(self._write, outbox, session),
             is_shared,
@@ -201,7 +201,7 @@ class SessionApplication(Application[SessionBackend]):
         with backend.flask.context():
             return SessionConnection(backend, backend.unwrap(backend.new_session()))
 
-    def _outbox_connection(self, session: Any) -> SessionConnection:
+    def _outbox_connection(self, session: Any, of_relays: SessionConnection) -> SessionConnection:
         """Wrap ``session`` in a Connection that uses the outbox table that relays read.
 
         Raises InvalidRequestError if ``session`` uses a different database than the session
@@ -209,7 +209,6 @@ class SessionApplication(Application[SessionBackend]):
         """
         backend = self.backend
         connection = SessionConnection(backend, session)
-        of_relays = self._connection_of_relays()
         connection.outbox_table = of_relays.outbox_table
         pool = connection.bind.engine.pool
         if pool is not of_relays.bind.engine.pool and pool not in self._checked_pools:
