@@ -460,12 +460,9 @@ class ClientInterfaceTests(SynchronousTestCase):
             if isinstance(node, ast.ImportFrom)
             for alias in node.names
         }
-        listed = {
-            ".".join(filter(None, ["uring.client", module, name]))
-            for module, names in internal._MODULES.items()
-            for name in names
-        }
-        self.assertEqual(listed, imported)
+        listed = {f"{module}.{name}" for name, module in internal._MODULE_OF.items()}
+        eager = {"uring.client.wrappers.core_of"}
+        self.assertEqual({each for each in listed if each.startswith("uring.")} - eager, imported)
 
 
 class CheckerTests(SynchronousTestCase):
