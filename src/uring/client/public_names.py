@@ -1,50 +1,21 @@
 """The names that both the Twisted and asyncio clients export.  Only type checkers import this."""
 
 from uring.client.assignments.assignment import Assignment as Assignment
-from uring.client.assignments.assignments import AssignmentInfo as AssignmentInfo
 from uring.client.assignments.assignments import Assignments as Assignments
-from uring.client.fencing import LockLost as LockLost
 from uring.client.groups import Group as Group
 from uring.client.groups import Member as Member
-from uring.client.health import Health as Health
-from uring.client.health import HealthProblem as HealthProblem
-from uring.client.jobs.log_filter import JobLogFilter as JobLogFilter
-from uring.client.jobs.past_run import PastRun as PastRun
-from uring.client.jobs.retry_options import GiveUp as GiveUp
-from uring.client.jobs.retry_options import Snooze as Snooze
 from uring.client.jobs.run import Run as Run
 from uring.client.jobs.run import TimerRun as TimerRun
 from uring.client.jobs.schedules.schedule import Schedule as Schedule
-from uring.client.jobs.timers.records import Timer as Timer
-from uring.client.jobs.timers.records import TimerArguments as TimerArguments
 from uring.client.jobs.timers.timers import Timers as Timers
 from uring.client.live_settings import Settings as Settings
 from uring.client.locks.elections import Election as Election
-from uring.client.locks.elections import Leader as Leader
 from uring.client.locks.elections import Leadership as Leadership
-from uring.client.locks.errors import LockTimeout as LockTimeout
-from uring.client.locks.errors import LockUnavailable as LockUnavailable
-from uring.client.locks.errors import SelfDeadlock as SelfDeadlock
 from uring.client.locks.lock import Lock as Lock
-from uring.client.partitions.owner_lookup import Owner as Owner
 from uring.client.partitions.partition import Partition as Partition
 from uring.client.partitions.partitions import Partitions as Partitions
-from uring.client.public_errors import *  # noqa: F403
-from uring.client.rate_limits.errors import RateLimited as RateLimited
 from uring.client.rate_limits.rate_limit import RateLimit as RateLimit
-from uring.client.results import Item as Item
-from uring.client.results import Page as Page
-from uring.client.results import Reply as Reply
-from uring.client.results import RingNode as RingNode
-from uring.client.results import Swap as Swap
-from uring.client.results import TxnResult as TxnResult
-from uring.client.transactions import compare as compare
-from uring.client.transactions import delete_op as delete_op
-from uring.client.transactions import get_op as get_op
-from uring.client.transactions import put_op as put_op
+from uring.client.shared_names import *  # noqa: F403
 from uring.client.watches.subscription import Subscription as Subscription
-from uring.client.watches.watch import Change as Change
-from uring.client.watches.watch import Snapshot as Snapshot
 from uring.client.watches.watch import Watch as Watch
 from uring.client.websocket_session import WebSocketSession as WebSocketSession
-from uring.core.recipes.timer_filters import NO_KEY as NO_KEY

@@ -42,36 +42,7 @@ from uring.client.sync.generated import Watch as Watch
 from uring.utils.runtime.threaded import ThreadedRuntime
 
 if TYPE_CHECKING:
-    from uring.client import NO_KEY as NO_KEY
-    from uring.client import AssignmentInfo as AssignmentInfo
-    from uring.client import Change as Change
-    from uring.client import GiveUp as GiveUp
-    from uring.client import Health as Health
-    from uring.client import HealthProblem as HealthProblem
-    from uring.client import Item as Item
-    from uring.client import JobLogFilter as JobLogFilter
-    from uring.client import Leader as Leader
-    from uring.client import LockLost as LockLost
-    from uring.client import LockTimeout as LockTimeout
-    from uring.client import LockUnavailable as LockUnavailable
-    from uring.client import Owner as Owner
-    from uring.client import Page as Page
-    from uring.client import PastRun as PastRun
-    from uring.client import RateLimited as RateLimited
-    from uring.client import Reply as Reply
-    from uring.client import RingNode as RingNode
-    from uring.client import SelfDeadlock as SelfDeadlock
-    from uring.client import Snapshot as Snapshot
-    from uring.client import Snooze as Snooze
-    from uring.client import Swap as Swap
-    from uring.client import Timer as Timer
-    from uring.client import TimerArguments as TimerArguments
-    from uring.client import TxnResult as TxnResult
-    from uring.client import compare as compare
-    from uring.client import delete_op as delete_op
-    from uring.client import get_op as get_op
-    from uring.client import put_op as put_op
-    from uring.client.public_errors import *  # noqa: F403
+    from uring.client.shared_names import *  # noqa: F403
 
 if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
     __all__ = sorted({*uring.client.__all__} - {"Subscription", "WebSocketSession"})
