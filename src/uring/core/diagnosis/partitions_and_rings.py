@@ -1,17 +1,16 @@
-"""Findings about partitions and vnodes that are unserved or not served properly."""
+"""Findings about items, partitions and vnodes that are unserved or not served properly."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import ceil
 from typing import Any
 
-from uring.core.diagnosis.assignments import check_assignments
 from uring.core.diagnosis.cluster_view import ProbeResult
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.diagnosis.jobs import check_processes, check_schedules, check_timers
-from uring.core.recipes.assignments import PARTITIONS_PREFIX
+from uring.core.recipes.assignments import PARTITIONS_PREFIX, Keys
 from uring.core.recipes.partitions import COUNT_MAX, count_in
 
 STOP_SECONDS = 10.0
@@ -30,7 +29,7 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
         yield from check_schedules(result.schedules)
         yield from check_timers(result.timers)
         yield from check_processes(result.processes)
-        yield from check_assignments(result.assignments, result.partitions)
+        yield from _check_assignments(result.assignments, result.partitions)
         for each in result.partitions:
             yield from _check_partitions(each)
             yield from _check_owners(each)
@@ -41,6 +40,32 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
         for node in result.ring_nodes:
             if node["vnodes"] and not node["alive"]:
                 yield _check_ring(node["node"], node["vnodes"])
+
+
+def _check_assignments(
+    sets: Iterable[Mapping[str, Any]], partitions: Iterable[Mapping[str, Any]]
+) -> Iterator[Finding]:
+    """Yield findings based on the responses of GET /assignments and GET /partitions."""
+    # Report a missing worker here only for sets whose partitions do not exist yet.  For the other
+    # sets, the partition checks report it.
+    started = {each["name"] for each in partitions}
+    for each in sets:
+        name = each["name"]
+        subject = f"assignments {name!r}"
+        if each["failing"]:
+            yield Finding(
+                Kind.FAILING_ITEMS,
+                subject,
+                f"the work on {each['failing']} of {each['items']} items fails, or does not stop",
+                next=[f"uring assignments list {shlex.quote(name)} --failing  # shows the errors"],
+            )
+        if not each["workers"] and Keys(name).partitions not in started:
+            yield Finding(
+                Kind.UNSERVED,
+                subject,
+                f"none of {each['items']} items is served: no worker has started",
+                next=[f"start the program that calls client.assignments({name!r}).run"],
+            )
 
 
 def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
