@@ -17,6 +17,7 @@ from uring.core.diagnosis.findings import Finding
 from uring.core.engine.interface import Engine
 from uring.core.recipes.problems import ProblemKind, ProcessProblems
 from uring.request_handlers.node_status import read_problems
+from uring.server.api.rest.metrics import by_label
 
 PROBLEM_KINDS = get_args(ProblemKind)
 OTHER = "other"
@@ -35,20 +36,20 @@ class FindingCollector(Collector):
     """For each voter, whether this node is in contact with it."""
 
     def collect(self) -> Iterator[Metric]:
-        yield _by_label(
-            "uring_findings",
+        yield by_label(
+            "findings",
             "Findings in GET /cluster/findings; a kind without findings has no series",
             "kind",
             Counter(each.json()["name"] for each in self.findings or ()),
         )
-        yield _by_label(
-            "uring_worker_problems",
+        yield by_label(
+            "worker_problems",
             "Problems that client processes report; no series if they cannot be read",
             "kind",
             self._problem_counts(),
         )
-        yield _by_label(
-            "uring_check_complete",
+        yield by_label(
+            "check_complete",
             "Whether this scrape could read all findings, or all problems",
             "check",
             {"findings": self.findings is not None, "problems": self.has_all_processes},
@@ -90,10 +91,3 @@ def _voters(status: Mapping[str, Any], nodes: Sequence[Mapping[str, Any]]) -> li
 def _is_heard(node: Mapping[str, Any]) -> bool:
     """Return whether a peer has reported recently.  A connection alone may have gone silent."""
     return bool(node.get("connected")) and node.get("age", NEVER) < STALE_SECONDS
-
-
-def _by_label(name: str, text: str, label: str, values: Mapping[str, float]) -> Metric:
-    family = GaugeMetricFamily(name, text, labels=[label])
-    for value, number in values.items():
-        family.add_metric([value], number)
-    return family

@@ -122,13 +122,13 @@ class NodeCollector(Collector):
         for name, text in _GAUGES.items():
             yield _gauge(name, text, gauges.get(name, status.get(name, 0)))
         roles = {role: int(role == status["role"]) for role in ROLES}
-        yield _labelled("role", "1 for the node's Raft role, 0 for other roles", "role", roles)
+        yield by_label("role", "1 for the node's Raft role, 0 for other roles", "role", roles)
         yield _gauge("has_leader", "Whether the node has a leader", status["leader"] is not None)
         yield _gauge("faults", "Number of faults in /status", len(status["faults"]))
-        yield _labelled("limit", "Current value of each --limit", "name", self.bounds)
+        yield by_label("limit", "Current value of each --limit", "name", self.bounds)
         text = "When a certificate file expires"
         ends = self.engine.measures.certificates
-        yield _labelled("certificate_expiry_timestamp_seconds", text, "file", ends)
+        yield by_label("certificate_expiry_timestamp_seconds", text, "file", ends)
         yield from self._measures()
         yield from self._peers()
         yield from self._partitions()
@@ -143,15 +143,15 @@ class NodeCollector(Collector):
             "partitions_unserved": "Partitions that no worker is running",
         }
         for place, (name, text) in enumerate(texts.items()):
-            yield _labelled(name, text, "name", {key: found[key][place] for key in sorted(found)})
+            yield by_label(name, text, "name", {key: found[key][place] for key in sorted(found)})
         details = sorted(self.engine.measures.partition_details.items())
         for name, text in _PARTITION_DETAILS.items():
             values = {key: each[name] for key, each in details if name in each}
-            yield _labelled(name, text, "name", values)
+            yield by_label(name, text, "name", values)
         crashes = self.engine.measures.partition_crashes
         text = "Worker crashes seen by this leader"
         counter = core.CounterMetricFamily
-        yield _labelled("partition_worker_crashes", text, "name", crashes, counter)
+        yield by_label("partition_worker_crashes", text, "name", crashes, counter)
         text = "Partitions moved by this leader"
         moves = counter("uring_partition_moves", text, labels=["name", "reason"])
         for labels, number in sorted(self.engine.measures.partition_moves.items()):
@@ -168,14 +168,14 @@ class NodeCollector(Collector):
             str(code): measures.answers[code] for code in sorted({*CODES, *measures.answers})
         }
         kind = core.CounterMetricFamily
-        yield _labelled("http_answers", "HTTP responses per status", "code", answers, kind)
+        yield by_label("http_answers", "HTTP responses per status", "code", answers, kind)
 
     def _peers(self) -> Iterator[core.Metric]:
         peers = {str(peer["id"]): peer for peer in self.engine.cluster()[: 64 + 1]}
 
         def labelled(name: str, text: str, key: str, unit: float = 1) -> core.Metric:
             values = {peer_id: peer.get(key, 0) * unit for peer_id, peer in peers.items()}
-            return _labelled(f"peer_{name}", text, "id", values)
+            return by_label(f"peer_{name}", text, "id", values)
 
         yield labelled("connected", "Whether a peer is connected", "connected")
         text = "Index of a peer's last applied entry"
@@ -222,7 +222,7 @@ class JobCollector(Collector):
         kinds = (_SCHEDULES, schedules), (_TIMERS, self.timers), (_ASSIGNMENTS, self.assignments)
         for metrics, found in kinds:
             for field, (name, text) in metrics.items():
-                yield _labelled(name, text, "name", {each["name"]: each[field] for each in found})
+                yield by_label(name, text, "name", {each["name"]: each[field] for each in found})
         yield from self._activities()
         yield from self._coverage()
 
@@ -236,7 +236,7 @@ class JobCollector(Collector):
         text = "Sets missing from these metrics; at least 1 if their number is unknown"
         omitted = Counter(each.kind for each in self.left_out or ())
         counts = {} if self.left_out is None else {str(kind): omitted[kind] for kind in KINDS}
-        yield _labelled("jobs_left_out", text, "kind", counts)
+        yield by_label("jobs_left_out", text, "kind", counts)
         text = "Timer sets without the metrics for attempts, delay and backlog"
         uncharted = core.GaugeMetricFamily("uring_jobs_uncharted_sets", text, labels=[])
         if self.left_out is not None:
@@ -267,7 +267,7 @@ class JobCollector(Collector):
                 backlogs[name] = activity.backlog
         yield attempts
         yield delays
-        yield _labelled("timers_backlog", "Due timers that have not started", "name", backlogs)
+        yield by_label("timers_backlog", "Due timers that have not started", "name", backlogs)
 
 
 def _as_text(family: core.Metric) -> str:
@@ -288,7 +288,7 @@ def _gauge(name: str, text: str, value: float) -> core.Metric:
     return core.GaugeMetricFamily(f"uring_{name}", text, value)
 
 
-def _labelled(
+def by_label(
     name: str,
     text: str,
     label: str,
