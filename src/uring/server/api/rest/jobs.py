@@ -1,14 +1,16 @@
-"""The REST routes for schedules and timers."""
+"""The REST routes for schedules, timers and assignments."""
 
 from __future__ import annotations
 
 from typing import Any
 
 from attrs import define
+from msgspec import Struct
 from twisted.web.http import Request
 
 from uring.errors import BadRequest
 from uring.request_handlers.all_jobs import GetJobs
+from uring.request_handlers.assignments import GetAssignment, GetAssignments
 from uring.request_handlers.authorization import Guard
 from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
 from uring.request_handlers.timer_actions import FailedTimers, RetryFailed, SteerTimer
@@ -23,9 +25,13 @@ from uring.request_handlers.timer_steering import (
     ResumeTimers,
 )
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale
-from uring.server.api.rest.parameters import job_name_in, parse_query, refuse_query
+from uring.server.api.rest.parameters import job_name_in, name_in, parse_query, refuse_query
 
 _EMPTY_BODIES = (b"", b"{}", b"null")
+
+
+class ItemQuery(Struct, frozen=True):
+    item: str
 
 
 @define(eq=False, slots=False)
@@ -105,6 +111,19 @@ class JobRoutes(Routes):
         refuse_query(request.uri)
         chosen = body(request, ChosenTimers)
         return await self.run(request, CancelTimers(job_name_in(request), chosen, self._caller()))
+
+    @app.route("/assignments", methods=["GET"])
+    async def all_assignments(self, request: Request) -> bytes:
+        return await self.all_sets(request, "assignments")
+
+    @app.route("/assignments/<name>", methods=["GET"])
+    async def assignments(self, request: Request, name: str) -> bytes:
+        return await self.run(request, GetAssignments(name_in(request)))
+
+    @app.route("/assignments/<name>/owner", methods=["GET"])
+    async def assignment_owner(self, request: Request, name: str) -> bytes:
+        item = parse_query(request.uri, ItemQuery).item
+        return await self.run(request, GetAssignment(name_in(request), item))
 
     def _caller(self) -> str:
         token = self.engine.token if isinstance(self.engine, Guard) else None

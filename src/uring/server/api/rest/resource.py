@@ -27,7 +27,6 @@ from uring.request_handlers.node_status import (
 )
 from uring.request_handlers.readiness import Checks, ready, report
 from uring.server.api.dashboard import Dashboard, page, wants_page
-from uring.server.api.rest.assignments import AssignmentRoutes
 from uring.server.api.rest.base_routes import as_json, refuse, sized
 from uring.server.api.rest.cluster import ClusterRoutes
 from uring.server.api.rest.finding_metrics import collect_findings
@@ -55,7 +54,6 @@ class Rest(
     LeaseAndLockRoutes,
     RingRoutes,
     PartitionRoutes,
-    AssignmentRoutes,
     JobRoutes,
     ClusterRoutes,
     Dashboard,
