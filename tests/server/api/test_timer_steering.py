@@ -7,7 +7,7 @@ from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timers import ClaimInfo, Record, WorkerInfo
-from uring.request_handlers import timer_steering, timer_store
+from uring.request_handlers import timer_actions, timer_store
 
 
 def waiting(name, seconds, timetable=None, **fields):
@@ -138,7 +138,7 @@ class CancelManyTests(SteeringTestCase):
         return [name for name, status in (await self.statuses()).items() if status != "cancelled"]
 
     async def test_all_pages_of_a_prefix_are_counted_and_then_cancelled(self):
-        self.patch(timer_steering, "PAGE_TIMERS_MAX", 20)
+        self.patch(timer_actions, "PAGE_TIMERS_MAX", 20)
         for name in (*(f"a{number}" for number in range(34)), "a" + ODD, "b"):
             await self.store(waiting(name, 60))
         self.assertEqual(await self.cancel(prefix="a", dry_run=True), [35])
@@ -147,7 +147,7 @@ class CancelManyTests(SteeringTestCase):
         self.assertEqual(await self.counts("waiting"), [1])
 
     async def test_a_concurrency_key_also_selects_timers_that_are_given_up(self):
-        self.patch(timer_steering, "PAGE_TIMERS_MAX", 1)
+        self.patch(timer_actions, "PAGE_TIMERS_MAX", 1)
         await self.store(
             waiting("a", 60, concurrency_key="7")
             | waiting("b", 60, concurrency_key="70")

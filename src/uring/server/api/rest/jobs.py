@@ -13,17 +13,19 @@ from uring.request_handlers.all_jobs import GetJobs
 from uring.request_handlers.assignments import GetAssignment, GetAssignments
 from uring.request_handlers.authorization import Guard
 from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
-from uring.request_handlers.timer_actions import FailedTimers, RetryFailed, SteerTimer
+from uring.request_handlers.timer_actions import (
+    CancelTimers,
+    ChosenTimers,
+    FailedTimers,
+    PauseTimers,
+    ResumeTimers,
+    RetryFailed,
+    SteerTimer,
+)
 from uring.request_handlers.timer_charts import GetTimerChart
 from uring.request_handlers.timer_counts import GetTimers
 from uring.request_handlers.timer_reads import GetTimer, OneTimer
 from uring.request_handlers.timer_search import ListTimers, Search
-from uring.request_handlers.timer_steering import (
-    CancelTimers,
-    ChosenTimers,
-    PauseTimers,
-    ResumeTimers,
-)
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale
 from uring.server.api.rest.parameters import job_name_in, name_in, parse_query, refuse_query
 
