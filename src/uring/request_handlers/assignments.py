@@ -7,13 +7,11 @@ from typing import Any
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
-from uring.core.keyspace.commands import Range
-from uring.core.keyspace.records import CLIENT
 from uring.core.recipes import partitions
 from uring.core.recipes.assignments import Failure, ItemRecord, Keys, placement
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.named_sets import prefix_range
+from uring.request_handlers.named_sets import prefix_range, read_keys
 from uring.request_handlers.partitions import GetPartitions
 
 
@@ -31,12 +29,11 @@ class GetAssignment(ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         keys = Keys(self.name)
         wanted = keys.item(self.item), keys.error(self.item)
-        ranges = (Range(CLIENT + key.encode()) for key in wanted)
-        stored, errors = await read(engine, *ranges, stale=is_stale)
-        if not stored.items:
+        stored, error = await read_keys(engine, wanted, is_stale)
+        if stored is None:
             raise NotFound(f"the set {self.name!r} has no item {self.item!r}")
-        record = ItemRecord.decode(stored.items[0].value)
-        failure = Failure.decode(errors.items[0].value) if errors.items else None
+        record = ItemRecord.decode(stored.value)
+        failure = Failure.of(error)
         workers: Any = None
         with suppress(NotFound):
             _, workers, _ = await GetPartitions(keys.partitions).run(engine, is_stale)

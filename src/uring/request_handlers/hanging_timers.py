@@ -6,12 +6,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import read
-from uring.core.keyspace.commands import Range, RangeResult
-from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.commands import RangeResult
 from uring.core.recipes.retry_and_crash_rules import HANGING_SECONDS
 from uring.core.recipes.timer_status import is_late
 from uring.core.recipes.timers import ClaimInfo, Keys, Record, WorkerInfo
+from uring.request_handlers.named_sets import read_keys
 
 
 async def delaying_next_run(
@@ -25,8 +24,8 @@ async def delaying_next_run(
     for claim, name in running:
         if not is_late(claim.started, now):
             break
-        (found,) = await read(engine, Range(CLIENT + (keys.timer + name).encode()), stale=is_stale)
-        record = Record.decode(found.items[0].value) if found.items else None
+        (found,) = await read_keys(engine, [keys.timer + name], is_stale)
+        record = Record.of(found)
         if record is None or not record.is_recurring:
             continue
         with suppress(ValueError):  # Skip the timer if this machine does not know its time zone.

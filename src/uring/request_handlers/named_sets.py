@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
@@ -11,7 +12,7 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import after
-from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.records import CLIENT, KeyValue
 
 NAMES_PER_READ = 1000
 
@@ -23,6 +24,12 @@ def prefix_range(prefix: str, **options: Any) -> Range:
 
 def key_range(start: str, end: str, **options: Any) -> Range:
     return Range(CLIENT + start.encode(), CLIENT + end.encode(), **options)
+
+
+async def read_keys(engine: Engine, keys: Iterable[str], is_stale: bool) -> list[KeyValue | None]:
+    """Read ``keys`` at a single revision.  The result has None for each key that is missing."""
+    results = await read(engine, *(Range(CLIENT + key.encode()) for key in keys), stale=is_stale)
+    return [each.items[0] if each.items else None for each in results]
 
 
 async def set_names(engine: Engine, prefix: str, is_stale: bool) -> list[str]:

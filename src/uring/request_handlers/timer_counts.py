@@ -40,7 +40,7 @@ from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.hanging_timers import delaying_next_run, without_time_limit
 from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
-from uring.request_handlers.named_sets import prefix_range
+from uring.request_handlers.named_sets import prefix_range, read_keys
 from uring.request_handlers.timer_sets import similar_set
 from uring.utils.batching import batched
 
@@ -157,8 +157,8 @@ def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
 async def _pause(
     engine: Engine, keys: Keys, workers: RangeResult, is_stale: bool
 ) -> dict[str, Any]:
-    (found,) = await read(engine, Range(CLIENT + keys.paused.encode()), stale=is_stale)
-    pause = Pause.decode(found.items[0].value) if found.items else None
+    (found,) = await read_keys(engine, [keys.paused], is_stale)
+    pause = Pause.of(found)
     return {
         "since": pause and pause.since / 1000,
         "by": pause and pause.by,
