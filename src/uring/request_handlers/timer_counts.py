@@ -21,6 +21,7 @@ from uring.core.engine.requests import compute, read
 from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.retry_and_crash_rules import (
+    HANGING_SECONDS,
     INTERRUPTED,
     SUSPECT_CRASHES,
     TIMED_OUT,
@@ -33,12 +34,12 @@ from uring.core.recipes.timers import (
     Failure,
     Keys,
     Pause,
+    Record,
     WorkerInfo,
     ignoring_pause,
 )
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.hanging_timers import delaying_next_run, without_time_limit
 from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
 from uring.request_handlers.named_sets import prefix_range, read_keys
 from uring.request_handlers.timer_sets import similar_set
@@ -101,7 +102,7 @@ async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, A
     is_used = any(it.lease for it in workers.items) or any(map(History.of, past.items))
     if not (next_times or running or any(problems.values()) or is_used or limits.is_paused):
         raise NotFound(f"there are no timers {name!r}, and no workers for them")
-    problems["hanging"] |= await delaying_next_run(
+    problems["hanging"] |= await _delaying_next_run(
         engine, keys, running[:EXAMPLES_MAX], now, is_stale
     )
     stranded = [] if limits.is_paused else interrupted
@@ -116,7 +117,7 @@ async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, A
     late_interrupted = sum(is_late(start, now) for start, _ in stranded)
     held_back = limited + keyed.limited
     if held_back and not limits.is_paused and is_late(min(next_times, default=now), now):
-        problems["hanging"] |= without_time_limit(keys, running[:EXAMPLES_MAX], workers, now)
+        problems["hanging"] |= _without_time_limit(keys, running[:EXAMPLES_MAX], workers, now)
     return {
         "name": name,
         "workers": workers.count,
@@ -244,3 +245,46 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
         elif failure.error != INTERRUPTED:
             problems["failed"][name] = failure.error
     return problems, states
+
+
+async def _delaying_next_run(
+    engine: Engine, keys: Keys, running: Sequence[tuple[ClaimInfo, str]], now: int, is_stale: bool
+) -> dict[str, str]:
+    """Find recurring timers that have been running so long that their next run is late.
+
+    Return a dictionary that maps each such timer's name to a description of the problem.
+    """
+    blocking = {}
+    for claim, name in running:
+        if not is_late(claim.started, now):
+            break
+        (found,) = await read_keys(engine, [keys.timer + name], is_stale)
+        record = Record.of(found)
+        if record is None or not record.is_recurring:
+            continue
+        with suppress(ValueError):  # Skip the timer if this machine does not know its time zone.
+            if is_late(record.timetable.after(claim.started), now):
+                seconds = (now - claim.started) // 1000
+                blocking[name] = f"it has been running for {seconds} s in {claim.process}"
+    return blocking
+
+
+def _without_time_limit(
+    keys: Keys, running: Sequence[tuple[ClaimInfo, str]], workers: RangeResult, now: int
+) -> dict[str, str]:
+    """Describe the timers whose jobs have no time limit, and have been running for a long time.
+
+    Such a job may be the real reason why limited timers wait.  If it blocks its event loop, its
+    worker cannot report that, keeps its lease, and still seems to have spare capacity.
+    """
+    infos = {item.key: WorkerInfo.of(item) for item in workers.items}
+    found = {}
+    for claim, name in running:
+        worker = infos[keys.worker_key(claim.lease).encode()]
+        seconds = (now - claim.started) // 1000
+        if worker and worker.may_hang and seconds >= HANGING_SECONDS:
+            found[name] = (
+                f"it has been running for {seconds} s in {claim.process} without a time limit, "
+                "while limited timers are overdue"
+            )
+    return found
