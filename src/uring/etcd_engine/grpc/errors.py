@@ -22,7 +22,6 @@ class Kind(Enum):
 
 NO_LEADER = "etcdserver: no leader"
 LOGIN_IS_OFF = "authentication is not enabled"
-WRONG_PASSWORD = "authentication failed"
 PERMISSION_DENIED = "permission denied"
 COMPACTED = "has been compacted"
 FUTURE_REVISION = "future revision"
