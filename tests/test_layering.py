@@ -460,9 +460,12 @@ class ClientInterfaceTests(SynchronousTestCase):
             if isinstance(node, ast.ImportFrom)
             for alias in node.names
         }
-        listed = {f"{module}.{name}" for name, module in internal._MODULE_OF.items()}
-        eager = {"uring.client.wrappers.core_of"}
-        self.assertEqual({each for each in listed if each.startswith("uring.")} - eager, imported)
+        listed = {
+            ".".join(filter(None, ["uring.client", module, name]))
+            for module, names in internal._MODULES.items()
+            for name in names
+        }
+        self.assertEqual(listed, imported)
 
 
 class CheckerTests(SynchronousTestCase):

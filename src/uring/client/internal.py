@@ -9,10 +9,7 @@ The other names are imported on first use, so that a command loads only the modu
 
 from __future__ import annotations
 
-import dis
-import sys
 from collections.abc import Callable, Iterator
-from types import CodeType
 from typing import TYPE_CHECKING, Any
 
 from uring.client.wrappers import core_of
@@ -99,26 +96,75 @@ if TYPE_CHECKING:
         signal_pidfd,
     )
 
-
-def _imports_in(code: CodeType) -> Iterator[tuple[str, str]]:
-    """Yield the name and the module of each ``from`` import, including those that do not run."""
-    # Read the compiled code, because a frozen program has no source files.
-    for instruction in dis.get_instructions(code):
-        if instruction.opname == "IMPORT_NAME":
-            module = instruction.argval
-        elif instruction.opname == "IMPORT_FROM":
-            yield instruction.argval, module
-
-
-_MODULE_OF = dict(_imports_in(sys._getframe().f_code))
+_MODULES = {
+    "": ("endpoint_override", "local_cluster"),
+    "argument_checks": (
+        *("TTL_SECONDS", "TTL_SECONDS_MAX", "TTL_SECONDS_MIN", "check_flag"),
+        *("check_number", "check_text", "check_timeout", "check_ttl"),
+    ),
+    "assignments.assignments": ("check_item_name", "encode_item"),
+    "base": ("BaseClient",),
+    "configuration": (
+        *("Configuration", "TESTING_VARIABLE", "UNREAD", "configure"),
+        *("has_token_variable", "patient_limits", "read_token", "token_in_environment"),
+    ),
+    "context": ("Context", "LoopState", "process_name"),
+    "data_types": ("DataType", "UNTYPED"),
+    "errors": ("RETRY_SECONDS", "error_from", "is_transient"),
+    "health": ("worker_health",),
+    "job_summary": ("omissions", "read_summary", "recent_names"),
+    "jobs": ("time_travel",),
+    "jobs.background": ("BackgroundWorker",),
+    "jobs.backoff": ("Backoff", "DELAY_SECONDS_MAX"),
+    "jobs.clock": ("JobClock",),
+    "jobs.error_text": ("describe_error",),
+    "jobs.lifecycle": ("Service", "Waiter"),
+    "jobs.results": ("RolledBack",),
+    "jobs.retry_options": ("Options",),
+    "jobs.run": ("Executing", "Phase"),
+    "jobs.schedules.claim_order": ("digest",),
+    "jobs.schedules.external": ("ExternalSchedules", "Stored"),
+    "jobs.time_arguments": ("check_zone", "now_ms"),
+    "jobs.time_travel": ("inline_workers", "job_time"),
+    "jobs.timers.changes": ("Changed", "TimerChange", "change_timers"),
+    "jobs.timers.filters": ("KeyFilter", "make_filter"),
+    "jobs.timers.history": ("store_keep",),
+    "jobs.timers.history_cleanup": ("delete_history",),
+    "jobs.timers.key_removal": ("remove_keys",),
+    "jobs.timers.limits": ("CONCURRENCY_MAX", "Limits"),
+    "jobs.timers.none_key": ("ANY_KEY", "warn_of_none_key"),
+    "jobs.timers.pausing": ("store_pause",),
+    "jobs.timers.records": ("Replace", "UNLESS_WAITING", "as_timer", "check_replace"),
+    "jobs.timers.timers": ("prepare_change", "prepare_changes"),
+    "jobs.tracing": (
+        *("Attempt", "Attributes", "Headers", "SpanOutcome"),
+        *("Spans", "Tracer", "Tracers", "current_trace"),
+        *("without_root_spans",),
+    ),
+    "key_calls": ("KeyCalls",),
+    "local_cluster": ("Access", "LocalCluster", "announced", "lock_ports", "running"),
+    "locks.queue": ("check_name",),
+    "partitions": ("operator_actions", "partition_count"),
+    "problems": ("Problem",),
+    "sync.facade": ("JobResult", "present"),
+    "sync.generated": ("AnyTimerRun",),
+    "transactions": ("holds",),
+    "transport": ("json_text",),
+    "transport.requests": ("authorization",),
+    "transport.websocket_frames": ("NoWebSocket", "WebSocket", "frame"),
+    "values": ("Data", "Value", "key_bytes", "key_from_json", "key_to_json", "to_json"),
+    "witness.program": ("interpreter_arguments", "is_from_terminal", "open_pidfd", "signal_pidfd"),
+}
 
 if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
 
     def __getattr__(name: str) -> object:
-        if name not in _MODULE_OF:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        # Unlike import_module, __import__ also loads a name that is a submodule.
-        return getattr(__import__(_MODULE_OF[name], fromlist=[name]), name)
+        for module, names in _MODULES.items():
+            if name in names:
+                # Unlike import_module, __import__ also loads a name that is a submodule.
+                source = __import__(f"uring.client.{module}".rstrip("."), fromlist=[name])
+                return getattr(source, name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def client_with(context: Context, kind: type[Any]) -> Any:
