@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
     from uring.client.jobs.timers.pausing import store_pause
     from uring.client.jobs.timers.records import UNLESS_WAITING, Replace, as_timer, check_replace
+    from uring.client.jobs.timers.store import ClientStore
     from uring.client.jobs.timers.timers import prepare_change, prepare_changes
     from uring.client.jobs.tracing import (
         Attempt,
@@ -135,6 +136,7 @@ _MODULES = {
     "jobs.timers.none_key": ("ANY_KEY", "warn_of_none_key"),
     "jobs.timers.pausing": ("store_pause",),
     "jobs.timers.records": ("Replace", "UNLESS_WAITING", "as_timer", "check_replace"),
+    "jobs.timers.store": ("ClientStore",),
     "jobs.timers.timers": ("prepare_change", "prepare_changes"),
     "jobs.tracing": (
         *("Attempt", "Attributes", "Headers", "SpanOutcome"),

@@ -32,6 +32,7 @@ REPLACEMENTS = [
     (r"``with\b", "``async with"),
     (r"``sessionmaker``", "``async_sessionmaker``"),
     (r"a ``async_", "an ``async_"),
+    (r"the decorated generator", "the decorated async generator"),
     (r"A blocking uring client", "A client from :mod:`uring.client.asyncio`"),
     (
         r"To run the registered jobs, call",
@@ -56,7 +57,16 @@ BODIES = {
         "concurrency_key = warn_of_none_key(prefix, concurrency_key, state)\nreturn {spawn}"
     ),
 }
-NOT_BLOCKING = ("__init__", "__repr__", "timers", "assignments", "schedule", "handler", "stop")
+NOT_BLOCKING = (
+    "__init__",
+    "__repr__",
+    "timers",
+    "assignments",
+    "schedule",
+    "handler",
+    "expected",
+    "stop",
+)
 """The methods that do not wait, apart from properties and context managers."""
 WRAPPER = """
 def __init__(self, blocking: Any) -> None:
@@ -107,6 +117,7 @@ from uring.integrations.application.options import (
     ScheduleOptions,
 )
 from uring.integrations.application.probes import LOOPBACK
+from uring.integrations.application.reconciliation.report import Reconciliation
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.outbox_table import Backlog
 from uring.integrations.sqlalchemy.application import AsyncSessionApplication
@@ -122,6 +133,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 PlainF = TypeVar("PlainF", bound=Callable[[Run], Awaitable[object]])
 R = TypeVar("R", bound=Awaitable[object])
+Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 
 class _Database(Database):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar, cast
@@ -58,7 +58,7 @@ class Application(ABC, Generic[B]):
         """Return the databases whose outbox can hold changes for a set."""
         return [self.backend]
 
-    def used_databases(self) -> list[B]:
+    def used_databases(self, using: str | None = None) -> list[B]:
         """Return the databases that have an outbox, and that the program is known to use."""
         return [self.backend]
 
@@ -162,6 +162,32 @@ class Application(ABC, Generic[B]):
         ``is_local`` is True for a run that a test has created without a cluster.
         """
 
+    # -- expected functions ----------------------------------------------------------------------
+
+    def check_expected(self, function: Callable[..., Any]) -> None:
+        arguments = ["session"] if self.passes_session else []
+        try:
+            inspect.signature(function).bind(*arguments)
+        except TypeError:
+            expected = "one argument, the session" if arguments else "no arguments"
+            raise TypeError(f"an expected function is called with {expected}") from None
+
+    def iterate(self, function: Callable[..., Any]) -> Generator[Any, None, None]:
+        """Call an ``expected`` function on the primary database, and yield its entries."""
+        with self.reading_from_primary() as arguments:
+            yield from self.entries_in(function(*arguments))
+
+    @abstractmethod
+    def reading_from_primary(self) -> AbstractContextManager[Sequence[object]]:
+        """Prepare a call of an ``expected`` function, and yield its arguments."""
+
+    def entries_in(self, result: Any) -> Iterable[Any]:
+        if inspect.iscoroutine(result):
+            result.close()
+        if not isinstance(result, Iterable):
+            raise TypeError(f"an expected function must yield its entries, but returned {result!r}")
+        return result.items() if isinstance(result, Mapping) else result
+
     # -- all sets --------------------------------------------------------------------------------
 
     def prefixed(self, name: str) -> str:
@@ -177,6 +203,9 @@ class Application(ABC, Generic[B]):
                 backend.wait(outbox.start_relay(is_used=backend in used))
                 started.append(outbox)
         return started
+
+    def clear_divergence(self) -> None:
+        pass
 
     def health(self) -> Health:
         problems = []

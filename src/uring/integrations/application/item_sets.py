@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from attrs import define, field, frozen
 
@@ -18,6 +18,7 @@ from uring.integrations.application.options import (
     ItemHandlerOptions,
     check_item_options,
 )
+from uring.integrations.application.reconciliation.entries import ItemEntries
 from uring.integrations.sql.item_backend import ItemBackend, outbox_name
 from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
 from uring.integrations.sql.outbox import Outbox
@@ -26,6 +27,8 @@ from uring.integrations.sql.owned_items import local_item
 if TYPE_CHECKING:
     from uring.client import AssignmentInfo, Owner
     from uring.client.sync import Assignments
+
+Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 
 @define(eq=False, slots=False)
@@ -49,13 +52,16 @@ class BaseAssignmentSet(Generic[Data]):
         )
         return assignments
 
+    def _as_data(self, data: Any) -> Any:
+        return self._application.as_data(data, self._data_type)
+
     def _present(self, item: Any) -> Any:
         """Wrap the client's ``item`` in the object that the handler receives."""
         raise NotImplementedError
 
     def _add(self, target: Any, name: str, data: Any) -> None:
         assignments = self._assignments()
-        data = self._application.as_data(data, self._data_type)
+        data = self._as_data(data)
         rows = rows_to_add(assignments, name, data)
         directly = partial(assignments.add, name, data)
         self._application.change(outbox_name(assignments.name), target, rows, directly)
@@ -89,6 +95,25 @@ class BaseAssignmentSet(Generic[Data]):
         """Return the owner of the item ``name``, or None if it is unowned or missing."""
         return self._application.wait(self._assignments().owner(name))
 
+    def expected(self, function: Expected) -> Expected:
+        """Register the decorated generator, which says what items this set should have.
+
+        ``reconcile`` compares the set with it.  It yields each item's name and data.
+
+        In SQLAlchemy, the function receives a session.  It must not change anything, and is called
+        several times.
+        """
+        application = self._application
+        application.check_expected(function)
+
+        def make_entries() -> ItemEntries:
+            name = self._declared_name
+            in_client = self._assignments()
+            return ItemEntries(application, name, self._using, function, in_client, self._as_data)
+
+        application.registry.add_expectation("items", self._declared_name, make_entries)
+        return function
+
     def run_handler(self, name: str, data: Data = STORED) -> Any:
         """Call the handler for the item ``name``, and return its result.  Intended for tests.
 
@@ -109,7 +134,7 @@ class BaseAssignmentSet(Generic[Data]):
                 advice = application.commit_advice
                 raise NotFound(f"the item {name!r} does not exist{advice}, or pass data=")
             data = found.data
-        data = application.as_data(data, self._data_type)
+        data = self._as_data(data)
         return handler.call(local_item(assignments, name, data))
 
     def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo[Data]]:

@@ -32,6 +32,9 @@ class Job:
     def title(self) -> str:
         raise NotImplementedError
 
+    def handles_timers(self, name: str) -> bool:
+        return False
+
     def declare(self) -> None:
         if not self.application.defers_checks:
             self.check()

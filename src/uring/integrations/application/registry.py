@@ -17,6 +17,8 @@ class Registry:
         """The names of the timer sets, by their ``using`` argument."""
         self.item_sets: defaultdict[str | None, set[str]] = defaultdict(set)
         """The same for assignment sets.  Without any, the item outbox table is never queried."""
+        self.expectations: dict[tuple[str, str], Callable[[], Any]] = {}
+        """For each set with an ``expected`` function, by kind and name: makes its ``Entries``."""
         self.on_change: Callable[[], None] = lambda: None
         """Tells the worker about a new job or set.  Any thread can call it."""
 
@@ -35,6 +37,15 @@ class Registry:
         if isinstance(name, str) and name not in sets[using]:
             sets[using].add(name)
             self.on_change()
+
+    def add_expectation(self, kind: str, name: str, make_entries: Callable[[], Any]) -> None:
+        if self.expectations.setdefault((kind, name), make_entries) is not make_entries:
+            raise ValueError(f"the {kind} {name!r} have an expected function already")
+
+    def sets_without_expectation(self) -> list[str]:
+        kinds = {"timers": self.timer_sets, "items": self.item_sets}
+        declared = {(kind, it) for kind in kinds for names in kinds[kind].values() for it in names}
+        return sorted(name for _, name in declared - self.expectations.keys())
 
     def is_duplicate(self, job: Any) -> bool:
         """Return whether an earlier job has the same schedule or set."""

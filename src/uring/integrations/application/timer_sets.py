@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from attrs import define, field, frozen
 
@@ -19,6 +19,7 @@ from uring.integrations.application.options import (
     check_handler_options,
     check_limits,
 )
+from uring.integrations.application.reconciliation.entries import TimerEntries
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.pending_cancellations import skip_if_superseded
 from uring.integrations.sql.steering import BulkCancellation, Trigger, is_known_empty
@@ -26,6 +27,8 @@ from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, ro
 
 if TYPE_CHECKING:
     from uring.client.sync import PastRun, Timer, Timers
+
+Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 
 @define(unsafe_hash=True, slots=False)
@@ -161,6 +164,28 @@ class BaseTimerSet(Generic[Data]):
         self._prepare_outboxes(Trigger(timers, name))
         return self._application.wait(timers.trigger(name))
 
+    def expected(self, function: Expected) -> Expected:
+        """Register the decorated generator, which says what timers this set should have.
+
+        ``reconcile`` compares the set with it.  It yields each timer's name, and a dictionary with
+        its arguments for :meth:`set`.
+
+        In SQLAlchemy, the function receives a session.  It must not change anything, and is called
+        several times.
+        """
+        application = self._application
+        application.check_expected(function)
+
+        def make_entries() -> TimerEntries:
+            name = self._declared_name
+            in_client = self._timers()
+            return TimerEntries(
+                application, name, self._using, function, in_client, self._for_client
+            )
+
+        application.registry.add_expectation("timers", self._declared_name, make_entries)
+        return function
+
     def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.
 
@@ -231,6 +256,9 @@ class TimerHandler(Job):
     @property
     def title(self) -> str:
         return f"the handler of the timers {self.name!r}"
+
+    def handles_timers(self, name: str) -> bool:
+        return name == self.name
 
     def check(self) -> None:
         super().check()

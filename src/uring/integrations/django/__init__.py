@@ -19,11 +19,13 @@ from uring.integrations.application.options import (
     ItemHandlerOptions,
     ScheduleOptions,
 )
+from uring.integrations.application.reconciliation.report import Reconciliation
 from uring.integrations.django.assignment_sets import AssignmentSet, OwnedItem, assignments
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.live import live_settings
 from uring.integrations.django.locks import atomic_lock
 from uring.integrations.django.monitoring import backlog, health, start_relay
+from uring.integrations.django.reconciliation import reconcile
 from uring.integrations.django.schedules import schedule
 from uring.integrations.django.timer_sets import TimerSet, timers
 
@@ -33,6 +35,7 @@ __all__ = [
     "HandlerOptions",
     "ItemHandlerOptions",
     "OwnedItem",
+    "Reconciliation",
     "ScheduleOptions",
     "TimerArguments",
     "TimerSet",
@@ -42,6 +45,7 @@ __all__ = [
     "client",
     "health",
     "live_settings",
+    "reconcile",
     "schedule",
     "start_relay",
     "timers",

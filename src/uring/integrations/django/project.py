@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, TypeVar
 
@@ -32,6 +33,7 @@ from uring.integrations.django.lent_connections import (
     outside_transaction,
     with_reconnect,
 )
+from uring.integrations.django.primary_reads import reads_from_primary
 from uring.integrations.django.registry import registry
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS
 from uring.integrations.sql.database_errors import is_outage
@@ -54,10 +56,10 @@ class Project(Application[DjangoBackend]):
     def databases(self, using: str | None = None) -> list[DjangoBackend]:
         return [DjangoBackend(alias) for alias in outbox_databases(using)]
 
-    def used_databases(self) -> list[DjangoBackend]:
+    def used_databases(self, using: str | None = None) -> list[DjangoBackend]:
         of_jobs = (job.using for job in registry.jobs)
         used = {DEFAULT_DB_ALIAS, *of_jobs, *registry.timer_sets, *registry.item_sets}
-        return [each for each in self.databases() if each.using in used]
+        return [each for each in self.databases(using) if each.using in used]
 
     def database_of(self, using: str | None) -> DjangoBackend:
         return DjangoBackend(using or DEFAULT_DB_ALIAS)
@@ -111,6 +113,11 @@ class Project(Application[DjangoBackend]):
     def call(self, function: Callable[..., Any], *arguments: object) -> Any:
         with aware_times_in_queries():
             return function(*arguments)
+
+    @contextmanager
+    def reading_from_primary(self) -> Iterator[Sequence[object]]:
+        with aware_times_in_queries(), reads_from_primary():
+            yield ()
 
     def call_outside_job(self, function: Callable[..., Any], *arguments: object) -> Any:
         return call_and_clean_up(self.call, function, *arguments)

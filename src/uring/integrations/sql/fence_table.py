@@ -8,7 +8,7 @@ be lower, without resetting the table.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -32,6 +32,7 @@ from uring.integrations.sql.database_errors import is_conflict
 from uring.integrations.sql.deadlines import deadline, is_closed
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import qualified_name
+from uring.utils.batching import batched
 
 LOCK = "lock"
 RUN = "run"
@@ -44,6 +45,7 @@ KEEP_DAYS = 7
 """The default number of days after which a row is deleted."""
 DELETED_AT_ONCE = 100
 """The maximum number of old rows deleted after each insert.  This replaces a cleanup job."""
+READ_AT_ONCE = 500
 CLEAN_UP_SECONDS = 0.05
 """How long cleanup waits for an old row that another transaction has locked."""
 ROW_SECONDS = 2.0
@@ -216,6 +218,21 @@ class FenceTable:
         select = f"SELECT kind FROM {self.connection.fence_table} {_IS_RUN}"
         rows = self.connection.execute(select, digest=digest_of(f"{RUN} {key}"), run=run_id)
         return rows[0][0] if rows else None
+
+    def recorded_among(self, runs: Mapping[str, str]) -> set[str]:
+        """Given the ID of a run for each key, return the keys whose run has a row."""
+        keys = {(digest_of(f"{RUN} {key}"), run_id): key for key, run_id in runs.items()}
+        recorded = set()
+        for batch in batched(list(keys), READ_AT_ONCE):
+            values = [sql_list(f"run{index}_", pair) for index, pair in enumerate(batch)]
+            rows = self.connection.execute(
+                f"SELECT digest, run FROM (VALUES {', '.join(listed for listed, _ in values)}) "
+                f"AS wanted JOIN {self.connection.fence_table} "
+                "ON digest = wanted.column1 AND run = wanted.column2",
+                **{name: value for _, parameters in values for name, value in parameters.items()},
+            )
+            recorded |= {keys[digest, run_id] for digest, run_id in rows}
+        return recorded
 
     def mark_run(self, key: str, run_id: str, token: int, kind: str) -> None:
         """Set the ``kind`` column of the run's row.

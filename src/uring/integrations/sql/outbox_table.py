@@ -50,6 +50,8 @@ A reservation only avoids duplicate work.  ``outbox_guards.py`` keeps the change
 """
 GRACE_SECONDS = 1
 """How long background relays skip a new row, so that the committing process can relay it first."""
+PLACEHOLDER = "placeholder-"
+"""The start of the ``change_id`` of a row that is no change; see ``outbox_placeholders.py``."""
 _INSERTED_ROWS = 100
 _NOW = {
     "postgresql": "CAST(EXTRACT(EPOCH FROM statement_timestamp()) * 1000 AS BIGINT)",
@@ -131,6 +133,8 @@ class Row(NamedTuple):
 
     def followed_by(self, newer: Row) -> Row:
         """Return a merged row that has the same effect as applying this row and then ``newer``."""
+        if self.change_id.startswith(PLACEHOLDER):
+            return newer
         waiting = self.series
         added = newer.series
         if waiting is None or added is None:
@@ -264,10 +268,23 @@ def _reserving(committed: str) -> str:
     )
 
 
-def _on_unlocked_rows(statement: str, condition: str, returned: str) -> str:
+def on_unlocked_rows(statement: str, condition: str, returned: str) -> str:
     return (
         f"{statement} WHERE digest {{among}} SELECT digest FROM {{table}} WHERE prefix = :prefix "
         f"AND {condition} {{unlocked}} RETURNING {returned}"
+    )
+
+
+def as_sql(connection: Connection, template: str) -> str:
+    """Fill in the table's name, and the parts in which the databases differ."""
+    vendor = connection.vendor
+    return template.format(
+        table=connection.outbox_table,
+        now=_NOW[vendor],
+        among=_AMONG[vendor],
+        unlocked=_UNLOCKED[vendor],
+        identity=IDENTITY[vendor],
+        durable=DURABLE[vendor],
     )
 
 
@@ -372,7 +389,7 @@ class OutboxTable:
         listed, parameters = sql_list("digest", digests)
         named, more = sql_list("other", others)
         count = f"(SELECT COUNT(*) FROM {{table}} WHERE prefix = :prefix AND digest IN {named})"
-        statement = _on_unlocked_rows(
+        statement = on_unlocked_rows(
             _reserving(":now"),
             f"digest IN {listed} AND claimed_until <= {{now}}",
             f"{count}, {{identity}}, {', '.join(Row._fields)}",
@@ -418,7 +435,7 @@ class OutboxTable:
         condition = f"digest IN {digests} AND change_id IN {changes}"
         # The row's receipt is dropped after this.  If a crash brought the row back, it would be
         # applied again.
-        template = _on_unlocked_rows("DELETE FROM {table}", condition, "digest, {durable}")
+        template = on_unlocked_rows("DELETE FROM {table}", condition, "digest, {durable}")
         return [digest for digest, _ in self._execute(template, **parameters, **more)]
 
     def _own_sets(self) -> tuple[str, dict[str, Any]]:
@@ -430,7 +447,7 @@ class OutboxTable:
         return f"timers IN {listed}", parameters
 
     def _write(self, statement: str, condition: str, **parameters: object) -> list[Reservation]:
-        template = _on_unlocked_rows(statement, condition, "digest, change_id, timers")
+        template = on_unlocked_rows(statement, condition, "digest, change_id, timers")
         found = self._execute(template, **parameters)
         return [
             Reservation(digest, change_id, unquoted(timers)) for digest, change_id, timers in found
@@ -448,14 +465,7 @@ class OutboxTable:
 
     def _execute_on(self, connection: Connection, template: str, **parameters: object) -> list[Any]:
         vendor = connection.vendor
-        statement = template.format(
-            table=connection.outbox_table,
-            now=_NOW[vendor],
-            among=_AMONG[vendor],
-            unlocked=_UNLOCKED[vendor],
-            identity=IDENTITY[vendor],
-            durable=DURABLE[vendor],
-        )
+        statement = as_sql(connection, template)
         limit = busy_timeout(self.backend, connection, self.busy_seconds)
         with limit if vendor == "sqlite" else nullcontext():
             return connection.execute(statement, prefix=self.backend.prefix, **parameters)

@@ -21,6 +21,7 @@ from uring.integrations.application.options import (
     ItemHandlerOptions,
     ScheduleOptions,
 )
+from uring.integrations.application.reconciliation.report import Reconciliation
 from uring.integrations.sqlalchemy.assignment_sets import AssignmentSet, OwnedItem
 from uring.integrations.sqlalchemy.asyncio import (
     AsyncAssignmentSet,
@@ -42,6 +43,7 @@ __all__ = [
     "HandlerOptions",
     "ItemHandlerOptions",
     "OwnedItem",
+    "Reconciliation",
     "ScheduleOptions",
     "TimerArguments",
     "TimerSet",

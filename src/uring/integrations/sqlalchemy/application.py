@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from datetime import timedelta
 from functools import partial
 from typing import Any, ClassVar, TypeVar, cast
@@ -46,9 +46,10 @@ from uring.integrations.sqlalchemy.open_sessions import immediate_call, note_ope
 from uring.integrations.sqlalchemy.pools import has_one_connection
 from uring.integrations.sqlalchemy.scopes import removing_scoped_session
 from uring.integrations.sqlalchemy.tables import add_outbox, add_tables
-from uring.integrations.sqlalchemy.transactions import call_once
+from uring.integrations.sqlalchemy.transactions import call_once, primary_session
 
 T = TypeVar("T")
+_END = object()
 
 
 class SessionApplication(Application[SessionBackend]):
@@ -140,6 +141,11 @@ class SessionApplication(Application[SessionBackend]):
         self, function: Callable[..., Any], run: Any, using: str | None, is_local: bool
     ) -> Any:
         return call_once(self.backend, function, run, is_local)
+
+    @contextmanager
+    def reading_from_primary(self) -> Iterator[Sequence[object]]:
+        with primary_session(self.backend) as session:
+            yield [session]
 
     # -- changes ---------------------------------------------------------------------------------
 
@@ -237,6 +243,19 @@ class AsyncSessionApplication(SessionApplication):
     def check_function(self, function: object) -> None:
         if not inspect.iscoroutinefunction(inspect.unwrap(cast("Any", function))):
             raise TypeError(f"{function!r} must be an `async def` function")
+
+    def entries_in(self, result: Any) -> Iterator[Any]:
+        result = self.wait(result)
+        if not isinstance(result, AsyncIterable):
+            yield from super().entries_in(result)
+            return
+        entries = aiter(result)
+        try:
+            while (entry := self.wait(anext(entries, _END))) is not _END:
+                yield entry
+        finally:
+            if isinstance(entries, AsyncGenerator):
+                self.backend.wait(entries.aclose())
 
     def as_job(self, call: Callable[..., object]) -> Callable[..., Any]:
         return partial(greenlet_spawn, call)

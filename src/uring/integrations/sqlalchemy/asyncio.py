@@ -38,6 +38,7 @@ from uring.integrations.application.options import (
     ScheduleOptions,
 )
 from uring.integrations.application.probes import LOOPBACK
+from uring.integrations.application.reconciliation.report import Reconciliation
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.outbox_table import Backlog
 from uring.integrations.sqlalchemy.application import AsyncSessionApplication
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 PlainF = TypeVar("PlainF", bound=Callable[[Run], Awaitable[object]])
 R = TypeVar("R", bound=Awaitable[object])
+Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 
 class _Database(Database):
@@ -199,6 +201,16 @@ class AsyncDatabase:
         and assignments.  A database that does not answer within three seconds counts as a problem.
         """
         return await greenlet_spawn(self._blocking.health)
+
+    async def reconcile(self, *, apply: bool = False, remove: bool = False) -> Reconciliation:
+        """Compare the sets with their ``expected`` functions, and return the differences.
+
+        Progress is logged at the level INFO.  You can interrupt the call, and run it again.
+
+        :param apply: Also set what is missing or changed, and clear the alarm about a divergence.
+        :param remove: With ``apply``, also cancel or remove what is extra.
+        """
+        return await greenlet_spawn(self._blocking.reconcile, apply=apply, remove=remove)
 
     async def run(
         self,
@@ -378,6 +390,17 @@ class AsyncTimerSet(Generic[Data]):
         """
         return await greenlet_spawn(self._blocking.trigger, name)
 
+    def expected(self, function: Expected) -> Expected:
+        """Register the decorated async generator, which says what timers this set should have.
+
+        ``reconcile`` compares the set with it.  It yields each timer's name, and a dictionary with
+        its arguments for :meth:`set`.
+
+        In SQLAlchemy, the function receives a session.  It must not change anything, and is called
+        several times.
+        """
+        return self._blocking.expected(function)
+
     async def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.
 
@@ -486,6 +509,16 @@ class AsyncAssignmentSet(Generic[Data]):
     async def owner(self, name: str) -> Owner | None:
         """Return the owner of the item ``name``, or None if it is unowned or missing."""
         return await greenlet_spawn(self._blocking.owner, name)
+
+    def expected(self, function: Expected) -> Expected:
+        """Register the decorated async generator, which says what items this set should have.
+
+        ``reconcile`` compares the set with it.  It yields each item's name and data.
+
+        In SQLAlchemy, the function receives a session.  It must not change anything, and is called
+        several times.
+        """
+        return self._blocking.expected(function)
 
     async def run_handler(self, name: str, data: Data = STORED) -> Any:
         """Call the handler for the item ``name``, and return its result.  Intended for tests.

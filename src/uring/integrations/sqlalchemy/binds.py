@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
-from sqlalchemy import Connection, Engine, table, update
+from sqlalchemy import Connection, Engine, Table, table, update
 from sqlalchemy.exc import InvalidRequestError, UnboundExecutionError
 from sqlalchemy.orm import Session
+from sqlalchemy.sql.util import find_tables
 
 from uring.integrations.sqlalchemy.tables import OUTBOX
 
@@ -37,12 +40,32 @@ def connection_of(session: Session) -> Connection:
     return session.connection(bind_arguments={"bind": bind_of(session)})
 
 
+def read_from_primary(session: Session) -> None:
+    """Make a routing session send its reads where it would send writes."""
+    get_bind = session.get_bind
+
+    def get_bind_for_writes(mapper: Any = None, **arguments: Any) -> Engine | Connection:
+        clause = arguments.get("clause")
+        tables = [] if clause is None else find_tables(clause)
+        arguments["clause"] = next((update(it) for it in tables if isinstance(it, Table)), _WRITE)
+        with _as_in_flush(session):
+            return get_bind(mapper, **arguments)
+
+    vars(session)["get_bind"] = get_bind_for_writes
+
+
 def _bind_for_writes(session: Session) -> Engine | Connection:
-    """Ask as a flush would.  Routing sessions recognize a write by its statement or by a flag."""
+    with _as_in_flush(session):
+        return session.get_bind(clause=_WRITE)
+
+
+@contextmanager
+def _as_in_flush(session: Session) -> Iterator[None]:
+    """Routing sessions recognize a write by its statement, or by this flag."""
     was_flushing = session._flushing
     session._flushing = True
     try:
-        return session.get_bind(clause=_WRITE)
+        yield
     finally:
         session._flushing = was_flushing
 

@@ -17,6 +17,7 @@ from uring.client.sync import Client, Lock, Run
 from uring.integrations.application.jobs import STORED, run_locally
 from uring.integrations.application.options import AssignmentOptions, ScheduleOptions
 from uring.integrations.application.probes import LOOPBACK
+from uring.integrations.application.reconciliation.report import Reconciliation, reconcile
 from uring.integrations.application.schedules import declare_schedule
 from uring.integrations.application.worker import Worker
 from uring.integrations.sql.fence_table import KEEP_DAYS
@@ -181,6 +182,16 @@ class Database:
         and assignments.  A database that does not answer within three seconds counts as a problem.
         """
         return self._application.health()
+
+    def reconcile(self, *, apply: bool = False, remove: bool = False) -> Reconciliation:
+        """Compare the sets with their ``expected`` functions, and return the differences.
+
+        Progress is logged at the level INFO.  You can interrupt the call, and run it again.
+
+        :param apply: Also set what is missing or changed, and clear the alarm about a divergence.
+        :param remove: With ``apply``, also cancel or remove what is extra.
+        """
+        return reconcile(self._application, apply, remove, self._application.backend.log.info)
 
     def run(
         self,

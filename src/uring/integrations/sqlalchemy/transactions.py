@@ -1,4 +1,4 @@
-"""The sessions and transactions that uring opens for atomic jobs and for items."""
+"""The sessions and transactions that uring opens for the program's own code."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from uring.integrations.sql.atomic_jobs import AtomicJob
 from uring.integrations.sql.owned_items import fenced_transaction
 from uring.integrations.sql.preparation import begin_preparation, end_preparation
 from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
-from uring.integrations.sqlalchemy.binds import connection_of
+from uring.integrations.sqlalchemy.binds import connection_of, read_from_primary
 from uring.integrations.sqlalchemy.pools import discarding_state
 from uring.integrations.sqlalchemy.scopes import as_scoped_session, refusing_commit
 
@@ -59,6 +59,15 @@ def item_transaction(backend: SessionBackend, item: Any) -> Iterator[Any]:
                     "to recover from a database error, use session.begin_nested()"
                 )
             session.flush()
+
+
+@contextmanager
+def primary_session(backend: SessionBackend) -> Iterator[Any]:
+    """Yield a new session that reads from the primary, and is rolled back afterwards."""
+    with backend.flask.context(), backend.unwrap(given := backend.new_session()) as session:
+        read_from_primary(session)
+        with as_scoped_session(backend.given_sessions, given, session):
+            yield given
 
 
 @contextmanager

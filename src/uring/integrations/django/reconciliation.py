@@ -1,0 +1,33 @@
+"""Compares the project's timers and items with its data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from django.db import connections
+from django.db.transaction import TransactionManagementError
+
+from uring.integrations.application.reconciliation import report
+from uring.integrations.application.reconciliation.report import Reconciliation
+from uring.integrations.django.backend import log
+from uring.integrations.django.commit_hooks import is_in_real_transaction
+from uring.integrations.django.project import project
+
+
+def reconcile(*, apply: bool = False, remove: bool = False) -> Reconciliation:
+    """Compare the sets with their ``expected`` functions, and return the differences.
+
+    Progress is logged at the level INFO.  You can interrupt the call, and run it again.
+
+    :param apply: Also set what is missing or changed, and clear the alarm about a divergence.
+    :param remove: With ``apply``, also cancel or remove what is extra.
+    """
+    return reconcile_project(apply, remove, log.info)
+
+
+def reconcile_project(apply: bool, remove: bool, write: Callable[[str], object]) -> Reconciliation:
+    if any(map(is_in_real_transaction, connections.all(initialized_only=True))):
+        raise TransactionManagementError(
+            "call reconcile() outside a transaction, in which it would see uncommitted data"
+        )
+    return report.reconcile(project, apply, remove, write)

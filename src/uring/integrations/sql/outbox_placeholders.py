@@ -1,0 +1,140 @@
+"""Placeholder rows, which show whether a timer or item was changed through the outbox since then.
+
+A placeholder occupies the timer's row under a prefix that no environment has, so relays ignore it.
+Writers of all releases overwrite it with their change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Self, TypeVar
+
+from uring.errors import Unavailable
+from uring.integrations.sql.backend import Connection, quoted, sql_list
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox_table import (
+    BATCH_ROWS,
+    PLACEHOLDER,
+    Row,
+    as_sql,
+    on_unlocked_rows,
+    timer_digest,
+    write_rows,
+)
+from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+from uring.integrations.sql.table_access import use_shared_table
+from uring.utils.batching import batched
+
+T = TypeVar("T")
+PREFIX = "/"
+LOCK_SECONDS = 0.1
+"""How long to wait for a locked row.  PostgreSQL looks for a deadlock only after a second, so the
+program's transaction is never aborted because of a repair."""
+
+
+class Placeholders:
+    """The placeholders of one repair of one set.  Leaving its ``with`` block deletes the rest."""
+
+    def __init__(self, outbox: Outbox, set_name: str) -> None:
+        self._backend = outbox.backend
+        self._set_name = set_name
+        random = self._backend.context.runtime.random_bytes(8).hex()
+        self._change_id = PLACEHOLDER + random
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, *raised: object) -> None:
+        # A placeholder that stays does no harm, so do not let its deletion hide another error.
+        with suppress(Exception if kind else RowBusy):
+            self._transaction(partial(self._delete, "change_id = :own", own=self._change_id))
+
+    def delete_all(self) -> None:
+        """Delete those of other repairs too.  If one is still running, it skips these entries."""
+        with suppress(RowBusy):
+            self._transaction(partial(self._delete, "TRUE"))
+
+    def insert(self, names: Collection[str]) -> tuple[set[str], set[str]]:
+        """Return the names that have received a placeholder, and those whose row is locked.
+
+        The others have a committed change in the outbox.
+        """
+        placed: set[str] = set()
+        locked: set[str] = set()
+        batches = list(batched(list(names), BATCH_ROWS))
+        while batches:
+            batch = batches.pop()
+            try:
+                placed |= self._transaction(partial(self._insert, batch))
+            except RowBusy:
+                if len(batch) == 1:
+                    locked.update(batch)
+                else:
+                    batches += batched(batch, (len(batch) + 1) // 2)
+        return placed, locked
+
+    def replace(self, rows: Mapping[str, Row]) -> set[str]:
+        """Write each row whose placeholder is still there, and return their names."""
+
+        def replace(connection: Connection) -> set[str]:
+            listed, parameters = sql_list("digest", [row.digest for row in rows.values()])
+            condition = f"change_id = :own AND digest IN {listed}"
+            digests = self._delete(condition, connection, own=self._change_id, **parameters)
+            names = {name for name, row in rows.items() if row.digest in digests}
+            if not write_rows(self._backend, connection, [rows[name] for name in names]):
+                raise Unavailable(f"the outbox of {self._backend.title} is not writable")
+            return names
+
+        with suppress(RowBusy):
+            return self._transaction(replace) if rows else set()
+        return set()
+
+    def _insert(self, names: Sequence[str], connection: Connection) -> set[str]:
+        by_digest = {timer_digest(self._set_name, name): name for name in names}
+        parameters = {f"digest{index}": digest for index, digest in enumerate(sorted(by_digest))}
+        # A writer that overwrites the row keeps its name.
+        parameters |= {f"{key}name": quoted(by_digest[it]) for key, it in parameters.items()}
+        values = ", ".join(
+            f"(:digest{index}, :digest{index}name, :own, :prefix, :timers, TRUE, 0, 0, 0)"
+            for index in range(len(by_digest))
+        )
+        inserted = connection.execute(
+            f"INSERT INTO {connection.outbox_table} (digest, name, change_id, prefix, timers, "
+            f"replaces, called, created, claimed_until) VALUES {values} "
+            "ON CONFLICT (digest) DO NOTHING RETURNING digest",
+            own=self._change_id,
+            prefix=PREFIX,
+            timers=quoted(self._set_name),
+            **parameters,
+        )
+        return {by_digest[digest] for (digest,) in inserted}
+
+    def _delete(self, condition: str, connection: Connection, **parameters: object) -> set[str]:
+        statement = on_unlocked_rows(
+            "DELETE FROM {table}", f"timers = :timers AND {condition}", "digest"
+        )
+        deleted = connection.execute(
+            as_sql(connection, statement),
+            prefix=PREFIX,
+            timers=quoted(self._set_name),
+            **parameters,
+        )
+        return {digest for (digest,) in deleted}
+
+    def _transaction(self, work: Callable[[Connection], T]) -> T:
+        backend = self._backend
+        with backend.connect() as connection:
+            use_shared_table(backend, connection)
+            # SQLite has one lock for all rows, so it cannot deadlock, and is worth waiting for.
+            seconds = backend.context.timeout if connection.vendor == "sqlite" else LOCK_SECONDS
+            try:
+                with atomic_with_row(
+                    backend, connection, seconds, partial(work, connection)
+                ) as result:
+                    return result
+            except RowBusy:
+                if connection.vendor == "sqlite":
+                    raise Unavailable(f"another transaction has locked {backend.title}") from None
+                raise
