@@ -25,6 +25,7 @@ CASES = (
     "items",
     "steering",
     "health",
+    "reconcile",
 )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import traceback
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
@@ -43,7 +44,10 @@ class Command(BaseCommand):
 
         try:
             report = reconcile_project(apply, remove, show_progress)
-        except UringError as error:
+        # Python would exit with 1, which means that there are differences.
+        except Exception as error:
+            if not isinstance(error, UringError):
+                self.stderr.write(traceback.format_exc())
             raise CommandError(f"the sets were not reconciled: {error}", returncode=2) from None
         self._show(report, None if verbosity > 1 else LISTED_MAX)
         if apply:
