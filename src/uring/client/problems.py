@@ -85,12 +85,17 @@ class Problem:
         board.change(self, Report(self._subject, text, kind or self._kind))
 
     def resolve(self) -> None:
+        if self._board is not None:
+            self._context.runtime.log.info("{subject} has recovered", subject=self._subject)
+        self.withdraw()
+
+    def withdraw(self) -> None:
+        """Stop reporting the problem, without logging that it is over."""
         self._since = None
         board = self._board
         if board is not None:
             self._board = None
             self._logged_at = -math.inf
-            self._context.runtime.log.info("{subject} has recovered", subject=self._subject)
             board.change(self, None)
 
 

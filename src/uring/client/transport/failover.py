@@ -66,6 +66,8 @@ class Limits(NamedTuple):
     it is set, the ``retry`` flag affects only writes."""
     ttl: float = float("inf")
     """For a call made on behalf of a lease, that lease's TTL.  A short TTL speeds up retries."""
+    affects_health: bool = True
+    """False for a background call whose failure ``health()`` should not report as an outage."""
 
     @property
     def delay(self) -> float:
@@ -317,7 +319,8 @@ class Transport(ABC):
                 left = began + limits.timeout - self.seconds()
                 if left <= 0:
                     break
-            self.outage = self.seconds(), _failure(failures, False)
+            if limits.affects_health:
+                self.outage = self.seconds(), _failure(failures, False)
             may_go_on = has_new_token or _is_worth_another_round(failures, limits, left)
             if left <= PAUSE_SECONDS or not may_go_on:
                 raise _failure(failures, is_in_doubt)

@@ -6,6 +6,7 @@ begin with ``assignments/bots/``:
 - ``items/BITS/NAME``: an item and its data.
 - ``errors/BITS/NAME``: the last error raised while working on the item.
 - ``outbox/NN``: the guards that keep the changes from a database's outbox in order.
+- ``counter/ID``: see ``divergence.py``.
 
 BITS are the low bits of the name's hash, least significant first.  If the partition count is a
 power of two, all items of one partition therefore share a key prefix.  No key depends on the
@@ -52,6 +53,7 @@ class Keys:
         self.items = f"{PREFIX}{name}/items/"
         self.errors = f"{PREFIX}{name}/errors/"
         self.outbox = f"{PREFIX}{name}/outbox/"
+        self.counter = f"{PREFIX}{name}/counter/"
         self.partitions = PARTITIONS_PREFIX + name
 
     def item(self, name: str) -> str:

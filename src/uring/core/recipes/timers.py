@@ -344,6 +344,7 @@ class Keys:
         self.paused = f"{self.prefix}paused"
         self.ending = f"{self.prefix}ending/"
         self.outbox = f"{self.prefix}outbox/"
+        self.counter = f"{self.prefix}counter/"
         self.keyed = KeyedIndex(self.prefix)
 
     def worker_key(self, lease: int) -> str:

@@ -5,15 +5,16 @@ from __future__ import annotations
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar, cast
 
 from uring.client import Health
 from uring.integrations.application.registry import Registry
 from uring.integrations.sql.backend import Backend
+from uring.integrations.sql.divergence.detector import Detector, is_enabled, note_activity
 from uring.integrations.sql.health import database_problems
-from uring.integrations.sql.item_backend import ItemBackend
+from uring.integrations.sql.item_backend import ItemBackend, outbox_name
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.pending_cancellations import OutboxReader
@@ -202,15 +203,55 @@ class Application(ABC, Generic[B]):
             for outbox in self.outboxes(backend):
                 backend.wait(outbox.start_relay(is_used=backend in used))
                 started.append(outbox)
+        for backend, detector in self._detectors(self.databases()):
+            backend.wait(detector.start(partial(self._sets_in, backend), is_used=backend in used))
         return started
 
-    def clear_divergence(self) -> None:
-        pass
+    async def stop_detectors(self) -> None:
+        for backend in self.databases():
+            if detector := self.context.state.shared(Detector).get(backend):
+                await detector.stop()
 
     def health(self) -> Health:
         problems = []
         for backend in self.used_databases():
             query = partial(self.query_briefly, backend)
             problems += database_problems(backend, self.outboxes(backend), query)
+        if not problems:
+            for backend, detector in self._detectors(self.used_databases()):
+                backend.wait(detector.refresh(partial(self._sets_in, backend)))
         found = self.client.health()
         return Health([*found.problems, *problems], found.notices)
+
+    # -- divergence ------------------------------------------------------------------------------
+
+    def note_activity(self, set_name: str, using: str | None) -> None:
+        """Call this after a set has changed in the cluster without the outbox."""
+        note_activity(self.database_of(using), [set_name])
+
+    def noting(self, set_name: str, using: str | None, directly: Callable[[], T]) -> T:
+        """Return the result of the direct change ``directly()``, and note it as activity."""
+        result = self.wait(directly())
+        self.note_activity(set_name, using)
+        return result
+
+    def clear_divergence(self) -> None:
+        """End the alarms of all declared sets, in every process."""
+        used = self.used_databases()
+        for backend, detector in self._detectors(self.databases()):
+            # A database that the program is not known to use may be a replica, or may be down.
+            with nullcontext() if backend in used else suppress(Exception):
+                backend.wait(detector.clear(self._sets_in(backend)))
+
+    def _detectors(self, backends: Iterable[B]) -> list[tuple[B, Detector]]:
+        return [(each, each.wait(Detector.of(each))) for each in backends if is_enabled(each)]
+
+    def _sets_in(self, backend: B) -> set[str]:
+        """Return the outbox names of the declared sets that can use a database."""
+
+        def among(sets: Mapping[str | None, set[str]]) -> list[str]:
+            groups = [list(sets[it]) for it in list(sets) if backend in self.databases(it)]
+            return [self.prefixed(name) for group in groups for name in group if name]
+
+        registry = self.registry
+        return {*among(registry.timer_sets), *map(outbox_name, among(registry.item_sets))}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -22,6 +22,7 @@ from uring.integrations.application.reconciliation.entries import ItemEntries
 from uring.integrations.sql.item_backend import ItemBackend, outbox_name
 from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
 from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.owned_items import local_item
 
 if TYPE_CHECKING:
@@ -64,13 +65,19 @@ class BaseAssignmentSet(Generic[Data]):
         data = self._as_data(data)
         rows = rows_to_add(assignments, name, data)
         directly = partial(assignments.add, name, data)
-        self._application.change(outbox_name(assignments.name), target, rows, directly)
+        self._change(outbox_name(assignments.name), target, rows, directly)
 
     def _remove(self, target: Any, name: str) -> None:
         assignments = self._assignments()
         rows = rows_to_remove(assignments, name)
         directly = partial(assignments.remove, name)
-        self._application.change(outbox_name(assignments.name), target, rows, directly)
+        self._change(outbox_name(assignments.name), target, rows, directly)
+
+    def _change(
+        self, set_name: str, target: Any, rows: Sequence[Row], directly: Callable[[], Any]
+    ) -> None:
+        noting = partial(self._application.noting, set_name, self._using, directly)
+        self._application.change(set_name, target, rows, noting)
 
     def _handler(self, function: Callable[..., Any] | None, options: ItemHandlerOptions) -> Any:
         """Register ``function``, or return a decorator if it is None."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -21,6 +21,7 @@ from uring.integrations.application.options import (
 )
 from uring.integrations.application.reconciliation.entries import TimerEntries
 from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.pending_cancellations import skip_if_superseded
 from uring.integrations.sql.steering import BulkCancellation, Trigger, is_known_empty
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
@@ -28,6 +29,7 @@ from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, ro
 if TYPE_CHECKING:
     from uring.client.sync import PastRun, Timer, Timers
 
+T = TypeVar("T")
 Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 
@@ -73,7 +75,7 @@ class BaseTimerSet(Generic[Data]):
         given = self._for_client(options)
         rows = rows_to_set(timers, name, given)
         directly = partial(timers.set, name, **given)
-        return self._application.change(timers.name, target, rows, directly)
+        return self._change(timers.name, target, rows, directly)
 
     def _set_many(self, target: Any, given: Mapping[str, Any], replace: Replace) -> None:
         timers = self._timers()
@@ -81,12 +83,21 @@ class BaseTimerSet(Generic[Data]):
             given = {name: self._for_client(options) for name, options in given.items()}
         rows = rows_to_set_many(timers, given, replace)
         directly = partial(timers.set_many, given, replace=replace)
-        self._application.change(timers.name, target, rows, directly)
+        self._change(timers.name, target, rows, directly)
 
     def _cancel(self, target: Any, name: str) -> Any:
         timers = self._timers()
         rows = rows_to_cancel(timers, name)
-        return self._application.change(timers.name, target, rows, partial(timers.cancel, name))
+        return self._change(timers.name, target, rows, partial(timers.cancel, name))
+
+    def _change(
+        self, set_name: str, target: Any, rows: Sequence[Row], directly: Callable[[], Any]
+    ) -> Any:
+        return self._application.change(set_name, target, rows, partial(self._noting, directly))
+
+    def _noting(self, directly: Callable[[], T]) -> T:
+        application = self._application
+        return application.noting(application.prefixed(self._declared_name), self._using, directly)
 
     def _handler(
         self,
@@ -149,8 +160,8 @@ class BaseTimerSet(Generic[Data]):
         key = warn_of_none_key(prefix, concurrency_key, state)
         timers = self._timers()
         in_outboxes = self._prepare_outboxes(BulkCancellation(timers, prefix, key, state))
-        in_cluster = timers.cancel_many(prefix, concurrency_key=key, state=state)
-        return in_outboxes + self._application.wait(in_cluster)
+        in_cluster = partial(timers.cancel_many, prefix, concurrency_key=key, state=state)
+        return in_outboxes + self._noting(in_cluster)
 
     def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.
@@ -162,7 +173,7 @@ class BaseTimerSet(Generic[Data]):
         """
         timers = self._timers()
         self._prepare_outboxes(Trigger(timers, name))
-        return self._application.wait(timers.trigger(name))
+        return self._noting(partial(timers.trigger, name))
 
     def expected(self, function: Expected) -> Expected:
         """Register the decorated generator, which says what timers this set should have.
@@ -209,11 +220,11 @@ class BaseTimerSet(Generic[Data]):
 
         The retry does not wait for the current transaction to commit.
         """
-        return self._application.wait(self._timers().retry(name))
+        return self._noting(partial(self._timers().retry, name))
 
     def retry_failed(self, prefix: str = "") -> int:
         """Retry all failed timers whose names start with ``prefix``, and return their count."""
-        return self._application.wait(self._timers().retry_failed(prefix))
+        return self._noting(partial(self._timers().retry_failed, prefix))
 
     def history(self, name: str) -> list[PastRun]:
         """Return the recent attempts and cancellations of the timer ``name``, newest first.
@@ -282,7 +293,12 @@ class TimerHandler(Job):
         own = application.database_of(self.using) if self.atomic else None
         others = [it for it in application.databases(self.timer_set._using) if it != own]
         readers = [application.outbox_reader(each) for each in others]
-        return None if skip_if_superseded(run, readers) else self.call(run)
+        if skip_if_superseded(run, readers):
+            return None
+        result = self.call(run)
+        if not self.atomic:
+            application.note_activity(run.name, self.using)
+        return result
 
     def local_run(self, timer: str | None, data: Any, due: datetime | None, key: str | None) -> Any:
         if timer is None:

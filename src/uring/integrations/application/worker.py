@@ -181,6 +181,7 @@ class Worker:
             try:
                 for outbox in self._relayed:
                     await outbox.stop_relay()
+                await self._application.stop_detectors()
             finally:
                 self._services = []
                 self._waiter = None

@@ -16,7 +16,7 @@ from django.db.transaction import TransactionManagementError
 
 from uring.client.internal import without_root_spans
 from uring.integrations.django.configuration import keep_days, name_prefix
-from uring.integrations.django.databases import bypass_pool, relayed_sets
+from uring.integrations.django.databases import bypass_pool, outbox_databases, relayed_sets
 from uring.integrations.django.job_connections import release
 from uring.integrations.django.lazy_client import context
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
@@ -189,6 +189,12 @@ class DjangoBackend(Backend):
     @property
     def relayed_sets(self) -> Collection[str] | None:
         return relayed_sets(self.using)
+
+    @property
+    def detects_divergence(self) -> bool:
+        connection: Any = connections[self.using]
+        is_in_memory = connection.vendor == "sqlite" and connection.is_in_memory_db()
+        return not is_in_memory and self.using in outbox_databases(self.using)
 
     @contextmanager
     def connect(self) -> Iterator[Connection]:

@@ -27,6 +27,7 @@ from uring.integrations.sql.database_errors import (
     is_read_only,
 )
 from uring.integrations.sql.deadlines import is_closed
+from uring.integrations.sql.divergence.detector import note_activity
 from uring.integrations.sql.fence_table import (
     HOOKS,
     RUN,
@@ -66,6 +67,7 @@ class AtomicJob:
     run: Run
     is_local: bool
     _has_lost_connection: bool = field(default=False, init=False)
+    _may_have_committed: bool = field(default=False, init=False)
 
     @property
     def _key(self) -> str:
@@ -89,6 +91,10 @@ class AtomicJob:
                 raise
             longest = min(RETRY_SECONDS * 2 ** min(self.run.attempt, 16), RETRY_SECONDS_MAX)
             raise RolledBack(self.backend.context.runtime.uniform(longest / 2, longest)) from error
+        finally:
+            # Even after an error, the transaction may have committed.
+            if self.run.timer is not None and not self.is_local and self._may_have_committed:
+                note_activity(self.backend, [self.run.name])
 
     def _is_innocent(self, error: Exception) -> bool:
         """Return whether ``error`` is the database's fault rather than the job's.
@@ -140,6 +146,7 @@ class AtomicJob:
                 self._record_hooks(transaction)
             if not self.is_local:
                 confirm(backend, run)
+            self._may_have_committed = True
             return result
 
     @contextmanager

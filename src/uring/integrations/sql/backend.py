@@ -165,6 +165,11 @@ class Backend(ABC):
         """The only sets whose leftover rows belong to this program, or None if all rows do."""
         return None
 
+    @property
+    def detects_divergence(self) -> bool:
+        """Whether the database outlives this process, and can be used in the background."""
+        return False
+
     @abstractmethod
     def connect(self) -> AbstractContextManager[Connection]:
         """Return a context manager that yields a connection, and commits its changes on exit."""

@@ -165,7 +165,8 @@ class FenceTable:
         The row stays locked until the transaction ends.
         """
         is_proven = self.connection.update(
-            f"UPDATE {self.connection.fence_table} SET token = :token, used = {_day(self.backend)} "
+            f"UPDATE {self.connection.fence_table} SET token = :token, "
+            f"used = {day_literal(self.backend)} "
             "WHERE digest = :digest AND run = '' AND token <= :token",
             digest=digest_of(f"{LOCK} {lock.name}"),
             token=lock.token,
@@ -247,7 +248,7 @@ class FenceTable:
     def _insert(self, kind: str, key: str, run_id: str, token: int, ending: str) -> list[Any]:
         return self.connection.execute(
             f'INSERT INTO {self.connection.fence_table} (kind, "key", digest, run, token, used) '
-            f"VALUES (:kind, :key, :digest, :run, :token, {_day(self.backend)}) {ending}",
+            f"VALUES (:kind, :key, :digest, :run, :token, {day_literal(self.backend)}) {ending}",
             kind=kind,
             key=quoted(key),
             digest=digest_of(f"{kind} {key}"),
@@ -256,7 +257,7 @@ class FenceTable:
         )
 
     def _has_old_locks(self) -> bool:
-        is_old = f"used < {_day(self.backend, self.backend.keep_days)}"
+        is_old = f"used < {day_literal(self.backend, self.backend.keep_days)}"
         select = f"SELECT 1 FROM {self.connection.fence_table} WHERE kind = '{LOCK}' AND {is_old}"
         return bool(self.connection.execute(f"{select} ORDER BY used LIMIT 1"))
 
@@ -269,7 +270,7 @@ class FenceTable:
         self.connection.on_commit(partial(_clean_up, self.backend, kinds))
 
 
-def _day(backend: Backend, days_ago: int = 0) -> str:
+def day_literal(backend: Backend, days_ago: int = 0) -> str:
     """Return the date ``days_ago`` days ago as an SQL literal.
 
     A bound parameter would not work, because database drivers expect different types for dates.
@@ -289,7 +290,7 @@ def _clean_up(backend: Backend, kinds: tuple[str, ...]) -> None:
 
 
 def _delete_old_rows(backend: Backend, kinds: tuple[str, ...]) -> None:
-    is_old = f"used < {_day(backend, backend.keep_days)}"
+    is_old = f"used < {day_literal(backend, backend.keep_days)}"
     with backend.connect() as connection:
         table = connection.fence_table
         # ORDER BY forces PostgreSQL to use the index.  Without it, the planner scans the whole
@@ -314,7 +315,7 @@ def _delete_old_rows(backend: Backend, kinds: tuple[str, ...]) -> None:
         if run_id and not has_newer and backend.wait(look(backend, unquoted(key)))
     }
     changes = {
-        f"UPDATE {table} SET used = {_day(backend)}": needed,
+        f"UPDATE {table} SET used = {day_literal(backend)}": needed,
         f"DELETE FROM {table}": {number for number, *_ in found} - needed,
     }
 

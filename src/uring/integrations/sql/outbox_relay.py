@@ -25,6 +25,7 @@ from uring.client.internal import Changed, KeyCalls, TimerChange, change_timers,
 from uring.core.recipes import assignments
 from uring.errors import DiskFull
 from uring.integrations.sql.change_series import Series
+from uring.integrations.sql.divergence.detector import note_activity
 from uring.integrations.sql.item_changes import change_items
 from uring.integrations.sql.outbox_guards import (
     Guard,
@@ -182,6 +183,7 @@ class Relay:
         receipts.
         """
         self.applied += applied
+        note_activity(self.table.backend, (row.set_name for row in applied))
         for digest in self.table.delete(applied) if applied and self.deletes else ():
             self.deleted += 1
             del rows[digest]

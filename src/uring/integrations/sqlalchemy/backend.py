@@ -34,6 +34,7 @@ from uring.integrations.sqlalchemy.pools import (
     forget_after_fork,
     has_one_connection,
     is_exhausted,
+    is_in_memory,
     spare_engine,
 )
 from uring.integrations.sqlalchemy.scopes import FlaskApplication
@@ -198,6 +199,12 @@ class SessionBackend(Backend):
     @property
     def keep_days(self) -> int:
         return self._keep_days
+
+    @property
+    def detects_divergence(self) -> bool:
+        with self.flask.context():
+            bind = bind_of(self.unwrap(self.new_session()))
+        return isinstance(bind, Engine) and not (has_one_connection(bind) or is_in_memory(bind))
 
     def new_session(self) -> Any:
         """Return a new session from the program's session factory, for a job or the relay."""

@@ -44,6 +44,12 @@ def has_one_connection(engine: Engine) -> bool:
     return isinstance(engine.pool, StaticPool | SingletonThreadPool)
 
 
+def is_in_memory(engine: Engine) -> bool:
+    url = engine.url
+    has_no_file = ":memory:" in (url.database or ":memory:") or url.query.get("mode") == "memory"
+    return engine.dialect.name == "sqlite" and has_no_file
+
+
 def is_exhausted(engine: Engine) -> bool:
     pool = engine.pool
     return isinstance(pool, QueuePool) and not pool.checkedin() and pool.overflow() >= 0

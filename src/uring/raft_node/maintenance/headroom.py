@@ -11,6 +11,7 @@ from collections.abc import Collection
 from uring.core.keyspace.commands import KEEP_LEASE, Command, DeleteRange, Grant, Once, Op, Put, Txn
 from uring.core.keyspace.records import CLIENT
 from uring.core.recipes import assignments, partitions, problems, rate_limits, timers
+from uring.core.recipes.divergence import is_counter_key
 from uring.core.recipes.locks import is_lock_key, split_key
 from uring.core.recipes.schedules import keys as schedules
 
@@ -61,6 +62,8 @@ def _of_put(put: Put, deleted: Collection[bytes]) -> float:
     if put.key[:1] != CLIENT:
         return NONE
     key = put.key[1:].decode(errors="surrogateescape")
+    if is_counter_key(key):
+        return ALL
     if key.startswith(timers.PREFIX):
         return _of_timers(key, deleted)
     if key.startswith(assignments.PREFIX):
