@@ -18,6 +18,8 @@ from uring.utils.batching import batched
 
 Kind: TypeAlias = Literal["missing", "changed", "extra"]
 BATCH_NAMES = 500
+CHUNK_NAMES = 50_000
+"""How many suspects are confirmed by one call of the function.  This limits the memory."""
 PROGRESS_SECONDS = 2.0
 
 
@@ -65,7 +67,8 @@ def find_suspects(entries: Entries, progress: Progress) -> dict[str, Kind]:
                 suspects[name] = kind
         count += len(page)
         progress.note("compared", count)
-    suspects.update(dict.fromkeys(expected, "missing"))
+    while expected:
+        suspects[expected.popitem()[0]] = "missing"
     return suspects
 
 

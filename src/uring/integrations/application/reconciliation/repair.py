@@ -16,6 +16,7 @@ from typing import Any
 
 from uring.errors import Unavailable
 from uring.integrations.application.reconciliation.comparison import (
+    CHUNK_NAMES,
     Confirmation,
     Difference,
     Kind,
@@ -29,8 +30,6 @@ from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.table_access import Access
 from uring.utils.batching import batched
 
-CHUNK_NAMES = 50_000
-"""How many entries are repaired for one call of the function.  Their rows are kept in memory."""
 ROUNDS = 5
 PAUSE_SECONDS = 1.0
 """The delay before the repair returns to entries that an open transaction has locked."""

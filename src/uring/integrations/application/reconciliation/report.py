@@ -10,6 +10,7 @@ from attrs import field, frozen
 from uring.client.internal import check_flag
 from uring.integrations.application.base import Application
 from uring.integrations.application.reconciliation.comparison import (
+    CHUNK_NAMES,
     Confirmation,
     Kind,
     Progress,
@@ -17,6 +18,7 @@ from uring.integrations.application.reconciliation.comparison import (
 )
 from uring.integrations.application.reconciliation.entries import Entries
 from uring.integrations.application.reconciliation.repair import Repair, relay_waiting_changes
+from uring.utils.batching import batched
 
 
 @frozen
@@ -72,5 +74,8 @@ def reconcile(
 
 
 def _confirm(entries: Entries, progress: Progress, suspects: Collection[str]) -> dict[str, Kind]:
-    batches = Confirmation(entries, progress, suspects).differences() if suspects else ()
-    return {each.name: each.kind for batch in batches for each in batch}
+    found: dict[str, Kind] = {}
+    for chunk in batched(sorted(suspects), CHUNK_NAMES):
+        for batch in Confirmation(entries, progress, set(chunk)).differences():
+            found |= {each.name: each.kind for each in batch}
+    return found
