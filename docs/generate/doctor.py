@@ -129,6 +129,11 @@ _FINDINGS = {
         "lacks load balancing, crash isolation and pausing.",
         "Upgrade and restart all programs that use partitions on etcd.",
     ),
+    Kind.DIVERGENCE: (
+        "A program's database or the cluster [went back in time](applications.md#divergence), so "
+        "timers and items may be missing or outdated. The finding stays while no process runs.",
+        "[Compare and repair them](../guides/recover-jobs.md) with `reconcile`.",
+    ),
     Kind.NO_PROGRESS: (
         "A process reports that some of its work is stuck, for example because its database is "
         "down. To report this, its token needs write access to `problems/`.",

@@ -16,6 +16,7 @@ from uring.cli.exit_codes import Stop
 from uring.cli.import_export.file_format import KeyRecord, read_records
 from uring.cli.import_export.importer import Import
 from uring.client import Client
+from uring.core.recipes.divergence import ALARMS, Counter
 from uring.errors import Forbidden, OutcomeUnknown
 from uring.testing import start_node
 
@@ -55,6 +56,19 @@ class TransferTests(RegistrationTestCase):
         self.delete(data)
         self.assertEqual(self.import_(records), (3, 0))
         self.assertEqual(self.keys("session/"), data)
+
+    def test_import_lowers_no_counter_and_brings_back_no_alarm(self):
+        older, newer = (f"timers/{name}/counter/0a" for name in ("a", "b"))
+        for key in older, newer:
+            self.put(key, Counter(4, 0).encode())
+        self.put(ALARMS + "a", "{}")
+        records, _ = self.export()
+        self.delete([ALARMS + "a"])
+        self.put(older, Counter(2, 0).encode())
+        self.put(newer, Counter(6, 0).encode())
+        self.import_(records)
+        counts = [Counter.of(self.done(self.client.look(key))).count for key in (older, newer)]
+        self.assertEqual((counts, self.keys(ALARMS)), ([4, 6], []))
 
     def test_same_cluster(self):
         """No partition starts or stops, and no lock is lost, whichever release has exported."""

@@ -17,7 +17,7 @@ class SqliteDatabase:
         self.address = str(path)
 
     def query(self, statement):
-        with closing(sqlite3.connect(self.address, WAIT_SECONDS)) as connection:
+        with closing(sqlite3.connect(self.address, WAIT_SECONDS)) as connection, connection:
             return connection.execute(statement).fetchall()
 
 

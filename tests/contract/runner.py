@@ -13,11 +13,18 @@ from threading import Event
 from attrs import Factory, define
 
 from tests.contract.faults import FAULTS, Target
-from tests.contract.guarantees import delayed_tasks, items, jobs, locks, outbox  # noqa: F401
+from tests.contract.guarantees import (  # noqa: F401
+    delayed_tasks,
+    items,
+    jobs,
+    locks,
+    outbox,
+    recovery,
+)
 from tests.contract.guarantees.registry import GUARANTEES
 from tests.contract.scenarios import SCENARIOS
 from tests.contract.setups import SETUPS, applies
-from tests.contract.sites import running_site
+from tests.contract.sites import expect, running_site
 from tests.support.waiting import WAIT_SECONDS
 
 NO_FAULT = "none"
@@ -133,6 +140,8 @@ def _check_scenarios(site, result, only, stride):
         try:
             # After the previous fault, a dead connection may end the first try early.
             was_injected = any(_play_with_fault(site, scenario, statement, fault) for _ in range(2))
+            if result.fault != "promoted-standby":  # which may lack the last commits
+                expect(recovery.stored_alarms(site), [])
         except Exception:
             result.fail(site, scenario.play, f"at {statement}\n")
         else:

@@ -157,11 +157,17 @@ CASES = [
         {'findings{kind="wiped-member"}': 1},
         {'findings{kind="member-down"}': change("_", 1, 3)},
         {'findings{kind="no-progress"}': 1},
+        {'findings{kind="divergence"}': 1},
     ),
     *threshold(
         "UringWorkerProblem",
         {'worker_problems{kind="database"}': 1},
         {'worker_problems{kind="database"}': change(0, 1, 1)},
+    ),
+    *threshold(
+        "UringDivergence",
+        {'worker_problems{kind="divergence"}': 1},
+        {'worker_problems{kind="divergence"}': change(1, 0, 1)},
     ),
     Case([ALONE | {'check_complete{check="problems"}': 0}], "UringCheckIncomplete"),
     Case(

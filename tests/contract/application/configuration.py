@@ -16,6 +16,8 @@ HANDLERS = {
     "plain": {"atomic": False},
 }
 """The timer sets that have a handler, and its options.  The handler executes the timer's data."""
+EXPECTED = "expected"
+"""This timer set should have a timer for each of the application's rows with this prefix."""
 SCHEDULE = "report"
 NEVER = "0 0 29 2 *"
 """The schedule's expression.  The tests trigger its runs."""

@@ -77,6 +77,14 @@ class Steps(ABC):
         """Return the outbox's size."""
 
     @abstractmethod
+    def _health(self):
+        """Return the integration's Health."""
+
+    @abstractmethod
+    def _reconcile(self, **options):
+        """Return the report of ``reconcile``."""
+
+    @abstractmethod
     def failing_hook(self):
         """Make a commit hook of the application raise."""
 
@@ -107,6 +115,14 @@ class Steps(ABC):
     def lock(self, name, *steps, **options):
         with self._lock(name, **options) as self._holder:
             self.execute(steps)
+
+    def alarms(self):
+        return [each for each in self._health().notices if each.kind == "divergence"]
+
+    def reconcile(self, **options):
+        report = self._reconcile(**options)
+        kinds = report.missing, report.changed, report.extra
+        return [[name for _, name in each] for each in kinds]
 
     def rollback(self):
         raise Rollback

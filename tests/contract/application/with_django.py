@@ -17,6 +17,12 @@ Effect = apps.get_model("contract", "Effect")
 items = uring.assignments(configuration.ITEMS, count=configuration.PARTITIONS)
 
 
+@uring.timers(configuration.EXPECTED).expected
+def expected_timers():
+    for each in Effect.objects.filter(name__startswith=configuration.EXPECTED):
+        yield each.name, {"after": 3600}
+
+
 class DjangoSteps(Steps):
     def _transaction(self):
         return transaction.atomic()
@@ -46,6 +52,12 @@ class DjangoSteps(Steps):
 
     def backlog(self):
         return uring.backlog().size
+
+    def _health(self):
+        return uring.health()
+
+    def _reconcile(self, **options):
+        return uring.reconcile(**options)
 
     def failing_hook(self):
         transaction.on_commit(self.fail)

@@ -59,6 +59,15 @@ def _wait(result):
     return await_only(result) if inspect.isawaitable(result) else result
 
 
+@database.timers(configuration.EXPECTED).expected
+def expected_timers(session):
+    query = select(Effect.name).where(Effect.name.startswith(configuration.EXPECTED))
+    if "tenants" in values.traits:
+        query = query.execution_options(**in_schema(configuration.TENANT))
+    for name in _wait(session.scalars(query)):
+        yield name, {"after": 3600}
+
+
 class _Entered:
     """Lets ``with`` enter a blocking or an asynchronous context manager."""
 
@@ -143,6 +152,12 @@ class SqlalchemySteps(Steps):
 
     def backlog(self):
         return _wait(database.backlog()).size
+
+    def _health(self):
+        return _wait(database.health())
+
+    def _reconcile(self, **options):
+        return _wait(database.reconcile(**options))
 
     def failing_hook(self):
         event.listen(self._blocking_session, "after_commit", lambda session: self.fail())

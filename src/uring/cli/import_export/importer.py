@@ -14,7 +14,7 @@ from uring.cli.import_export.timer_importer import TimerImport, is_pause
 from uring.client import Item, compare, get_op, put_op
 from uring.client.internal import BaseClient, key_bytes, key_to_json
 from uring.core.keyspace.limits import TXN_OPERATIONS_MAX
-from uring.core.recipes import ephemeral_keys, partitions
+from uring.core.recipes import divergence, ephemeral_keys, partitions
 from uring.core.recipes.schedules import state as schedule_state
 from uring.core.recipes.schedules.keys import CRASHES
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
@@ -94,12 +94,12 @@ class Import:
             if self._includes_running:
                 await self._send_group()
             self._count(self._includes_running and await self._store_running(record))
-        elif record.key.startswith(CRASHES):
-            pass  # Skip crash records, which describe processes of the exported cluster.
+        elif record.key.startswith((CRASHES, divergence.ALARMS)):
+            pass  # Skip crash records and alarms, which describe the exported cluster.
         elif self._timers.take(record):
             if self._timers.is_full:
                 await self._send_timers()
-        elif (progress := schedule_state.progress(record.key, record.value)) is not None:
+        elif (progress := _progress(record.key, record.value)) is not None:
             self._count(await self._store_progress(record, progress))
         elif (used := await self._used_by_workers(record)) is not None:
             self._count(used.value == record.value)
@@ -144,7 +144,7 @@ class Import:
         return (await self._client.txn(absent, [put_op(record.key, record.value, lease)])).succeeded
 
     async def _store_progress(self, record: KeyRecord, progress: tuple[int, ...]) -> bool:
-        """Store a schedule's state, unless the cluster has a more recent state for it.
+        """Store a schedule's state or a counter, unless the cluster has a more recent one.
 
         Return whether the key was stored.
         """
@@ -158,7 +158,7 @@ class Import:
             if done.succeeded:
                 return True
             present = done.results[0]
-            if present and (schedule_state.progress(present.key, present.value) or ()) > progress:
+            if present and (_progress(present.key, present.value) or ()) > progress:
                 return False
             revision = present.revision if present else 0
 
@@ -251,6 +251,10 @@ class Import:
             (each.key, each.value, 0 if each.ttl is None else kept.get(each.key) or new[each.ttl])
             for each in batch
         ]
+
+
+def _progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
+    return schedule_state.progress(key, value) or divergence.progress(key, value)
 
 
 def _size(record: KeyRecord) -> int:

@@ -46,6 +46,7 @@ class Kind(StrEnum):
     NOT_DRAINING = "drain cannot finish"
     TOO_HEAVY = "partition too heavy"
     OLD_KEEPER = "old keeper"
+    DIVERGENCE = "divergence"
     NO_PROGRESS = "no progress"
     CRASHING_JOB = "crashing job"
     HANGING_JOB = "hanging job"

@@ -14,6 +14,13 @@ from uring.core.recipes.timer_status import GIVEN_UP
 _PROCESSES_MAX = 5
 _WHY_IT_ENDS = "check these processes' logs, and the kernel's (out of memory?)"
 _LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their process"
+_ADVICE = {
+    Kind.NO_PROGRESS: ["read the log of that process; the work continues once the cause is fixed"],
+    Kind.DIVERGENCE: [
+        "manage.py uring_reconcile  # or database.reconcile(); lists the differences",
+        "manage.py uring_reconcile --apply  # or database.reconcile(apply=True); ends this alarm",
+    ],
+}
 
 
 def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
@@ -189,19 +196,19 @@ def process_gaps(error: str = "", has_more: bool = False) -> tuple[tuple[str, st
 
 
 def check_processes(processes: Iterable[ProcessProblems]) -> Iterator[Finding]:
-    """Yield one finding for each piece of work that processes report as stuck."""
-    by_subject: dict[str, list[tuple[str, str]]] = {}
+    """Yield one finding for each piece of stuck work, and for each store that went back."""
+    by_subject: dict[tuple[Kind, str], list[tuple[str, str]]] = {}
     for each in processes:
         for report in each.reports:
-            by_subject.setdefault(report.subject, []).append((each.process, report.text))
-    for subject, reports in by_subject.items():
+            kind = Kind.DIVERGENCE if report.kind == "divergence" else Kind.NO_PROGRESS
+            by_subject.setdefault((kind, report.subject), []).append((each.process, report.text))
+    for (kind, subject), reports in by_subject.items():
         text = reports[0][1]
         evidence = [
             f"reported by {process}" + ("" if own == text else f": {own}")
-            for process, own in reports[:_PROCESSES_MAX]
+            for process, own in list(dict.fromkeys(reports))[:_PROCESSES_MAX]
         ]
-        advice = "read the log of that process; the work continues once the cause is fixed"
-        yield Finding(Kind.NO_PROGRESS, subject, text, evidence, [advice])
+        yield Finding(kind, subject, text, evidence, _ADVICE[kind])
 
 
 def _timers(count: int) -> str:

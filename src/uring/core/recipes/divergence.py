@@ -37,3 +37,9 @@ class Alarm(problems.ProcessProblems, frozen=True, kw_only=True):
 
 def is_counter_key(key: str) -> bool:
     return _COUNTER.fullmatch(key) is not None
+
+
+def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
+    """Return a sortable tuple if ``key`` is a counter, which an import must never lower."""
+    counter = Counter.decode(value) if is_counter_key(key) else None
+    return None if counter is None else (counter.count,)

@@ -49,7 +49,7 @@ groups:
           description: "It has lost its data, cannot reach the other members, or is not a member. uring doctor says which."
       - alert: UringFinding
         # The excluded kinds have their own alerts.
-        expr: max by (job, cluster, kind) (uring_findings{kind!~"no-quorum|no-leader|no-progress|not-checked|certificate-expires|backup-fails|backups-of-another-cluster"} > 0)
+        expr: max by (job, cluster, kind) (uring_findings{kind!~"no-quorum|no-leader|divergence|no-progress|not-checked|certificate-expires|backup-fails|backups-of-another-cluster"} > 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -131,11 +131,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has an overloaded event loop, which delays all requests"
       - alert: UringWorkerProblem
-        expr: max by (job, cluster, kind) (uring_worker_problems > 0)
+        expr: max by (job, cluster, kind) (uring_worker_problems{kind!="divergence"} > 0)
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Workers report {{ $value }} problems of the kind {{ $labels.kind }}; uring doctor names them"
+      - alert: UringDivergence
+        expr: max by (job, cluster) (uring_worker_problems{kind="divergence"} > 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "A program's database or the cluster went back in time, so jobs may be lost"
+          description: "uring doctor says which store, and since when. The alert lasts until reconcile(apply=True)."
   # Only the leader exports these metrics.  "max by" keeps an alert firing when the leader changes.
   - name: uring-work
     rules:
