@@ -149,6 +149,7 @@ class ReserveTests(NodeTestCase):
         lease = self.answer(harness, Grant(60_000)).id
         release = Txn((), (delete("timers/a/run/b"), put("timers/a/timer/b", "{}")))
         admitted = [put(lock_key("l", lease), "", lease), put("timers/a/paused", ""), release]
+        admitted += [put("timers/a/counter/0a", "{}"), put("assignments/a/counter/0a", "{}")]
         refused = [
             put("k", "v", lease),
             put(lock_key("l", lease), "x" * 100_000, lease),

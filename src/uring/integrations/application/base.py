@@ -217,7 +217,7 @@ class Application(ABC, Generic[B]):
         for backend in self.used_databases():
             query = partial(self.query_briefly, backend)
             problems += database_problems(backend, self.outboxes(backend), query)
-        if not problems:
+        if not any(each.kind == "database" for each in problems):
             for backend, detector in self._detectors(self.used_databases()):
                 backend.wait(detector.refresh(partial(self._sets_in, backend)))
         found = self.client.health()

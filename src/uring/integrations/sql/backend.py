@@ -186,6 +186,14 @@ class Backend(ABC):
         Pass ``close=True`` after an error, or if the thread is about to exit.
         """
 
+    @contextmanager
+    def leaving_no_connection(self) -> Iterator[None]:
+        """Wrap background work that may continue after the program has closed its connections."""
+        try:
+            yield
+        finally:
+            self.release_connection(close=True)
+
     def bounded_calls(self) -> BoundedCalls:
         return BoundedCalls(self.release_connection, self.prepare_thread)
 

@@ -202,9 +202,23 @@ class SessionBackend(Backend):
 
     @property
     def detects_divergence(self) -> bool:
-        with self.flask.context():
-            bind = bind_of(self.unwrap(self.new_session()))
+        bind = self._bind()
         return isinstance(bind, Engine) and not (has_one_connection(bind) or is_in_memory(bind))
+
+    def _bind(self) -> Engine | SQLAlchemyConnection:
+        with self.flask.context():
+            return bind_of(self.unwrap(self.new_session()))
+
+    @contextmanager
+    def leaving_no_connection(self) -> Iterator[None]:
+        engine = self._bind().engine
+        pool = engine.pool
+        try:
+            yield
+        finally:
+            if engine.pool is not pool:  # the program has called dispose() meanwhile
+                pool.dispose()
+                engine.pool.dispose()
 
     def new_session(self) -> Any:
         """Return a new session from the program's session factory, for a job or the relay."""

@@ -93,7 +93,7 @@ class Alarms:
         more = f" and {len(losses) - NAMES_MAX} more" if len(losses) > NAMES_MAX else ""
         return (
             f"{_VERDICTS[store]}: it lacks changes since {since:%Y-%m-%d %H:%M:%S} UTC, which "
-            f"concern {sets}{more}; repair them with reconcile(apply=True), "
+            f"concern {sets}{more}; repair this divergence with reconcile(apply=True), "
             "or with manage.py uring_reconcile --apply"
         )
 

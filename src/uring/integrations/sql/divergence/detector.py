@@ -122,7 +122,7 @@ class Detector:
         """Check the ``declared`` sets unless that was done recently, and wait briefly for it."""
         self._declared = declared
         self._is_used = True
-        if self._seconds_to_check() <= 0 and not self._is_check_wanted and declared():
+        if self._seconds_to_check() <= 0 and not self._is_check_wanted:
             self._is_check_wanted = True
             self._wake()
             await self._changed.until(
@@ -133,13 +133,10 @@ class Detector:
         """End the alarms of these sets, in all processes.  Raises the errors of both stores."""
 
         def clear() -> None:
-            limits = self._state.transport.limits
-            pairs = Pairs(self._backend, KeyCalls(self._state.transport, limits))
-            try:
+            pairs = Pairs(self._backend, self._state.calls)
+            with self._backend.leaving_no_connection():
                 names = {*declared, *self._delayed_sets(pairs.rows.read())}
                 pairs.settle(names)
-            finally:
-                self._backend.release_connection(close=True)
             Alarms(pairs).delete(names)
             self._alarms.forget(names)
             self._alarms.report()
@@ -206,13 +203,25 @@ class Detector:
 
     def _work(self) -> None:
         backend = self._backend
-        try:
-            while self._has_work:
+        with backend.leaving_no_connection():
+            try:
+                while self._has_work:
+                    self._try_round()
+                    backend.release_connection(close=bool(self._failures))
+                    backend.wait(self._pause())
+            except self._runtime.Cancelled:
+                self._finish_with_loop()
+                raise
+
+    def _finish_with_loop(self) -> None:
+        """Take the last steps of a script whose ``asyncio.run`` ends with the client still open."""
+        self._is_stopping = True
+        if self._has_work and self._serving is not None:
+            limit = self._runtime.call_later(STOP_SECONDS, self._serving.cancel)
+            try:
                 self._try_round()
-                backend.release_connection(close=bool(self._failures))
-                backend.wait(self._pause())
-        finally:
-            backend.release_connection(close=True)
+            finally:
+                limit.cancel()
 
     async def _pause(self) -> None:
         self._changed.notify()
@@ -255,9 +264,10 @@ class Detector:
 
     def _report_failure(self, error: Exception) -> None:
         if not self._is_closed:
-            reason = str(describe_error(error)).partition("\n")[0]
+            is_plain = isinstance(error, Unusable)
+            reason = str(error if is_plain else describe_error(error)).partition("\n")[0]
             self._failing.report(
-                f"fails, so a divergence would go unnoticed: {reason}",
+                f"cannot run: {reason}",
                 kind="cluster" if isinstance(error, UringError) else "database",
             )
 
@@ -265,8 +275,6 @@ class Detector:
         """Advance the ``active`` sets, and check all if ``is_check``.  Return what is not done."""
         pairs = self._pairs
         declared = set(self._declared()) if is_check else set()
-        if not (active or declared or self._known):
-            return set()
         rows = pairs.rows.read(None if is_check else active)
         # A worker starts its pairs at once, so that every later backup has them.
         unseen = declared - self._known if self._is_permanent and self._is_used else set()
@@ -277,6 +285,8 @@ class Detector:
             rows |= pairs.rows.read(missing)
         self._known |= active | unseen
         names = {*declared, *self._known, *self._delayed_sets(rows)} if is_check else active
+        if not names:
+            return set()
         found = pairs.observe({name: rows[name] for name in names if name in rows})
         if is_check or any(it.loss and it.name not in self._alarms.losses for it in found):
             self._alarms.update(names, found)
