@@ -62,9 +62,8 @@ def _wait(result):
 @database.timers(configuration.EXPECTED).expected
 def expected_timers(session):
     query = select(Effect.name).where(Effect.name.startswith(configuration.EXPECTED))
-    if "tenants" in values.traits:
-        query = query.execution_options(**in_schema(configuration.TENANT))
-    for name in _wait(session.scalars(query)):
+    options = in_schema(configuration.TENANT) if "tenants" in values.traits else {}
+    for name in _wait(session.scalars(query, execution_options=options)):
         yield name, {"after": 3600}
 
 

@@ -29,7 +29,7 @@ from uring.utils.runtime.base import Condition, Task
 CHECK_SECONDS = 10.0
 ALARM_SECONDS = 2.0
 """The interval of checks during an alarm, so that it ends soon after a repair."""
-PAUSE_SECONDS = 0.8
+PAUSE_SECONDS = 0.9
 """The longest pause between the steps for continuous activity."""
 GRACE_SECONDS = 60.0
 """How long checks can fail before that is reported."""
@@ -226,7 +226,7 @@ class Detector:
     async def _pause(self) -> None:
         self._changed.notify()
         longest = min(PAUSE_SECONDS * 2 ** min(self._failures, 4), CHECK_SECONDS / 2)
-        seconds = self._runtime.uniform(longest * 0.75, longest)
+        seconds = self._runtime.uniform(longest * 0.9, longest)
         await self._changed.until(lambda: self._is_stopping, seconds)
 
     def _try_round(self) -> None:
