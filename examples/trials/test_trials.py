@@ -3,12 +3,14 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 
 import pytest
 from fastapi.testclient import TestClient
 from trials.app import app
-from trials.database import DATA, create_tables
+from trials.database import DATA, create_tables, database
 
+from uring.client.sync import Client
 from uring.testing import UringNode
 
 ACME = {"name": "acme", "report_at": "08:00", "zone": "Asia/Tokyo"}
@@ -83,3 +85,28 @@ def test_tenants_get_their_own_invitations(web: TestClient, uring_node: UringNod
     uring_node.advance(seconds=1)
     assert len(web.get("/tenants/acme").json()["messages"]) == 5
     assert web.get("/tenants/zeta").json()["messages"] == ["You have invited ada@example.org"]
+
+
+def test_reconcile_restores_unfinished_work(web: TestClient, uring_node: UringNode) -> None:
+    web.post("/tenants", json=ACME | {"name": "zeta"})
+    web.post("/tenants/zeta/subscription")
+    web.post("/tenants/acme/invitations", json={"addresses": ["ada@example.org"]})
+    uring_node.advance(seconds=1)
+    with Client() as client:
+        client.timers("invitations").pause()
+        web.post("/tenants/acme/invitations", json={"addresses": ["bob@example.org"]})
+        uring_node.advance(seconds=1)
+        for name in "trials", "reports", "invitations":  # as if the cluster had lost its data
+            client.timers(name).cancel_many()
+        client.assignments("subscribers").remove("zeta")
+
+    assert web.portal is not None  # it runs a function in the application's event loop
+    report = web.portal.call(partial(database.reconcile, apply=True))
+    assert sorted(report.missing) == [
+        ("invitations", "acme/bob@example.org"),
+        ("reports", "acme"),
+        ("reports", "zeta"),
+        ("subscribers", "zeta"),
+        ("trials", "acme"),
+    ]
+    assert not web.portal.call(database.reconcile).has_differences

@@ -1,5 +1,9 @@
 """The changes of what customers owe.  Each one reads and writes under the customer's lock."""
 
+from datetime import timedelta
+
+from django.utils import timezone
+
 from uring.integrations.django import atomic_lock, live_settings
 
 from .jobs import reminders
@@ -19,8 +23,9 @@ def place_order(name: str, cents: int) -> Order:
         if customer.owed_cents > config.get("credit_cents", 100_000):
             raise NoCredit
         customer.save()
-        order = Order.objects.create(customer=customer, cents=cents)
-        reminders.set(f"order/{order.pk}", after=config.get("remind_after", 30), data=order.pk)
+        remind_at = timezone.now() + timedelta(seconds=config.get("remind_after", 30))
+        order = Order.objects.create(customer=customer, cents=cents, remind_at=remind_at)
+        reminders.set(f"order/{order.pk}", at=remind_at, data=order.pk)
     return order
 
 

@@ -18,6 +18,8 @@ class Order(models.Model):
     cents = models.IntegerField()
     state = models.TextField(choices=State, default=State.OPEN)
     placed = models.DateTimeField(auto_now_add=True)
+    remind_at = models.DateTimeField(null=True)
+    """When the reminder is due, or None after it was written."""
 
 
 class Letter(models.Model):

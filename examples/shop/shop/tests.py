@@ -3,7 +3,7 @@ from datetime import UTC, datetime, timedelta
 from django.test import TestCase
 from django.utils import timezone
 
-from uring.integrations.django import client
+from uring.integrations.django import client, reconcile
 from uring.integrations.django.testing import UringMixin, run_job
 
 from .accounts import place_order
@@ -31,6 +31,16 @@ class ShopTests(UringMixin, TestCase):
         self.apply_timer_changes()
         self.assertEqual([answer.status_code for answer in answers], [200, 409])
         self.assertEqual((Customer.objects.get().owed_cents, reminders.list()), (0, []))
+
+    def test_reconcile_restores_only_unsent_reminders(self) -> None:
+        reminded = place_order("ada", 600)
+        waiting = place_order("ada", 50)
+        self.apply_timer_changes()
+        run_job(remind, f"order/{reminded.pk}")
+        client.timers("reminders").cancel_many("order/")  # as if the cluster had lost its data
+        reconcile(apply=True)
+        self.assertEqual([timer.data for timer in reminders.list()], [waiting.pk])
+        self.assertFalse(reconcile().has_differences)
 
     def test_payment_delays_a_survey(self) -> None:
         order = place_order("ada", 600)

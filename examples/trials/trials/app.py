@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from datetime import time
+from datetime import UTC, datetime, time, timedelta
 from typing import Annotated
 from zoneinfo import ZoneInfo
 
@@ -16,8 +16,8 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from uring.errors import Unavailable
 
 from .database import Session, client, database, engine, subscribers
-from .jobs import Invitation, invitations, reports, trials
-from .models import Message, Tenant
+from .jobs import invitation_timer, invitations, reports, trials
+from .models import Guest, Message, Tenant
 
 TRIAL_SECONDS = 14 * 86400
 settings = client.settings("trials/", decode=float, lazy=True)
@@ -65,10 +65,17 @@ async def ready() -> JSONResponse:
 
 @app.post("/tenants", status_code=201)
 async def sign_up(form: SignUp) -> None:
+    ends = datetime.now(UTC) + timedelta(seconds=settings.get("seconds", TRIAL_SECONDS))
+    tenant = Tenant(
+        name=form.name,
+        trial_ends=ends.replace(tzinfo=None),
+        report_cron=form.cron,
+        report_zone=form.zone.key,
+    )
     try:
         async with Session.begin() as session:
-            session.add(Tenant(name=form.name))
-            await trials.set(session, form.name, after=settings.get("seconds", TRIAL_SECONDS))
+            session.add(tenant)
+            await trials.set(session, form.name, at=ends)
             await reports.set(session, form.name, cron=form.cron, zone=form.zone)
     except IntegrityError:
         raise HTTPException(409, "this name is taken") from None
@@ -85,7 +92,9 @@ async def subscribe(name: str) -> None:
 @app.put("/tenants/{name}/report")
 async def move_report(name: str, form: ReportTime) -> None:
     async with Session.begin() as session:
-        await find(session, name)
+        tenant = await find(session, name)
+        tenant.report_cron = form.cron
+        tenant.report_zone = form.zone.key
         await reports.set(session, name, cron=form.cron, zone=form.zone)
 
 
@@ -93,17 +102,11 @@ async def move_report(name: str, form: ReportTime) -> None:
 async def invite_guests(name: str, form: Guests) -> None:
     async with Session.begin() as session:
         await find(session, name)
-        await invitations.set_many(
-            session,
-            {
-                f"{name}/{address}": {
-                    "after": 0,
-                    "data": Invitation(address),
-                    "concurrency_key": name,
-                }
-                for address in form.addresses
-            },
-        )
+        guests = [
+            await session.merge(Guest(tenant=name, address=address, is_invited=False))
+            for address in form.addresses
+        ]
+        await invitations.set_many(session, dict(map(invitation_timer, guests)))
 
 
 @app.get("/tenants/{name}")

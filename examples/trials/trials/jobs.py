@@ -1,14 +1,21 @@
 """The jobs.  In ``trials`` and ``reports``, each tenant has a timer with its name."""
 
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from datetime import UTC
+from typing import Any
 
+from sqlalchemy import select
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from uring.client.asyncio import RateLimit, TimerRun
-from uring.integrations.sqlalchemy import AsyncOwnedItem
+from uring.integrations.sqlalchemy import AsyncOwnedItem, TimerArguments
 
 from .database import client, database, subscribers
-from .models import Message, Tenant
+from .models import Guest, Message, Tenant
+
+NamedTimer = tuple[str, TimerArguments[Any]]
+"""A timer's name, and its arguments for ``set``."""
 
 
 @dataclass
@@ -30,9 +37,30 @@ async def expire(run: TimerRun, session: AsyncSession) -> None:
         session.add(Message(tenant=tenant.name, text="Your trial has expired"))
 
 
+@trials.expected
+async def running_trials(session: AsyncSession) -> AsyncIterator[NamedTimer]:
+    async for tenant in await session.stream_scalars(select(Tenant).filter_by(state="trial")):
+        yield tenant.name, {"at": tenant.trial_ends.replace(tzinfo=UTC)}
+
+
 @reports.handler(retries=10, backoff=(1, 600))
 async def report(run: TimerRun, session: AsyncSession) -> None:
     session.add(Message(tenant=run.timer, text=f"Your report for {run.due:%Y-%m-%d %H:%M}"))
+
+
+@reports.expected
+async def daily_reports(session: AsyncSession) -> AsyncIterator[NamedTimer]:
+    async for tenant in await session.stream_scalars(select(Tenant)):
+        yield tenant.name, {"cron": tenant.report_cron, "zone": tenant.report_zone}
+
+
+def invitation_timer(guest: Guest) -> NamedTimer:
+    arguments: TimerArguments[Invitation] = {
+        "after": 0,
+        "data": Invitation(guest.address),
+        "concurrency_key": guest.tenant,
+    }
+    return f"{guest.tenant}/{guest.address}", arguments
 
 
 def mail_quota(tenant: str) -> RateLimit:
@@ -42,7 +70,17 @@ def mail_quota(tenant: str) -> RateLimit:
 # Tenants take turns, so one that invites thousands of people delays nobody else.
 @invitations.handler(per_key=2, rate_limit=mail_quota, retries=10, backoff=(1, 600))
 async def invite(run: TimerRun[Invitation], session: AsyncSession) -> None:
-    session.add(Message(tenant=run.concurrency_key, text=f"You have invited {run.data.address}"))
+    guest = await session.get(Guest, (run.concurrency_key, run.data.address))
+    # After a restore, the guest can be unknown, or already invited.
+    if guest is not None and not guest.is_invited:
+        guest.is_invited = True
+        session.add(Message(tenant=guest.tenant, text=f"You have invited {guest.address}"))
+
+
+@invitations.expected
+async def unsent_invitations(session: AsyncSession) -> AsyncIterator[NamedTimer]:
+    async for guest in await session.stream_scalars(select(Guest).filter_by(is_invited=False)):
+        yield invitation_timer(guest)
 
 
 # Each subscriber is polled by one worker, and moves to another if that one dies.
@@ -52,3 +90,9 @@ async def poll(subscriber: AsyncOwnedItem) -> None:
         async with subscriber.transaction() as session:
             (await session.get_one(Tenant, subscriber.name)).polls += 1
         await subscriber.wait_lost(60)
+
+
+@subscribers.expected
+async def paying_tenants(session: AsyncSession) -> AsyncIterator[tuple[str, None]]:
+    async for tenant in await session.stream_scalars(select(Tenant).filter_by(state="subscribed")):
+        yield tenant.name, None
