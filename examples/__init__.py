@@ -1,1 +1,0 @@
-"""Programs that use uring as others would."""
