@@ -1,4 +1,4 @@
-"""The source of 0.5.1, for tests that run it beside the current code."""
+"""The source of a release, by default 0.5.1, for tests that run it beside the current code."""
 
 import os
 import subprocess
@@ -13,9 +13,14 @@ COMMIT = "436262e6"
 
 def older_source(test):
     """Return a directory for PYTHONPATH, which lasts as long as the test."""
-    archive = subprocess.run(["git", "archive", COMMIT, "src"], cwd=ROOT, capture_output=True)
+    directory = test.enterContext(tempfile.TemporaryDirectory(prefix="uring-release-"))
+    return extract_source(COMMIT, directory)
+
+
+def extract_source(commit, directory):
+    """Put a commit's source into ``directory``, and return the path for PYTHONPATH."""
+    archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True)
     if archive.returncode:
         raise SkipTest("the repository's history is not available")
-    directory = test.enterContext(tempfile.TemporaryDirectory(prefix="uring-release-"))
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
     return os.path.join(directory, "src")

@@ -16,6 +16,7 @@ settings.configure(
     DATABASES={
         "default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}
     },
+    URING={"PREFIX": os.environ.get("NAME_PREFIX", "")},
 )
 django.setup()
 

@@ -1,5 +1,6 @@
 """What ``program.py`` needs, from blocking SQLAlchemy."""
 
+import os
 from contextlib import contextmanager
 
 from sqlalchemy import MetaData, create_engine, text
@@ -11,7 +12,7 @@ from uring.integrations.sqlalchemy import Database
 
 engine, metadata = create_engine("postgresql+psycopg://"), MetaData()
 Session = sessionmaker(engine)
-database = Database(Client(), Session, metadata)
+database = Database(Client(), Session, metadata, prefix=os.environ.get("NAME_PREFIX", ""))
 
 
 def items():

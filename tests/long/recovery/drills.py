@@ -1,0 +1,111 @@
+"""The scenarios that need a repair.
+
+Each loss has a function that prepares it under load, and returns a function that causes it.
+"""
+
+import time
+from contextlib import nullcontext
+
+from tests.long.recovery import RACING_TRANSACTIONS, TIMERS
+from tests.long.recovery.site import PROMISED_SECONDS, soon
+from tests.support.postgres import running_standby
+from tests.support.programs import killed
+from tests.support.waiting import wait_until
+
+LOST_SECONDS = 5
+
+
+def empty_node(site):
+    def lose():
+        with site.node_emptied():
+            pass
+
+    return lose
+
+
+def restore_cluster(site):
+    backup = site.directory / "backup"
+    site.uring("backup", backup)
+
+    def lose():
+        with site.node_emptied():
+            options = ["--id=1", f"--advertise={site.node.address}", f"--data-dir={site.data_dir}"]
+            site.uring("restore", backup, *options)
+
+    return lose
+
+
+def restore_database(site):
+    postgres = site.postgres
+    postgres.run("pg_dump", "--format=custom", "--file=dump", postgres.url)
+
+    def restore():
+        postgres.run("pg_restore", "--clean", "--single-transaction", "-d", postgres.url, "dump")
+        return True
+
+    # It can lose a deadlock with the application.
+    return lambda: wait_until(restore, "pg_restore", ignoring=AssertionError)
+
+
+def promote_lagging_standby(site):
+    primary = site.postgres
+    standby = site.enter_context(running_standby(primary))
+    standby.stop("fast")
+
+    def lose():
+        primary.stop()
+        site.callback(primary.start)  # its context manager expects a running server
+        standby.start()
+        site.promote(standby)
+
+    return lose
+
+
+LOSSES = {
+    "emptied": ("cluster", empty_node),
+    "restore": ("cluster", restore_cluster),
+    "pg-restore": ("database", restore_database),
+    "standby": ("database", promote_lagging_standby),
+}
+
+
+def drill(loss, site, *, restarts=False):
+    store, prepare = loss
+    site.start_application()
+    lose = prepare(site)
+    time.sleep(LOST_SECONDS)
+    yield "there is no alarm before the loss", not site.in_log() | site.in_health()
+    with killed(*site.workers, *site.webs) if restarts else nullcontext():
+        lose()
+    began = time.monotonic()
+    places = site.alarm_places()
+    for place, named in places.items():
+        soon(named)
+        seconds = time.monotonic() - began
+        is_right = named() == {store} and seconds <= PROMISED_SECONDS
+        yield f"the {place} names the {store}, after {seconds:.1f} s", is_right
+    site.wait_for_load()
+    yield "the alarm outlasts further traffic", site.in_health() == {store}
+
+    began = time.monotonic()
+    found = site.repair()
+    yield f"the repair finds {found}, in {time.monotonic() - began:.1f} s", any(found.values())
+    is_cleared = soon(lambda: not site.in_health())
+    yield f"the alarm is gone {time.monotonic() - began:.1f} s after its start", is_cleared
+    site.wait_for_load()
+    yield from site.check_agreement()
+    del places["log"]
+    yield "the alarm has not returned", not any(named() for named in places.values())
+
+
+def race(site):
+    """Transactions change the timers that a repair is recreating from stale results."""
+    site.start_application(web="busy_web")
+    site.client.timers(TIMERS).cancel_many()
+    site.postgres.rows("UPDATE timers SET token = 'lost', due = now() + interval '1 day'")
+    before = site.postgres.count("transactions")
+    found = site.repair("slow_repair")
+    count = site.postgres.count("transactions") - before
+    yield f"{count} transactions commit during the repair", count >= RACING_TRANSACTIONS
+    yield f"the repair finds {found}", found["missing"] > 0
+    yield from site.check_agreement()
