@@ -228,6 +228,13 @@ class RepairTests(ReconcileTestCase):
         self.database.reconcile(apply=True)
         self.assertEqual((self.stored(), self.calls), ({}, 3))
 
+    def test_outdated_timer_that_finishes_during_the_repair_is_recreated(self):
+        self.plain.set("a", **LATER, data="old")
+        self.wanted = {"a": LATER | {"data": "new"}}
+        self.after_reading[2] = lambda: self.finish("a")
+        self.assertEqual(names(self.database.reconcile(apply=True).missing), ["a"])
+        self.assertEqual(self.stored(), {"a": "new"})
+
     def test_nothing_is_removed_if_any_function_raises(self):
         def fail(session):
             yield "a", LATER

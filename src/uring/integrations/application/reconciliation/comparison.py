@@ -120,6 +120,8 @@ class Confirmation:
         names: Collection[str],
         on_entry: Callable[[str, Any], object] = lambda name, value: None,
     ) -> None:
+        self.undecided: set[str] = set()
+        """The suspects that differ, but whose entries have changed since the first read."""
         self._entries = entries
         self._progress = progress
         self._names = names
@@ -140,9 +142,13 @@ class Confirmation:
             self._progress.note("finished", min(count * BATCH_NAMES, len(names)))
 
     def _difference(self, name: str, stored: Stored | None) -> Difference | None:
-        is_unchanged = self._before.get(name) == (stored and stored.version)
         kind = classify(self.expected.get(name), stored)
-        return Difference(name, kind, stored) if kind and is_unchanged else None
+        if kind is None:
+            return None
+        if self._before.get(name) != (stored and stored.version):
+            self.undecided.add(name)
+            return None
+        return Difference(name, kind, stored)
 
 
 def waiting_names(entries: Entries) -> set[str]:

@@ -108,6 +108,8 @@ class Repair:
             self._written |= {name: confirmation.expected.get(name) for name in replaced}
             self._created |= {it.name for it in differences if it.kind == "missing"} & replaced
             self._outbox.flush([wanted[name].digest for name in replaced])
+        # An outdated timer may have run and finished meanwhile, and is then missing.
+        self._unsettled |= confirmation.undecided
 
     def _row_for(self, difference: Difference, to_store: Row | None) -> Row | None:
         [to_remove] = self._entries.rows_to_remove(difference.name)
