@@ -426,4 +426,8 @@ class World:
         self.network.begin()
         for user in self.users():
             user.begin()
+        self._intervene()
         self.run_until(self.options.seconds)
+
+    def _intervene(self) -> None:
+        """Act from outside while the faults last.  This may advance the time."""

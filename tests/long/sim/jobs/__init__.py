@@ -6,6 +6,9 @@ chooses one workload:
 - ``timers.py`` makes every public call of a timer set, and ``outbox.py`` makes them in transactions
   of a real SQLite database.  ``timer_model.py`` checks both.  ``key_limits.py`` and
   ``shared_limit.py`` check their concurrency keys and rate limits.
+- ``recovery.py`` reconciles timers with a table, usually after ``rewinds.py`` has taken the
+  database or the cluster back.  ``repair_model.py`` checks the result.  ``alarm_model.py`` checks
+  the alarms, in every run that has a database.
 - ``schedules.py``, ``rate_limits.py`` and ``assignments.py`` have their own calls and checks.
 
 Jobs succeed, fail, snooze, give up, hang, kill their process or set their own timer.  The nodes

@@ -10,7 +10,7 @@ import inspect
 import logging
 import sqlite3
 import tempfile
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import cache
 
 from greenlet import getcurrent, greenlet
@@ -48,7 +48,10 @@ def wait(result):
 
 @cache
 def _schema():
-    statements = ["CREATE TABLE effects (run TEXT)"]
+    statements = [
+        "CREATE TABLE effects (run TEXT)",
+        "CREATE TABLE plans (name TEXT PRIMARY KEY, version INTEGER, kind TEXT, due REAL)",
+    ]
     engine = create_mock_engine(
         "sqlite://", lambda ddl, *_: statements.append(str(ddl.compile(dialect=engine.dialect)))
     )
@@ -67,6 +70,8 @@ class Database:
     def __init__(self, world, has_wal):
         self.world = world
         self.fault = None
+        self.interrupted = set()
+        """The connections that have yet to notice that their transaction is lost."""
         self._directory = tempfile.TemporaryDirectory(prefix="uring-sim-")
         self._drivers = []
         self._own = self.open()
@@ -85,6 +90,21 @@ class Database:
 
     def rows(self, query):
         return self._own.execute(query).fetchall()
+
+    def snapshot(self):
+        """Return a copy of all that is committed, for one call of :meth:`restore`."""
+        copy = sqlite3.connect(":memory:")
+        self._own.backup(copy)
+        return copy
+
+    def restore(self, snapshot):
+        for driver in self._drivers:
+            with suppress(sqlite3.ProgrammingError):  # its process has died
+                if driver.in_transaction:
+                    driver.rollback()
+                    self.interrupted.add(driver)
+        with closing(snapshot):
+            snapshot.backup(self._own)
 
     def close(self):
         for driver in self._drivers:
@@ -139,7 +159,7 @@ class SimConnection(Connection):
         fault = self._database.fault
         faults = self._database.world.job_faults
         is_write = not statement.startswith("SELECT")
-        if fault == "away":
+        if fault == "away" or self._driver in self._database.interrupted:
             self._driver.rollback()
             raise _error("SQLITE_IOERR")
         if statement.startswith("DELETE") and faults.strikes("failed delete"):
@@ -163,6 +183,7 @@ class SimConnection(Connection):
             self._run("COMMIT")
         except Exception:
             self._driver.rollback()
+            self._database.interrupted.discard(self._driver)
             self._hooks.clear()
             self.when_committed.clear()
             raise
@@ -213,6 +234,7 @@ class _Notes(logging.Handler):
 class SimBackend(Backend):
     prefix = ""
     keep_days = 7
+    detects_divergence = True
 
     def __init__(self, database, process):
         self.context = process.client._context

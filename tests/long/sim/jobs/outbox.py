@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import sqlite3
-from collections import Counter
 from contextlib import suppress
 from functools import partial
 
+from tests.long.sim.jobs.atomic import AtomicWorkload
 from tests.long.sim.jobs.attempts import perform
-from tests.long.sim.jobs.database import Database, SimBackend, in_thread, wait
-from tests.long.sim.jobs.timer_model import PREFIX
+from tests.long.sim.jobs.database import in_thread, wait
 from tests.long.sim.jobs.timers import TimerWorkload
-from uring.integrations.sql.atomic_jobs import AtomicJob
 from uring.integrations.sql.outbox import Outbox, sets_by_digest
-from uring.integrations.sql.preparation import begin_preparation, end_preparation
+from uring.integrations.sql.preparation import end_preparation
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set
 
 
@@ -21,45 +19,10 @@ class Rollback(Exception):
     pass
 
 
-class OutboxWorkload(TimerWorkload):
-    has_database = True
+class OutboxWorkload(AtomicWorkload, TimerWorkload):
     is_ordered = True
 
-    def __init__(self, world):
-        super().__init__(world)
-        self.database = Database(world, has_wal=self.random.random() < 0.5)
-        self._backends = {}
-
-    def backend(self, process):
-        if process not in self._backends:
-            self._backends[process] = SimBackend(self.database, process)
-        return self._backends[process]
-
-    def set_database_fault(self, fault):
-        self.database.fault = fault
-
-    def close(self):
-        self.database.close()
-
     # -- workers ---------------------------------------------------------------------------------
-
-    async def serve(self, process):
-        outbox = Outbox(self.backend(process))
-
-        async def job(run):
-            await in_thread(self.world, partial(self._call, process, run))
-
-        await outbox.start_relay()
-        await self.timers(process).run(job, **self.worker_options(process))
-        await outbox.stop_relay()
-
-    def _call(self, process, run):
-        """Do what the frameworks' integrations do around a handler."""
-        backend = self.backend(process)
-        begin_preparation(run)
-        with backend.connect() as connection:
-            job = partial(self._work, process, run, connection)
-            AtomicJob(backend, connection, run, is_local=False).call_once(job)
 
     def _work(self, process, run, connection):
         end_preparation(run)
@@ -158,8 +121,4 @@ class OutboxWorkload(TimerWorkload):
         self.model.check_requests()
         await self._remove_all(process)
         await self.until(process, "rows are left", self._pending)
-        effects = Counter(run for (run,) in self.database.rows("SELECT run FROM effects"))
-        self.require(max(effects.values(), default=0) <= 1, f"effects are repeated: {effects}")
-
-    def is_permanent(self, key):
-        return super().is_permanent(key) or key.startswith(f"{PREFIX}outbox/")
+        await self.check_database(process)

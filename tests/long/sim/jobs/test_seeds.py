@@ -26,7 +26,9 @@ QUICK_BUGS = {
 
 
 def digest_of_traces():
-    traces = [simulate(seed, Options(layer="jobs", trace=True)).trace for seed in (0, 1, 2, 6, 9)]
+    traces = [
+        simulate(seed, Options(layer="jobs", trace=True)).trace for seed in (0, 1, 2, 6, 8, 9)
+    ]
     return hashlib.sha256(repr(traces).encode()).hexdigest()
 
 
@@ -44,7 +46,15 @@ class JobSeedTests(SynchronousTestCase):
             self.assertEqual(outcome.problem, "", command(seed, JOBS))
             operations += outcome.operations
             faults += outcome.faults
-        for kind in ("set", "commits", "jobs that fail", "resume", "grants", "items served"):
+        for kind in (
+            "set",
+            "commits",
+            "jobs that fail",
+            "resume",
+            "grants",
+            "items served",
+            "repairs",
+        ):
             self.assertGreater(operations[kind], 0, kind)
         for kind in ("kill worker", "lost reply", "wrong clock", "database away", "full quota"):
             self.assertGreater(faults[kind], 0, kind)

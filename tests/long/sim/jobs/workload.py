@@ -19,6 +19,7 @@ class Workload:
     has_database = False
     needs_keepers = False
     tolerates_wrong_clocks = True
+    fault_share = 1.0
     calls_a_second = 2.0
     """Of each process."""
 
@@ -52,6 +53,9 @@ class Workload:
 
     def set_database_fault(self, fault):
         """Make the database "away", "busy" or "read-only", or heal it with None."""
+
+    def intervene(self):
+        """Act from outside while the faults last.  This may advance the time."""
 
     async def check_reports(self, process):
         """Block the workers while nothing else is wrong, and check that they say so."""

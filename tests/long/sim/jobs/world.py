@@ -16,6 +16,7 @@ from tests.long.sim.jobs.faults import JobFaults
 from tests.long.sim.jobs.outbox import OutboxWorkload
 from tests.long.sim.jobs.process import JobProcess
 from tests.long.sim.jobs.rate_limits import RateLimitWorkload
+from tests.long.sim.jobs.recovery import RecoveryWorkload
 from tests.long.sim.jobs.replacement import KIND as REPLACEMENT
 from tests.long.sim.jobs.replacement import Replacements
 from tests.long.sim.jobs.schedules import ScheduleWorkload
@@ -32,7 +33,7 @@ from uring.integrations.sql.outbox_table import OutboxTable
 
 WORKLOADS = (
     *(TimerWorkload, OutboxWorkload, ScheduleWorkload, TimerWorkload, OutboxWorkload),
-    *(TimerWorkload, RateLimitWorkload, TimerWorkload, OutboxWorkload, AssignmentWorkload),
+    *(TimerWorkload, RateLimitWorkload, TimerWorkload, RecoveryWorkload, AssignmentWorkload),
 )
 """Consecutive seeds take turns, so that a few of them cover all workloads."""
 NODE_FAULTS = 0.3
@@ -78,9 +79,10 @@ class JobWorld(World):
         self.is_full = False
         self.is_over = False
         self.waits_for = ""
+        self.faults_ended_at = None
         self.workload = WORKLOADS[seed % len(WORKLOADS)](self)
         self.has_keepers = self.workload.needs_keepers
-        self.job_faults = JobFaults(self, options.amount)
+        self.job_faults = JobFaults(self, options.amount * self.workload.fault_share)
         self.machines = [Machine(self, number) for number in range(choices.choice((2, 2, 3)))]
         self.replicas.compare = lambda life: None  # the runs of the nodes' layer do that
 
@@ -143,9 +145,13 @@ class JobWorld(World):
                     stack.enter_context(patch.object(module, name, value))
             yield
 
+    def _intervene(self):
+        self.workload.intervene()
+
     def _finish(self):
         self.faults.end()
         self.job_faults.end()
+        self.faults_ended_at = self.now
         self.run_until(self.now + 5.0)  # pauses and late copies end by themselves
         operator = JobProcess(self, "operator")
         self.remotes.append(operator)
@@ -159,7 +165,7 @@ class JobWorld(World):
             self.run_until(self.now + 0.25)
         self.run_until(self.now + 0.01)  # a violation is raised in a step of its own
         is_wanted = self.random("replaces").random() < REPLACEMENT_SHARE
-        if is_wanted and REPLACEMENT not in self.options.without:
+        if is_wanted and REPLACEMENT not in self.options.without and self.entrance is None:
             Replacements(self).run()
 
     async def _settle(self, operator):
