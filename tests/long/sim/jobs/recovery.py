@@ -29,13 +29,14 @@ from uring.integrations.sql.outbox import Outbox, sets_by_digest
 from uring.integrations.sql.preparation import end_preparation
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set
 
-NAMES = [f"t{number}" for number in range(16)]
+NAMES = [f"t{number}" for number in range(24)]
 NAMES_AFTER_REWIND = NAMES[:2]
-NAMES_IN_REPAIR = NAMES[:8]
+NAMES_IN_REPAIR = NAMES[:12]
 """Few timers change after a rewind, because each change also repairs its timer."""
 DELAYS = {"soon": 2.0, "distant": 7200.0, "recurring": 0.0, "chain": 0.0}
 """The longest delay of each kind of plan.  The job of a chain sets its own next timer."""
 CANCEL_SHARE = 0.25
+IS_BEING_REPAIRED = "SELECT 1 FROM uring_outbox WHERE name = :name AND prefix = '/'"
 ERRORS = (sqlite3.OperationalError, UringError)
 
 
@@ -121,7 +122,7 @@ class RecoveryWorkload(AtomicWorkload):
         names = names or (NAMES_AFTER_REWIND if self.model.is_rewound else NAMES)
         kinds = {
             name: None if random.random() < CANCEL_SHARE else random.choice(list(DELAYS))
-            for name in random.choices(names, k=random.choice((1, 2, 4, 8)))
+            for name in random.choices(names, k=random.choice((1, 2, 4, 6)))
         }
         with suppress(*ERRORS):
             await in_thread(self.world, partial(self._transact, process, kinds))
@@ -141,6 +142,9 @@ class RecoveryWorkload(AtomicWorkload):
                     insert = "INSERT INTO plans VALUES (:name, :version, :kind, :due)"
                     connection.execute(insert, **plan._asdict())
                     rows = rows_to_set(timers, name, plan.arguments)
+                if connection.execute(IS_BEING_REPAIRED, name=name):
+                    self.count("changes that race with a repair")
+                    connection.when_committed.append(partial(self.model.must_win, name, version))
                 self._add(process, connection, rows)
                 connection.when_committed.append(partial(self.model.committed, name, version, kind))
         self.count("commits")
@@ -162,7 +166,7 @@ class RecoveryWorkload(AtomicWorkload):
         self.model.rewound()
         self.alarms.allow(self.rewind.store)
         # Workers would use up the timers whose runs are recorded before the repair sees them.
-        if self._is_repaired_early and self.random.random() < 0.5:
+        if self._is_repaired_early and self.random.random() < 0.7:
             self._workers_wait = True
             for process in self.world.processes():
                 process.kill()
@@ -213,7 +217,7 @@ class RecoveryWorkload(AtomicWorkload):
     def _expected(self, process):
         with self.backend(process).connect() as connection:
             plans = [Plan(*row) for row in connection.execute("SELECT * FROM plans")]
-        wait(process.sleep(process.random.choice((0.0, 0.1, 0.5))))
+        wait(process.sleep(process.random.choice((0.0, 0.3, 1.0))))
         for plan in plans:
             yield plan.name, plan.arguments
 

@@ -20,7 +20,8 @@ class RepairModel:
         self._surviving = set()
         """The versions that were committed since the rewind, or else since the start."""
         self._newest = {}
-        """For each timer, the highest of those versions that the cluster has stored."""
+        """For each timer, the version below which the cluster must not be set any more."""
+        self._seen = {}
         self._ids = {}
         self._changed_meanwhile = set()
         self._left_alone = set()
@@ -34,6 +35,10 @@ class RepairModel:
         self._changed_meanwhile.add(name)
         if kind in ("soon", "distant"):
             self._ids[version] = None
+
+    def must_win(self, name, version):
+        """Note a set or cancellation that no earlier change is waiting in front of."""
+        self._newest[name] = version
 
     def rewound(self):
         self.is_rewound = True
@@ -50,6 +55,9 @@ class RepairModel:
 
     def _check_version(self, name, record):
         version = record["data"]
+        if self._seen.get(name) == (record["id"], version):
+            return
+        self._seen[name] = (record["id"], version)
         newest = self._newest.get(name, 0)
         self._workload.require(version >= newest, f"{name}: version {version} undoes {newest}")
         if version in self._surviving:

@@ -11,12 +11,13 @@ from attrs import evolve
 
 from tests.long.sim.faults import RATES
 from tests.long.sim.migrations import Operator, UncheckedProperties, UncheckedReplicas
+from tests.long.sim.sockets import KIND as LATE_COPY
 from tests.long.sim.versions import NEWER
 from uring.core.keyspace.changes import Change
 from uring.server import new_cluster
 
 KIND = "rewind"
-WAYS = ("database", "database", "database", "restored cluster", "empty cluster", None, None)
+WAYS = (*["database"] * 3, *["restored cluster"] * 3, "empty cluster", None, None)
 
 
 class SingleReplica(UncheckedReplicas):
@@ -37,7 +38,13 @@ class Rewind(Operator):
         self.store = self.way and self.way.split()[-1]
         self._database = database
         if self.store == "cluster":  # the nodes' faults assume that there is only one cluster
-            world.options = evolve(world.options, without=world.options.without | {*RATES})
+            self._switch_off(*RATES)
+        if self.random.random() < 0.8:  # they keep most changes in the outbox, where none is lost
+            self._switch_off(LATE_COPY)
+
+    def _switch_off(self, *kinds):
+        options = self.world.options
+        self.world.options = evolve(options, without=options.without | {*kinds})
 
     def run(self, on_rewind):
         world = self.world
