@@ -103,6 +103,8 @@ class Blocking(ast.NodeTransformer):
             return ast.parse("Callable[[Run], JobResult]", mode="eval").body
         if ast.unparse(node) == "Callable[[TimerRun[Data]], Awaitable[Any]]":
             return ast.parse("TimerJob[Data]", mode="eval").body
+        if ast.unparse(node) == "Callable[[TimerRun[Data], str], Awaitable[Any]]":
+            return ast.parse("Callable[[AnyTimerRun[Data], str], JobResult]", mode="eval").body
         self.generic_visit(node)
         name, inner = ast.unparse(node.value), node.slice
         if name in ("Awaitable", "MaybeAwaitable", "Coroutine"):

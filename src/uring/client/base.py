@@ -272,6 +272,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         time_limit: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> Schedule:
         """Return a :class:`Schedule`: a recurring job that runs in only one process at a time.
 
@@ -295,11 +296,15 @@ class BaseClient(KeyCalls, ClusterCalls):
         :param backoff: The initial and maximum delay between retries, in seconds.  For example,
             ``(5, 3600)`` waits about 5, 10 and 20 seconds, and so on up to an hour.  You can also
             pass a function that takes the number of failures and returns the delay.
+        :param shutdown_timeout: How many seconds after SIGTERM or ``stop()`` a running job is
+            interrupted, and handed over to another process.  By default, it can always finish.
         """
         from uring.client.jobs.retry_options import Options
         from uring.client.jobs.schedules.schedule import Schedule
 
-        options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
+        options = Options.check(
+            retries, max_attempts, time_limit, on_stuck, backoff, shutdown_timeout
+        )
         return Schedule(self._context, name, cron, every, zone, missed, ttl, options)
 
     def timers(

@@ -179,13 +179,19 @@ class FencedKey:
         """Call ``function`` in a new thread, or raise LockLost if the key is lost before then."""
         while True:
             results = await self._runtime.to_thread(
-                lambda: [function()] if self.is_held else [], self._start_thread
+                lambda: [function()] if self.is_held else [],
+                self._start_thread,
+                self._is_written_off,
             )
             if results:
                 return results[0]
             # The thread skipped the call because the lease seemed to have expired.  Try again if
             # the witness process has renewed the lease at the last moment.
             self._require_held()
+
+    def _is_written_off(self) -> bool:
+        """Return whether nobody waits for the work anymore, so that it must not delay an exit."""
+        return False
 
     def _start_thread(self, work: Callable[[], None]) -> None:
         self._runtime._run_in_thread(work)

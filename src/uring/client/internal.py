@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.lifecycle import Service, Waiter
     from uring.client.jobs.results import RolledBack
     from uring.client.jobs.retry_options import Options
-    from uring.client.jobs.run import Executing, Phase
+    from uring.client.jobs.run import Executing, GiveUpCall, Phase
     from uring.client.jobs.schedules.claim_order import digest
     from uring.client.jobs.schedules.external import ExternalSchedules, Stored
     from uring.client.jobs.time_arguments import check_zone, now_ms
@@ -122,7 +122,7 @@ _MODULES = {
     "jobs.lifecycle": ("Service", "Waiter"),
     "jobs.results": ("RolledBack",),
     "jobs.retry_options": ("Options",),
-    "jobs.run": ("Executing", "Phase"),
+    "jobs.run": ("Executing", "GiveUpCall", "Phase"),
     "jobs.schedules.claim_order": ("digest",),
     "jobs.schedules.external": ("ExternalSchedules", "Stored"),
     "jobs.time_arguments": ("check_zone", "now_ms"),
@@ -229,7 +229,24 @@ def execution_of(run: Any) -> Executing | None:
 
 def is_running(service: Any) -> bool:
     """Return whether the worker of a schedule or set has started, and has not stopped."""
-    return core_of(service)._is_running
+    core = core_of(service)
+    return core._is_running or (core._companion is not None and core._companion._is_running)
+
+
+def limit_shutdown(service: Any, seconds: float | None) -> None:
+    """Lower the ``shutdown_timeout`` of a worker that has started."""
+    core_of(service)._limit_shutdown(seconds)
+
+
+def add_give_up_callback(timers: Any, callback: Callable[..., Any]) -> None:
+    """Give a running worker an ``on_give_up`` callback, unless it has one.  This is thread-safe."""
+    core = core_of(timers)
+    core._in_loop(lambda: core._add_callback(callback))
+
+
+def give_up_call_of(run: Any) -> GiveUpCall | None:
+    """Return the call of ``on_give_up`` to which ``run`` is passed, or None for a job's run."""
+    return core_of(run)._give_up_call
 
 
 async def serve_items(items: Any, work: Callable[[Any], Any], **options: Any) -> None:

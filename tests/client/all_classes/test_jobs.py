@@ -4,6 +4,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from functools import partial
 from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
@@ -46,6 +47,36 @@ class TimerTests:
         self.assertEqual([each[1:] for each in runs], [(1, False)] * 3 + [(2, False)])
         self.assertEqual(len({each[0] for each in runs}), 1)
         self.flushLoggedErrors(OSError, GiveUp)
+
+    def test_callback_gets_the_run_that_was_given_up(self):
+        calls, timers = Queue(), self.client.timers("hooks")
+
+        def job(run):
+            raise GiveUp("gone")
+
+        def callback(run, error):
+            return self.flavour.work(lambda run: calls.put((run.timer, run.data, error)))(run)
+
+        timers.set("a", after=0, data=7)
+        running = self.in_thread(partial(timers.run, self.flavour.work(job), on_give_up=callback))
+        self.assertEqual(calls.get(timeout=WAIT_SECONDS), ("a", 7, "GiveUp: gone"))
+        self.wait_until(lambda: not self.keys("timers/hooks/give_up/timer/"))
+        timers.stop()
+        running.result(WAIT_SECONDS)
+        self.assertEqual(self.keys("timers/hooks/give_up/"), [])
+        self.flushLoggedErrors(GiveUp)
+
+    def test_shutdown_timeout_hands_a_blocking_job_over(self):
+        runs, may_end, timers = Queue(), threading.Event(), self.client.timers("slow")
+        self.stack.callback(may_end.set)
+        job = self.flavour.work(lambda run: (runs.put(run), may_end.wait()))
+        timers.set("a", after=0)
+        running = self.in_thread(partial(timers.run, job, max_attempts=1, shutdown_timeout=0))
+        runs.get(timeout=WAIT_SECONDS)
+        timers.stop()
+        running.result(WAIT_SECONDS)
+        self.new_client().timers("slow").start(self.flavour.work(runs.put), max_attempts=1)
+        self.assertEqual(runs.get(timeout=WAIT_SECONDS).attempt, 2)
 
     def test_set_many_stores_new_timers_and_replaces_existing_ones(self):
         timers = self.client.timers("imported")

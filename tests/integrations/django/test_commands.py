@@ -68,6 +68,18 @@ def import_more(run):
     schedule(name="invalid", cron="61 * * * *")(lambda run: None)
     schedule(name="late", every=1)(lambda run: print("called", run.name, flush=True))
 """
+END_OF_JOB = """
+import time
+hooks = timers("hooks")
+@hooks.on_give_up
+def mark_broken(run, error):
+    Effect.objects.create(text=f"{run.timer} {error}")
+    print("called back", flush=True)
+@hooks.handler(atomic=True, max_attempts=1)
+def deliver(run):
+    print("begun", run.timer, flush=True)
+    time.sleep(run.data)
+"""
 HOOK = """
 from contextlib import contextmanager
 @contextmanager
@@ -192,6 +204,24 @@ class WorkerTests(ProjectTestCase):
     def effects(self):
         with closing(sqlite3.connect(Path(self.environment["DIRECTORY"], "default"))) as database:
             return database.execute("SELECT text FROM project_effect").fetchall()
+
+    def test_selected_set_calls_back_and_is_interrupted_at_the_timeout(self):
+        node = self.enterContext(fresh_node())
+        self.settings["URING"] = {"ENDPOINTS": node.endpoint}
+        self.manage("migrate", "--run-syncdb")
+        client = self.enterContext(Client(node.endpoint))
+        self.assertIn("reminders", self.manage("uring_worker", "--only=typo", code=1))
+        client.timers("reminders").set("not selected", after=0)
+        hooks = client.timers("hooks")
+        hooks.set("wrong", after=0, data=-1)
+        worker = self.start("uring_worker", "--only=hooks", "--shutdown-timeout=0", jobs=END_OF_JOB)
+        read_until(worker, "called back")
+        hooks.set("long", after=0, data=3600)
+        read_until(worker, "begun long")
+        worker.terminate()
+        self.assertIn("shutdown_timeout", self.finish(worker))
+        self.assertEqual(self.effects(), [("wrong ValueError: sleep length must be non-negative",)])
+        self.assertFalse(hooks.get("long").failed)
 
     def test_sigterm_waits_for_job(self):
         worker = self.start_job(1)

@@ -46,7 +46,8 @@ REPLACEMENTS = [
 BODIES = {
     "Database.__init__": (
         "given: tuple[Any, Any] = client, sessions\n"
-        "self._blocking: Any = _Database(*given, metadata, prefix=prefix, keep_days=keep_days)"
+        "self._blocking: Any = _Database(*given, metadata, prefix=prefix, keep_days=keep_days, "
+        "shutdown_timeout=shutdown_timeout)"
     ),
     "Database.__enter__": "await greenlet_spawn(self._blocking.__enter__)\nreturn self",
     "OwnedItem.__repr__": 'return repr(self._blocking).replace("<", "<Async", 1)',
@@ -65,6 +66,7 @@ NOT_BLOCKING = (
     "schedule",
     "handler",
     "expected",
+    "on_give_up",
     "stop",
 )
 """The methods that do not wait, apart from properties and context managers."""
@@ -86,7 +88,7 @@ Do not edit: run ``python -m tests.integrations.sqlalchemy.generate_asyncio``.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -133,6 +135,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 PlainF = TypeVar("PlainF", bound=Callable[[Run], Awaitable[object]])
 R = TypeVar("R", bound=Awaitable[object])
+Callback = TypeVar("Callback", bound=Callable[..., Awaitable[object]])
 Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from uring.client.errors import RETRY_SECONDS, is_transient
@@ -33,7 +33,6 @@ class BackgroundWorker(Service):
         self._serve = serve
         self._interrupt = interrupt
         self._changed = Condition(self._runtime)
-        self._loop: Hashable = None
         self._is_serving = False
 
     @property
@@ -55,10 +54,16 @@ class BackgroundWorker(Service):
             previous = None
         if previous is not None and not previous.is_stopping:
             raise RuntimeError(f"{self._title} is already running; call stop() first")
-        self._loop = self._runtime.current_loop()
         self._register(None)
         self._serving = self._runtime.start(self._keep_trying(previous), self._ended)
         self._ended()  # with Twisted, the task can finish before start() returns
+
+    def _on_shutdown_timeout(self) -> None:
+        """Keep ``client.close()`` from waiting for the partitions or the election once more."""
+        workers = self._context.state.workers
+        for each in list(workers):
+            if not isinstance(each, Service) and getattr(each, "_is_stopping", False):
+                del workers[each]
 
     def _wake(self) -> None:
         self._changed.notify()

@@ -93,6 +93,7 @@ class Execution:
         self._on_result = on_result
         self._deadline = math.inf
         self._is_overdue = False
+        self._is_handed_over = False
         self._is_calling = False
         self._has_thread = False
         self._has_succeeded = False
@@ -266,6 +267,13 @@ class Execution:
         self._set_timer(stuck_at, self._on_stuck)
         cancel()
 
+    def hand_over(self) -> None:
+        """Interrupt the job for a shutdown, and treat it as stuck unless it stops in time."""
+        self._is_handed_over = True
+        self.run._lose("its process is stopping")
+        if self._is_calling and not self._is_overdue:
+            self._set_timer(self._runtime.seconds() + GRACE_SECONDS, self._on_stuck)
+
     def _set_timer(self, time: float, function: Callable[[], None]) -> None:
         self._cancel_timer()
         if time < math.inf:
@@ -321,7 +329,7 @@ class Execution:
             # because the timeout is reported with the attempt's result.
             with self.spans.quiet() if self.spans and self._is_overdue else nullcontext():
                 self._runtime.log.error(text, **self.run._log_fields)
-            if not self._is_overdue:
+            if not (self._is_overdue or self._is_handed_over):
                 kill_process()
                 return
             self._set_timer(self._runtime.seconds() + RECORD_SECONDS, self._flush_and_kill)

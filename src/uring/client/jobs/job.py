@@ -56,6 +56,13 @@ class Job:
         self.is_interrupted = True
         self.lose_runs("its process is stopping")
 
+    def hand_over(self) -> None:
+        """Interrupt all attempts, and give their runs back even if the function does not return."""
+        self.is_interrupted = True
+        for run in self.running():
+            if run._execution is not None:
+                run._execution.hand_over()
+
     def running(self) -> list[Run]:
         """Return the runs whose job has not ended."""
         return [run for run in self.runs if run._execution and not run._execution.has_ended]

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Hashable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from uring.client.jobs import time_travel
+from uring.client.jobs.drain import Drain
 from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.retry_options import Options
@@ -36,6 +37,11 @@ class Service:
         self._waiter: Waiter | None = None
         self._is_stopping = False
         self._failures: dict[str, str] = {}
+        self._drain: Drain | None = None
+        self._loop: Hashable = None
+        self._in_loop: Callable[[Callable[[], object]], object] = self._runtime.call_soon
+        self._companion: Service | None = None
+        """Another service that starts and stops with this one."""
 
     @property
     def is_stopping(self) -> bool:
@@ -51,7 +57,24 @@ class Service:
         self._is_stopping = True
         if self._job is not None:
             self._job.is_stopping = True
+        if self._drain is not None and self._is_running:
+            if self._runtime.current_loop() == self._loop:
+                self._drain.begin()
+            else:
+                self._in_loop(self._drain.begin)
+        if self._companion is not None:
+            self._companion.stop()
         self._wake()
+
+    def _on_shutdown_timeout(self) -> None:
+        if self._job is not None:
+            self._job.hand_over()
+
+    def _limit_shutdown(self, seconds: float | None) -> None:
+        if self._drain is not None:
+            self._drain.limit(seconds)
+        if self._companion is not None:
+            self._companion._limit_shutdown(seconds)
 
     @property
     def _title(self) -> str:
@@ -95,11 +118,12 @@ class Service:
                 raise RuntimeError(f"{self.name!r} is already running; call stop() first")
             self._serving = None
             self._waiter = None
+            self._companion = None
             self._is_stopping = False
         self._job = job
         job.is_stopping = self._is_stopping
+        self._register(waiter, options.shutdown_timeout)
         time_travel.workers[self] = self._runtime.threadsafe()
-        self._register(waiter)
 
         def ended() -> None:
             job.stalls.close()
@@ -108,8 +132,12 @@ class Service:
         self._serving = self._runtime.start(serve(job), ended)
         self._ended()  # with Twisted, the task can finish before start() returns
 
-    def _register(self, waiter: Waiter | None) -> None:
+    def _register(self, waiter: Waiter | None, shutdown_timeout: float | None = None) -> None:
         """Register this worker for the client's ``close``, ``health`` and ``run_schedules``."""
+        self._loop = self._runtime.current_loop()
+        self._in_loop = self._runtime.threadsafe()
+        self._drain = Drain(self._runtime, self._title, self._job, self._on_shutdown_timeout)
+        self._drain.limit(shutdown_timeout)
         state = self._context.state
         state.workers[self] = None
         state.failures.pop(self._title, None)
@@ -128,6 +156,8 @@ class Service:
         if serving is None or not serving.is_done:
             return
         time_travel.workers.pop(self, None)
+        if self._drain is not None:
+            self._drain.close()
         if (error := describe_error(serving.error)) and not (
             serving.is_cancelled or self._is_stopping
         ):
@@ -155,26 +185,32 @@ class Service:
             self._runtime.start(end_loop())
 
     async def _until_stopped(self) -> None:
-        if self._serving is not None:
-            await self._serving.wait()
+        if self._serving is not None and self._drain is not None:
+            if self._is_stopping and self._is_running:
+                self._drain.begin()  # stop() may have been called before the start
+            await self._drain.wait_for(self._serving)
 
 
 class Waiter:
     """Waits for several schedules or timer sets to finish, and stops them together."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, shutdown_timeout: float | None = None) -> None:
         self._context = context
+        self._shutdown_timeout = shutdown_timeout
         self._runtime = context.runtime
         self._services: dict[Service, None] = {}
         self._error: BaseException | None = None
-        self._is_stopping = False
+        self.is_stopping = False
 
     def add(self, service: Service) -> None:
         self._services[service] = None
         service._waiter = service._waiter or self
+        service._limit_shutdown(self._shutdown_timeout)
+        if service._companion is not None:
+            self.add(service._companion)
         if service._serving is not None:
             service._ended()
-        if self._is_stopping:
+        if self.is_stopping:
             service.stop()
 
     def remove(self, service: Service, error: BaseException | None) -> None:
@@ -184,7 +220,7 @@ class Waiter:
             self.exit(error)
 
     def stop(self) -> None:
-        self._is_stopping = True
+        self.is_stopping = True
         for each in list(self._services):
             each.stop()
 

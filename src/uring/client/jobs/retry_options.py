@@ -39,6 +39,7 @@ class Options:
     time_limit: float | None
     kills: bool
     backoff: Callable[[int], float | timedelta]
+    shutdown_timeout: float | None = None
 
     @classmethod
     def check(
@@ -48,6 +49,7 @@ class Options:
         time_limit: float | timedelta | None,
         on_stuck: Literal["kill"] | None,
         backoff: Backoff = None,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> Options:
         if max_attempts is not None:
             check_number("max_attempts", max_attempts, 1)
@@ -56,7 +58,8 @@ class Options:
         if on_stuck not in (None, "kill"):
             raise InvalidValue(f'on_stuck must be "kill" or None, not {on_stuck!r}')
         rules = Rules(check_number("retries", retries), max_attempts)
-        return cls(rules, time_limit, bool(on_stuck), check_backoff(backoff))
+        shutdown_timeout = check_timeout("shutdown_timeout", shutdown_timeout)
+        return cls(rules, time_limit, bool(on_stuck), check_backoff(backoff), shutdown_timeout)
 
     @property
     def silent_for(self) -> float | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, NoReturn, Protocol, TypeAlias
 
 from attrs import define, field
 
@@ -55,6 +55,16 @@ class Executing(Protocol):
     def restart_clock(self) -> None: ...
     def check(self) -> None: ...
     def on_loss(self) -> None: ...
+    def hand_over(self) -> None: ...
+
+
+class GiveUpCall(NamedTuple):
+    """Identifies a call of ``on_give_up``, whose Run has the attributes of the given-up run."""
+
+    key: str
+    """The key that exists for as long as the call can be retried."""
+    id: str
+    error: str
 
 
 @define(eq=False)
@@ -89,6 +99,7 @@ class Run(FencedKey):
     """The ``concurrency_key`` with which the timer was set, or None."""
     _execution: Executing | None = field(default=None, init=False)
     """The Execution that calls the job, or None for a ``local_run()``."""
+    _give_up_call: GiveUpCall | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
         self._runtime: Runtime = self._context.runtime
@@ -105,7 +116,8 @@ class Run(FencedKey):
     def title(self) -> str:
         """A description of the run, for use in log and error messages."""
         timer = "" if self.timer is None else f"the timer {self.timer!r} of "
-        return f"the run of {timer}{self.name!r} for {self.due}"
+        call = "" if self._give_up_call is None else "the on_give_up call for "
+        return f"{call}the run of {timer}{self.name!r} for {self.due}"
 
     @property
     def _log_fields(self) -> dict[str, Any]:
@@ -148,6 +160,9 @@ class Run(FencedKey):
         """
         return function
 
+    def _is_written_off(self) -> bool:
+        return self._execution is not None and self._execution.has_ended
+
     def _start_thread(self, work: Callable[[], None]) -> None:
         in_thread = self._execution and self._execution.in_thread
         (in_thread or super()._start_thread)(work)
@@ -179,7 +194,8 @@ class TimerRun(Run, Generic[Data]):
         try:
             self.data = self._data_type.from_json(self.data)
         except InvalidValue as error:
-            return partial(_fail, error)  # raise it later, inside the hooks that report failures
+            # Raise it later, inside the hooks that report failures.  A callback gets plain JSON.
+            return partial(_fail, error) if self._give_up_call is None else function
         return function
 
 

@@ -124,6 +124,10 @@ class Stalls:
                 f"{RUN} has been snoozed {{count}} times", count=snoozes, **run._log_fields
             )
 
+    def note_failure(self, text: str, seconds: float) -> None:
+        """Report a notice about a call that is retried without limit, next in ``seconds``."""
+        self._looping.report(f"is failing {text}", seconds)
+
     def note_restart(self, run: Run, restarts: int, seconds: float, reason: str) -> None:
         """Report a notice if ``run`` has restarted too often.
 

@@ -1054,7 +1054,9 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         """Stop this worker gracefully: running jobs can finish, but no new ones start."""
         self._call(self._core.stop)
 
-    def run(self, job: Callable[[Run], JobResult]) -> None:
+    def run(
+        self, job: Callable[[Run], JobResult], *, shutdown_timeout: float | timedelta | None = None
+    ) -> None:
         """Call ``job(run)`` for each run of the schedule that this process claims.
 
         Runs until SIGTERM or :meth:`stop`, and then waits for a running job to finish.  If this
@@ -1063,15 +1065,19 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
 
         While no node is reachable, the client keeps trying to reconnect.  Raises ValueError if the
         schedule has neither ``cron`` nor ``every``.
-        """
-        self._wait(self._core.run, job)
 
-    def start(self, job: Callable[[Run], JobResult]) -> None:
+        :param shutdown_timeout: Replaces the schedule's own ``shutdown_timeout``.
+        """
+        self._wait(self._core.run, job, shutdown_timeout=shutdown_timeout)
+
+    def start(
+        self, job: Callable[[Run], JobResult], *, shutdown_timeout: float | timedelta | None = None
+    ) -> None:
         """Like :meth:`run`, but return immediately and run the schedule in the background.
 
         The schedule runs until you call :meth:`stop` or close the client.
         """
-        self._call(self._core.start, job)
+        self._call(self._core.start, job, shutdown_timeout=shutdown_timeout)
 
     def local_run(
         self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
@@ -1322,6 +1328,8 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         backoff: Backoff = None,
         per_key: int | None = None,
         rate_limit: RateLimit | Callable[[Any], RateLimit | None] | None = None,
+        on_give_up: Callable[[AnyTimerRun[Data], str], JobResult] | None = None,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> None:
         """Call ``job(run)`` for each due timer that this process claims.
 
@@ -1344,6 +1352,10 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         :param rate_limit: A :class:`RateLimit` that must grant a call before each attempt.  You can
             also pass a function that takes the timer's ``concurrency_key``, which may be None, and
             returns a rate limit or None.  It is called again every few seconds while timers wait.
+        :param on_give_up: Called as ``on_give_up(run, error)`` when a run is given up, for any
+            reason.  It is called at least once, in some worker, and is retried until it succeeds.
+        :param shutdown_timeout: How many seconds after SIGTERM or :meth:`stop` the running jobs are
+            interrupted, and handed over to other processes.  By default, they can always finish.
         """
         self._wait(
             self._core.run,
@@ -1356,6 +1368,8 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
             backoff=backoff,
             per_key=per_key,
             rate_limit=rate_limit,
+            on_give_up=on_give_up,
+            shutdown_timeout=shutdown_timeout,
         )
 
     def start(
@@ -1370,6 +1384,8 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         backoff: Backoff = None,
         per_key: int | None = None,
         rate_limit: RateLimit | Callable[[Any], RateLimit | None] | None = None,
+        on_give_up: Callable[[AnyTimerRun[Data], str], JobResult] | None = None,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> None:
         """Like :meth:`run`, but return immediately and run the timers in the background.
 
@@ -1386,6 +1402,8 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
             backoff=backoff,
             per_key=per_key,
             rate_limit=rate_limit,
+            on_give_up=on_give_up,
+            shutdown_timeout=shutdown_timeout,
         )
 
     def local_run(
@@ -2117,6 +2135,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         time_limit: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> Schedule:
         """Return a :class:`Schedule`: a recurring job that runs in only one process at a time.
 
@@ -2140,6 +2159,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         :param backoff: The initial and maximum delay between retries, in seconds.  For example,
             ``(5, 3600)`` waits about 5, 10 and 20 seconds, and so on up to an hour.  You can also
             pass a function that takes the number of failures and returns the delay.
+        :param shutdown_timeout: How many seconds after SIGTERM or ``stop()`` a running job is
+            interrupted, and handed over to another process.  By default, it can always finish.
         """
         return self._call(
             self._core.schedule,
@@ -2154,6 +2175,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             time_limit=time_limit,
             on_stuck=on_stuck,
             backoff=backoff,
+            shutdown_timeout=shutdown_timeout,
         )
 
     def timers(

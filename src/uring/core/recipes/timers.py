@@ -118,6 +118,21 @@ class Pause(Stored, frozen=True):
     by: str
 
 
+class GivenUp(Stored, frozen=True):
+    """The run for which an ``on_give_up`` callback is called; see ``give_up_calls.py``."""
+
+    timer_id: str
+    due: int
+    attempts: int
+    error: str
+    retried: int = 0
+    concurrency_key: str | None = None
+
+    @property
+    def run_id(self) -> str:
+        return f"{self.timer_id}-{self.due}"
+
+
 class Record(Stored, frozen=True):
     """The stored state of one timer."""
 
@@ -176,6 +191,13 @@ class Record(Stored, frozen=True):
 
     Workers of release 0.6 and earlier drop this field, and with it the trigger.
     """
+    retried: int = 0
+    """How often a given-up run of this recurring timer was retried, which withdraws its callback.
+
+    Releases up to 0.7 drop this field, so that the callback is called after all.
+    """
+    given_up: GivenUp | None = None
+    """Set only if this record is no timer, but a call of ``on_give_up``."""
 
     @property
     def is_recurring(self) -> bool:
@@ -253,7 +275,7 @@ class Record(Stored, frozen=True):
             return replace(self, start=now) if self.start > now else self
         elif self.failed_due is not None:
             earlier = replace(self, due=self.failed_due, failed_due=None, uncounted=0, snoozes=0)
-            again = earlier._with_attempts(0)
+            again = replace(earlier, retried=self.retried + 1)._with_attempts(0)
         else:
             return self
         return replace(again, start=now, failures=0, crashes=0, error=None, traceback=None)

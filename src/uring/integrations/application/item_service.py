@@ -10,23 +10,18 @@ from uring.integrations.application.options import ItemHandlerOptions
 
 
 class ItemService(BackgroundWorker):
-    """Runs an item handler like ``Assignments.start``, but can be stopped from any thread."""
+    """Runs an item handler like ``Assignments.start``, but leaves signals to the worker."""
 
     def __init__(self, context: Context, assignments: Any) -> None:
         self._assignments = core_of(assignments)
         self.name = self._assignments.name
         title = f"the items {self.name!r}"
         super().__init__(context, title, self._serve_items, self._assignments.stop)
-        self._in_loop: Callable[[Callable[[], object]], object] = self._runtime.call_soon
 
     async def start(self, work: Callable[[Any], Any], options: ItemHandlerOptions) -> None:
         self._work = work
         self._options = options
-        self._in_loop = self._runtime.threadsafe()
         self.begin()
 
     async def _serve_items(self) -> None:
         await serve_items(self._assignments, self._work, **self._options)
-
-    def _wake(self) -> None:
-        self._in_loop(super()._wake)

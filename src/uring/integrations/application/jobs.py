@@ -67,7 +67,7 @@ class Job:
         return ["run", "session"], f"two arguments: run and session; {advice}"
 
     def start(self, caller: Caller | None = None) -> Any:
-        """Start running this job in this process, and return the service that does so.
+        """Start running this job in this process, and return the service that does so, if any.
 
         :param caller: For tests, wraps each call of the program's code.
         """

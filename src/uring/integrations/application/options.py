@@ -27,6 +27,7 @@ class _RetryOptions(TypedDict, total=False):
     max_attempts: int | None
     time_limit: float | timedelta | None
     on_stuck: Literal["kill"] | None
+    shutdown_timeout: float | timedelta | None
 
 
 class HandlerOptions(_RetryOptions, total=False):
@@ -73,7 +74,9 @@ def check_handler_options(given: HandlerOptions) -> None:
         raise TypeError(f"handler() got an unexpected keyword argument {min(unknown)!r}")
     check_number("concurrency", given.get("concurrency", 1), 1, CONCURRENCY_MAX)
     limits = given.get("max_attempts"), given.get("time_limit"), given.get("on_stuck")
-    Options.check(given.get("retries", 0), *limits, given.get("backoff"))
+    Options.check(
+        given.get("retries", 0), *limits, given.get("backoff"), given.get("shutdown_timeout")
+    )
 
 
 def check_limits(runtime: Runtime, given: HandlerOptions) -> None:

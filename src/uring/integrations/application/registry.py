@@ -19,6 +19,8 @@ class Registry:
         """The same for assignment sets.  Without any, the item outbox table is never queried."""
         self.expectations: dict[tuple[str, str], Callable[[], Any]] = {}
         """For each set with an ``expected`` function, by kind and name: makes its ``Entries``."""
+        self.started_timers: dict[str, Any] = {}
+        """For each set whose handler was started here, the client's Timers object that runs it."""
         self.on_change: Callable[[], None] = lambda: None
         """Tells the worker about a new job or set.  Any thread can call it."""
 

@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from attrs import define, field, frozen
 
-from uring.client.internal import ANY_KEY, Data, KeyFilter, Replace, warn_of_none_key
+from uring.client.internal import (
+    ANY_KEY,
+    Data,
+    KeyFilter,
+    Replace,
+    add_give_up_callback,
+    warn_of_none_key,
+)
 from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.errors import NotFound
 from uring.integrations.application.base import Application
@@ -30,6 +37,7 @@ if TYPE_CHECKING:
     from uring.client.sync import PastRun, Timer, Timers
 
 T = TypeVar("T")
+Callback = TypeVar("Callback", bound=Callable[..., Any])
 Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 
@@ -197,6 +205,19 @@ class BaseTimerSet(Generic[Data]):
         application.registry.add_expectation("timers", self._declared_name, make_entries)
         return function
 
+    def on_give_up(self, function: Callback) -> Callback:
+        """Register the decorated ``function(run, error)``, which is called when a run is given up.
+
+        It is called at least once, and is retried until it succeeds.  If the set's handler is
+        atomic, the function has a transaction of its own, and takes effect once.  In SQLAlchemy, it
+        then receives the session as a third argument.
+        """
+        name = self._declared_name
+        GiveUpCallback(
+            application=self._application, name=name, function=function, using=self._using
+        ).declare()
+        return function
+
     def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.
 
@@ -283,8 +304,16 @@ class TimerHandler(Job):
             outside_job = caller or application.as_job(application.call_outside_job)
             options["rate_limit"] = partial(outside_job, limit_of_key)
         timers = self.timer_set._timers()
+        if callback := self._callback():
+            callback.check()  # its arguments depend on this handler
+            options["on_give_up"] = callback.for_client(caller)
         timers.start(self._for_client(caller), **options)
+        application.registry.started_timers[self.name] = timers
         return timers
+
+    def _callback(self) -> GiveUpCallback | None:
+        callbacks = (it for it in self.application.registry.jobs if isinstance(it, GiveUpCallback))
+        return next((each for each in callbacks if each.name == self.name), None)
 
     def work(self, run: Any) -> Any:
         # Skip the run if an outbox holds its cancellation.  An atomic job checks its own database
@@ -316,3 +345,49 @@ class TimerHandler(Job):
             key = found.concurrency_key if key is None else key
         data = self.timer_set._as_data(data)
         return timers.local_run(timer, data, due, concurrency_key=key)
+
+
+@frozen(kw_only=True, eq=False)
+class GiveUpCallback(Job):
+    """A set's ``on_give_up`` function, which is atomic if the set's handler is."""
+
+    @property
+    def title(self) -> str:
+        return f"the on_give_up callback of the timers {self.name!r}"
+
+    def _handler(self) -> TimerHandler | None:
+        jobs = self.application.registry.jobs
+        return next((each for each in jobs if each.handles_timers(self.name)), None)
+
+    def check(self) -> None:
+        if self._handler() is not None:
+            super().check()
+        elif self.application.defers_checks:
+            raise ValueError("the set has no handler, so none of its runs can be given up")
+        else:
+            self.application.check_function(self.function)  # the handler may be declared next
+
+    def _arguments(self) -> tuple[list[str], str]:
+        handler = self._handler()
+        if handler is not None and handler.atomic and self.application.passes_session:
+            return ["run", "error", "session"], "three arguments: run, error and session"
+        return ["run", "error"], "two arguments: run and error"
+
+    def start(self, caller: Caller | None = None) -> None:
+        """The handler starts this callback, unless it was running before the declaration."""
+        if (timers := self.application.registry.started_timers.get(self.name)) is not None:
+            add_give_up_callback(timers, self.for_client(caller))
+
+    def for_client(self, caller: Caller | None) -> Callable[..., Any]:
+        return (
+            self.application.as_job(self._call) if caller is None else partial(caller, self._call)
+        )
+
+    def _call(self, run: Any, error: str) -> Any:
+        def with_error(run: Any, *session: object) -> Any:
+            return self.function(run, error, *session)
+
+        handler = self._handler()
+        if handler is not None and handler.atomic:
+            return self.application.call_atomically(with_error, run, handler.using, is_local=False)
+        return self.application.call(with_error, run)

@@ -3,14 +3,24 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import AbstractContextManager, ExitStack
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from uring.client import Health
-from uring.client.internal import BackgroundWorker, Problem, Service, Waiter, core_of, worker_health
+from uring.client.internal import (
+    BackgroundWorker,
+    Problem,
+    Service,
+    Waiter,
+    check_timeout,
+    core_of,
+    limit_shutdown,
+    worker_health,
+)
 from uring.integrations.application.base import Application
 from uring.integrations.application.jobs import Job
 from uring.integrations.application.probes import serving_probes, touching_file
@@ -20,9 +30,14 @@ from uring.utils.runtime.base import Condition
 
 class Worker:
     def __init__(
-        self, application: Application[Any], on_start: Callable[[Job], object] = lambda job: None
+        self,
+        application: Application[Any],
+        shutdown_timeout: float | timedelta | None = None,
+        on_start: Callable[[Job], object] = lambda job: None,
     ) -> None:
         self._application = application
+        self._shutdown_timeout = check_timeout("shutdown_timeout", shutdown_timeout)
+        self._only: Collection[str] | None = None
         self._on_start = on_start
         self._context = application.context
         self._runtime = application.context.runtime
@@ -51,15 +66,34 @@ class Worker:
         return touching_file(None if path is None else Path(path), health)
 
     def _for_probe(self, health: Callable[[], Health]) -> Callable[[], Health]:
-        # worker_health() reports unhealthy until the cluster has responded once.  A worker without
-        # jobs only relays the outbox, and may never send a request, so it skips that check.
-        if self._application.registry.jobs:
-            health = partial(worker_health, self._context, health)
-        return self._application.for_threads(health)
+        def probe() -> Health:
+            if self._is_stopping or (self._waiter is not None and self._waiter.is_stopping):
+                return Health(["the worker is shutting down"])
+            # worker_health() reports unhealthy until the cluster has responded once.  A worker
+            # without jobs only relays the outbox, and may never send a request, so it skips that.
+            has_jobs = any(map(self._is_selected, self._application.registry.jobs))
+            return worker_health(self._context, health) if has_jobs else health()
 
-    def run(self, *probes: AbstractContextManager[None]) -> None:
+        return self._application.for_threads(probe)
+
+    def check_names(self, only: Iterable[str] | None) -> frozenset[str] | None:
+        """Validate the names of the schedules and sets to which a run is restricted."""
+        if only is None:
+            return None
+        if isinstance(only, str):
+            raise TypeError(f"only must be a list of names, such as [{only!r}]")
+        names = frozenset(only)
+        known = sorted({job.name for job in self._application.registry.jobs})
+        if unknown := names.difference(known):
+            raise ValueError(
+                f"no schedule, and no set with a handler, is called {min(map(repr, unknown))}; "
+                f"the names, without the prefix, are: {', '.join(known)}"
+            )
+        return names
+
+    def run(self, *probes: AbstractContextManager[None], only: Iterable[str] | None = None) -> None:
         """Run until SIGTERM or :meth:`stop`, with ``probes`` entered meanwhile."""
-        self._mark_running()
+        self._mark_running(self.check_names(only))
         try:
             with self._runtime.stopped_by_sigterm(self.stop), ExitStack() as block:
                 for each in probes:
@@ -70,13 +104,14 @@ class Worker:
             self._process = None
 
     def start(self) -> None:
-        self._mark_running()
+        self._mark_running(None)
         self._start()
 
-    def _mark_running(self) -> None:
+    def _mark_running(self, only: Collection[str] | None) -> None:
         if self._is_running:
             raise RuntimeError("the worker of this database is already running")
         self._is_stopping = False
+        self._only = only
         self._known_jobs = set()
         self._services = []
         self._waiter = None
@@ -97,12 +132,20 @@ class Worker:
         """Start the jobs and relays that are not running yet."""
         self._has_new_jobs = False
         for job in list(self._application.registry.jobs):
-            if job not in self._known_jobs:
+            if job not in self._known_jobs and self._is_selected(job):
                 self._known_jobs.add(job)
                 if not are_late or self._passes_checks(job):
-                    self._services.append(core_of(job.start()))
-                    self._on_start(job)
+                    self._start_job(job)
         self._relayed = self._application.start_relays()
+
+    def _is_selected(self, job: Job) -> bool:
+        return self._only is None or job.name in self._only
+
+    def _start_job(self, job: Job) -> None:
+        if (service := job.start()) is not None:
+            limit_shutdown(service, self._shutdown_timeout)
+            self._services.append(core_of(service))
+        self._on_start(job)
 
     def _passes_checks(self, job: Job) -> bool:
         """Check a job that was declared too late for the framework's own checks."""
@@ -170,7 +213,7 @@ class Worker:
                 self._waiter.add(each)
 
     async def _until_stopped(self) -> None:
-        waiter = Waiter(self._context)
+        waiter = Waiter(self._context, self._shutdown_timeout)
         self._waiter = waiter
         try:
             self._add_to_waiter()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 from weakref import WeakKeyDictionary
 
 from uring.integrations.application.item_sets import ItemHandler
@@ -35,13 +35,14 @@ def inline_worker() -> Iterator[Callable[[float], None]]:
     apply_timer_changes()
     add_job_hooks()
     with InlineCalls() as calls:
+        caller = partial(calls.hand_over, _call_and_apply)
         for job in project.registry.jobs:
-            if not isinstance(job, ItemHandler):
-                calls.services.append(job.start(partial(calls.hand_over, _call_and_apply)))
+            if not isinstance(job, ItemHandler) and (service := job.start(caller)) is not None:
+                calls.services.append(service)
         yield calls.call_next
 
 
-def _call_and_apply(function: Callable[[Any], T], argument: object) -> T:
-    result = function(argument)
+def _call_and_apply(function: Callable[..., T], *arguments: object) -> T:
+    result = function(*arguments)
     apply_timer_changes()
     return result

@@ -16,7 +16,7 @@ from typing import Any
 from attrs import define, field
 
 from uring.client import GiveUp, Snooze
-from uring.client.internal import RolledBack
+from uring.client.internal import RolledBack, give_up_call_of
 from uring.core.recipes.schedules.keys import STATE
 from uring.core.recipes.timers import Keys
 from uring.integrations.sql.backend import Backend, Connection
@@ -73,7 +73,15 @@ class AtomicJob:
     def _key(self) -> str:
         """The schedule's or timer's cluster key, which exists while the run can be retried."""
         run = self.run
+        if call := give_up_call_of(run):
+            return call.key
         return STATE + run.name if run.timer is None else Keys(run.name).timer + run.timer
+
+    @property
+    def _id(self) -> str:
+        """The recorded ID.  A job must not be skipped because its callback has committed."""
+        call = give_up_call_of(self.run)
+        return self.run.id if call is None else call.id
 
     @property
     def _fence_table(self) -> FenceTable:
@@ -129,7 +137,7 @@ class AtomicJob:
         backend = self.backend
         connection = self.connection
         run = self.run
-        record = partial(self._fence_table.record_run, self._key, run.id, run.token)
+        record = partial(self._fence_table.record_run, self._key, self._id, run.token)
         with ExitStack() as block:
             try:
                 with_row = atomic_while_held(
@@ -153,10 +161,11 @@ class AtomicJob:
     def _unless_superseded(self) -> Iterator[None]:
         run = self.run
         connection = self.connection
-        if run.timer is None or self.is_local or not pin_outbox(connection):
+        is_timer = run.timer is not None and give_up_call_of(run) is None
+        if not is_timer or self.is_local or not pin_outbox(connection):
             yield
             return
-        timer = RunningTimer(self.backend, connection, timer_digest(run.name, run.timer))
+        timer = RunningTimer(self.backend, connection, timer_digest(run.name, str(run.timer)))
         timer.check_before_job(run)
         previous = running_timer.set(timer)
         try:
@@ -173,7 +182,7 @@ class AtomicJob:
         """
         # The failed insert's transaction was rolled back, so this query gets a new snapshot, and
         # sees the earlier attempt's row at any isolation level.
-        kind = self._fence_table.kind_of_run(self._key, self.run.id)
+        kind = self._fence_table.kind_of_run(self._key, self._id)
         if kind is None:
             error.args = (
                 f"cannot record the run in {self.connection.fence_table}; if the table was copied "
@@ -203,13 +212,13 @@ class AtomicJob:
         # COMMIT must not appear to succeed after a rollback.  The job may have rolled back
         # explicitly, or caught an SQL error, after which PostgreSQL turns COMMIT into a silent
         # rollback.  Looking up the run's row detects both cases.
-        if not fence_table.is_recorded(self._key, run.id, transaction):
+        if not fence_table.is_recorded(self._key, self._id, transaction):
             raise self.connection.TransactionError(
                 "the job has rolled back its own transaction; to recover from a database "
                 "error, use a savepoint"
             )
         if self.connection.has_required_hooks():
-            mark = partial(fence_table.mark_run, self._key, run.id, run.token)
+            mark = partial(fence_table.mark_run, self._key, self._id, run.token)
             mark(HOOKS)
             # This hook runs last, and is skipped if one of the job's hooks fails.
             self.connection.on_commit(partial(mark, RUN))

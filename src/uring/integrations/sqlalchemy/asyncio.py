@@ -7,7 +7,7 @@ Do not edit: run ``python -m tests.integrations.sqlalchemy.generate_asyncio``.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 PlainF = TypeVar("PlainF", bound=Callable[[Run], Awaitable[object]])
 R = TypeVar("R", bound=Awaitable[object])
+Callback = TypeVar("Callback", bound=Callable[..., Awaitable[object]])
 Expected = TypeVar("Expected", bound=Callable[..., Any])
 
 
@@ -73,6 +74,8 @@ class AsyncDatabase:
         like your own tables.
     :param prefix: A prefix for the names of timer sets, schedules and locks, such as "staging.".
     :param keep_days: How many days to keep the rows that record runs and locks.
+    :param shutdown_timeout: How many seconds after SIGTERM or :meth:`stop` the running jobs are
+        interrupted, and handed over to other processes.  By default, they can always finish.
     """
 
     def __init__(
@@ -83,10 +86,13 @@ class AsyncDatabase:
         *,
         prefix: str = "",
         keep_days: int = KEEP_DAYS,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> None:
         """Add uring's tables to ``metadata``, without connecting to the cluster or the database."""
         given: tuple[Any, Any] = client, sessions
-        self._blocking: Any = _Database(*given, metadata, prefix=prefix, keep_days=keep_days)
+        self._blocking: Any = _Database(
+            *given, metadata, prefix=prefix, keep_days=keep_days, shutdown_timeout=shutdown_timeout
+        )
 
     def timers(
         self,
@@ -215,6 +221,7 @@ class AsyncDatabase:
     async def run(
         self,
         *,
+        only: Iterable[str] | None = None,
         health_port: int | None = None,
         health_host: str = LOOPBACK,
         health_file: str | Path | None = None,
@@ -223,6 +230,8 @@ class AsyncDatabase:
 
         The worker also sends any leftover changes from the outbox tables to the cluster.
 
+        :param only: The names of the schedules, timer sets and item sets to run, without the
+            prefix.  By default, all run.
         :param health_port: A port on which to answer ``GET /readyz`` with :meth:`health`.  There,
             ``GET /livez`` fails only if the worker's event loop is blocked.
         :param health_host: The address on which that port listens, such as "0.0.0.0".
@@ -231,6 +240,7 @@ class AsyncDatabase:
         """
         await greenlet_spawn(
             self._blocking.run,
+            only=only,
             health_port=health_port,
             health_host=health_host,
             health_file=health_file,
@@ -400,6 +410,15 @@ class AsyncTimerSet(Generic[Data]):
         several times.
         """
         return self._blocking.expected(function)
+
+    def on_give_up(self, function: Callback) -> Callback:
+        """Register the decorated ``function(run, error)``, which is called when a run is given up.
+
+        It is called at least once, and is retried until it succeeds.  If the set's handler is
+        atomic, the function has a transaction of its own, and takes effect once.  In SQLAlchemy, it
+        then receives the session as a third argument.
+        """
+        return self._blocking.on_give_up(function)
 
     async def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.

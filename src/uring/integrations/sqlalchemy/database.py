@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -46,6 +46,8 @@ class Database:
         like your own tables.
     :param prefix: A prefix for the names of timer sets, schedules and locks, such as "staging.".
     :param keep_days: How many days to keep the rows that record runs and locks.
+    :param shutdown_timeout: How many seconds after SIGTERM or :meth:`stop` the running jobs are
+        interrupted, and handed over to other processes.  By default, they can always finish.
     """
 
     _application_class = SessionApplication
@@ -58,10 +60,11 @@ class Database:
         *,
         prefix: str = "",
         keep_days: int = KEEP_DAYS,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> None:
         """Add uring's tables to ``metadata``, without connecting to the cluster or the database."""
         self._application = self._application_class(client, sessions, metadata, prefix, keep_days)
-        self._worker = Worker(self._application)
+        self._worker = Worker(self._application, shutdown_timeout)
 
     def timers(
         self,
@@ -196,6 +199,7 @@ class Database:
     def run(
         self,
         *,
+        only: Iterable[str] | None = None,
         health_port: int | None = None,
         health_host: str = LOOPBACK,
         health_file: str | Path | None = None,
@@ -204,6 +208,8 @@ class Database:
 
         The worker also sends any leftover changes from the outbox tables to the cluster.
 
+        :param only: The names of the schedules, timer sets and item sets to run, without the
+            prefix.  By default, all run.
         :param health_port: A port on which to answer ``GET /readyz`` with :meth:`health`.  There,
             ``GET /livez`` fails only if the worker's event loop is blocked.
         :param health_host: The address on which that port listens, such as "0.0.0.0".
@@ -211,7 +217,8 @@ class Database:
             deleted otherwise.
         """
         worker = self._worker
-        worker.run(worker.health_port(health_host, health_port), worker.health_file(health_file))
+        probes = worker.health_port(health_host, health_port), worker.health_file(health_file)
+        worker.run(*probes, only=only)
 
     def stop(self) -> None:
         """Stop this worker gracefully: running jobs can finish, but no new ones start."""

@@ -12,6 +12,7 @@ from uring.core.keyspace.commands import KEEP_LEASE, Command, DeleteRange, Grant
 from uring.core.keyspace.records import CLIENT
 from uring.core.recipes import assignments, partitions, problems, rate_limits, timers
 from uring.core.recipes.divergence import is_counter_key
+from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.locks import is_lock_key, split_key
 from uring.core.recipes.schedules import keys as schedules
 
@@ -77,7 +78,11 @@ def _of_put(put: Put, deleted: Collection[bytes]) -> float:
 
 
 def _of_timers(key: str, deleted: Collection[bytes]) -> float:
-    keys = timers.Keys(key.split("/")[1])
+    set_name = key.split("/")[1]
+    keys = timers.Keys(set_name)
+    if key.startswith((calls := calls_keys(set_name)).prefix):
+        is_of_worker = key.startswith((calls.run, calls.worker, calls.full))
+        return ALL if is_of_worker else RESULTS
     if key.startswith(keys.timer):
         # Only the transaction that releases a timer's claim can write the timer.
         claim = keys.run + key.removeprefix(keys.timer)

@@ -388,8 +388,16 @@ class Runtime(ABC):
     def _run_in_thread(self, run: Callable[[], None]) -> None:
         threading.Thread(target=run, name="uring-work", daemon=True).start()
 
-    async def to_thread(self, function: Callable[[], T], start: InThread | None = None) -> T:
-        """Call ``function`` in a thread.  Cancellation is deferred until the function returns."""
+    async def to_thread(
+        self,
+        function: Callable[[], T],
+        start: InThread | None = None,
+        is_written_off: Callable[[], bool] = lambda: False,
+    ) -> T:
+        """Call ``function`` in a thread.
+
+        Cancellation is deferred until the function returns, unless ``is_written_off()`` is True.
+        """
         outcome: list[Any] = []
         changed = Condition(self)
 
@@ -403,6 +411,8 @@ class Runtime(ABC):
             try:
                 await changed.wait()
             except self.Cancelled as error:
+                if is_written_off():
+                    raise
                 cancelled = error
         failure: BaseException | None = outcome[1] or cancelled
         if failure is not None:

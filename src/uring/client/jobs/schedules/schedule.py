@@ -8,7 +8,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, get_args
 from zoneinfo import ZoneInfo
 
-from uring.client.argument_checks import check_length, check_number, check_text, check_ttl
+from attrs import evolve
+
+from uring.client.argument_checks import (
+    check_length,
+    check_number,
+    check_text,
+    check_timeout,
+    check_ttl,
+)
 from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
@@ -66,7 +74,12 @@ class Schedule(Service):
 
     # -- running ---------------------------------------------------------------------------------
 
-    async def run(self, job: Callable[[Run], Awaitable[Any]]) -> None:
+    async def run(
+        self,
+        job: Callable[[Run], Awaitable[Any]],
+        *,
+        shutdown_timeout: float | timedelta | None = None,
+    ) -> None:
         """Call ``job(run)`` for each run of the schedule that this process claims.
 
         Runs until SIGTERM or :meth:`stop`, and then waits for a running job to finish.  If this
@@ -75,15 +88,22 @@ class Schedule(Service):
 
         While no node is reachable, the client keeps trying to reconnect.  Raises ValueError if the
         schedule has neither ``cron`` nor ``every``.
-        """
-        await self._run(partial(self._begin, job))
 
-    def start(self, job: Callable[[Run], Awaitable[Any]]) -> None:
+        :param shutdown_timeout: Replaces the schedule's own ``shutdown_timeout``.
+        """
+        await self._run(partial(self._begin, job, shutdown_timeout))
+
+    def start(
+        self,
+        job: Callable[[Run], Awaitable[Any]],
+        *,
+        shutdown_timeout: float | timedelta | None = None,
+    ) -> None:
         """Like :meth:`run`, but return immediately and run the schedule in the background.
 
         The schedule runs until you call :meth:`stop` or close the client.
         """
-        self._begin(job, None)
+        self._begin(job, shutdown_timeout, None)
 
     def local_run(
         self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
@@ -101,7 +121,12 @@ class Schedule(Service):
         run.is_last_attempt = is_last_attempt
         return run
 
-    def _begin(self, function: Callable[[Run], Any], waiter: Waiter | None) -> None:
+    def _begin(
+        self,
+        function: Callable[[Run], Any],
+        shutdown_timeout: float | timedelta | None,
+        waiter: Waiter | None,
+    ) -> None:
         timetable = self._timetable
         if timetable is None:
             raise InvalidValue(
@@ -112,7 +137,11 @@ class Schedule(Service):
             self._runner = Runner(self._context, self.name, timetable, self._missed, self._ttl, job)
             return self._runner.serve()
 
-        self._start(function, self._options, serve, waiter)
+        options = self._options
+        if shutdown_timeout is not None:
+            seconds = check_timeout("shutdown_timeout", shutdown_timeout)
+            options = evolve(options, shutdown_timeout=seconds)
+        self._start(function, options, serve, waiter)
 
     @property
     def _title(self) -> str:

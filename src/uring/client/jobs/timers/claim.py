@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import SHARED_CONDITIONS, Found, Step, all_hold
 from uring.client.jobs.execution import Execution, Progress
+from uring.client.jobs.results import Result
 from uring.client.jobs.run import TimerRun
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.grants import Choice
@@ -21,7 +22,7 @@ from uring.client.results import Item, parse_item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.core.recipes.due_times import is_known_zone
 from uring.core.recipes.keyed_timers import SlotInfo
-from uring.core.recipes.timers import ClaimInfo
+from uring.core.recipes.timers import ClaimInfo, Record
 from uring.utils.runtime.base import Condition
 
 
@@ -58,11 +59,9 @@ class Claim(Step):
         state = self._state
         if not self.operations:
             due = self._due
-            keys = state.keys
             self._value = self._info.encode()
             self.characters = len(self._value)
-            timer = keys.timer + self.name
-            self.reads = (timer, keys.history + self.name) if state.keep else (timer,)
+            self.reads = self._keys_to_read()
             conditions = [
                 compare(due.key, "revision", due.revision),
                 # The worker must still be registered.  Orphan recovery runs when a worker
@@ -81,10 +80,14 @@ class Claim(Step):
             self.operations = operations
         return self._lease is state.session.lease
 
+    def _keys_to_read(self) -> tuple[str, ...]:
+        keys = self._state.keys
+        timer = keys.timer + self.name
+        return (timer, keys.history + self.name) if self._state.keep else (timer,)
+
     def on_success(self, revision: int, results: Sequence[Any]) -> None:
-        timer = results[0] and parse_item(results[0])
-        history = results[1] and parse_item(results[1]) if len(self.reads) > 1 else None
-        self._start(revision, timer, history)
+        read = zip(self.reads, results, strict=False)
+        self._start(revision, {key: parse_item(result) for key, result in read if result})
 
     def on_conflict(self, found: Found) -> bool:
         state = self._state
@@ -92,8 +95,7 @@ class Claim(Step):
         claim = found.get(self._key)
         # If the claim has our value, an earlier try succeeded but its reply was lost.
         if claim is not None and claim.value == self._value:
-            history = found.get(state.keys.history + self.name)
-            self._start(claim.revision, found.get(self.reads[0]), history)
+            self._start(claim.revision, found)
         elif not all_hold([registration_check], found):
             if self._lease is state.session.lease:
                 state.session.lose_lease("the lease expired or was revoked")
@@ -115,13 +117,15 @@ class Claim(Step):
             state.busy -= 1
             state.job.isolation.release(self._due.entry.crashes)
 
-    def _start(self, token: int, timer: Item | None, history: Item | None) -> None:
+    def _start(self, token: int, found: Mapping[str, Item | None]) -> None:
         """Start the job for a claim that was won.  The job's result goes to a release step."""
         state = self._state
         info = self._info
         lease = self._lease
         self._is_won = True
         state.selection.queue.forget(self._due)
+        timer = found.get(self.reads[0])
+        history = found.get(state.keys.history + self.name)
         release = OwnRelease(state, self._due, info, token, timer, history)
         record = release.record
         if (
@@ -133,6 +137,9 @@ class Claim(Step):
             # The index entry was stale; the release corrects it without running the job.
             release.queue()
             return
+        if self._is_withdrawn(record, found):
+            release.queue_deletion()
+            return
         try:
             begun = record.begin(info.started)
             due = begun.timetable.as_datetime(begun.due)
@@ -143,14 +150,15 @@ class Claim(Step):
         run: TimerRun = TimerRun(
             state.context, lease, self._key, state.name, begun.run_id, due, begun.attempts, token
         )
-        run.timer = self.name
         run.data = data
         run._data_type = state.data_type
-        run.concurrency_key = info.concurrency_key
+        self._describe(run, begun)
         progress = Progress(
             begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes, begun.disconnects
         )
-        execution = Execution(state.job, run, lease, progress, partial(release.queue_result, begun))
+        execution = Execution(
+            state.job, run, lease, progress, partial(self._on_result, release, begun)
+        )
         execution.trace(begun.timetable, begun.trace)
         execution.in_thread = state.in_thread
         release.execution = execution
@@ -160,6 +168,18 @@ class Claim(Step):
         else:
             self._unused_grant = None
         execution.start(partial(_mark_claim, state, self.name, info, token, lease))
+
+    # -- the steps in which a call of ``on_give_up`` differs from a timer ------------------------
+
+    def _is_withdrawn(self, record: Record, found: Mapping[str, Item | None]) -> bool:
+        return False
+
+    def _describe(self, run: TimerRun, begun: Record) -> None:
+        run.timer = self.name
+        run.concurrency_key = self._info.concurrency_key
+
+    def _on_result(self, release: OwnRelease, begun: Record, result: Result) -> None:
+        release.queue_result(begun, result)
 
 
 async def _mark_claim(

@@ -20,6 +20,7 @@ from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
+from uring.core.recipes.give_up_calls import add_call
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of
 from uring.core.recipes.timer_endings import Ending, apparent_ending
 from uring.core.recipes.timer_history import Event, add_event
@@ -93,6 +94,8 @@ class Release(Step):
             if self._states_ending:
                 changes[keys.ending + name] = self._ending
             changes |= keys.release(name, self.record, new)
+            if state.has_callback:
+                changes |= self._give_up_call()
             if state.keep and self._ended is not None and self._has_space:
                 state.has_added_history = True
                 self.conditions.append(_is_unchanged(keys.history + name, self._history))
@@ -120,6 +123,18 @@ class Release(Step):
         if result and result.error is not None and not result.is_interrupted:
             return replace(old, error=result.error, traceback=result.traceback)
         return old
+
+    def _give_up_call(self) -> dict[str, str | None]:
+        """Return the changes that store a call of ``on_give_up``, if this step gives the run up."""
+        if self._ended is None or self.record is None or self.record.id != self._info.id:
+            return {}
+        begun, result = self._ended
+        if result.error is None or result.is_interrupted or result.retry_in is not None:
+            return {}
+        state = self._state
+        call_id = state.context.runtime.random_bytes(12).hex()
+        now = state.session.clock.now_ms()
+        return add_call(state.name, self.name, call_id, begun, result.error, now)
 
     def _hides_ending(self, new: Record | None) -> bool:
         """Return whether the attempt's outcome must be stored explicitly, in an ``ending/`` key.
@@ -208,6 +223,10 @@ class OwnRelease(Release):
         self._state.log_error(self.name, f"cannot run: {error}")
         later = self._state.session.clock.now_ms() + RETRY_MS
         self._change = partial(replace, start=later, error=describe_error(error), traceback=None)
+        self.queue()
+
+    def queue_deletion(self) -> None:
+        self._change = lambda _: None
         self.queue()
 
     def queue(self) -> None:

@@ -36,6 +36,8 @@ class WorkerState:
     unusable: UnusableTimers
     keep: int | None = None
     """How many milliseconds timer history is kept, or None until the set's options are read."""
+    has_callback: bool = False
+    """Whether giving a run up stores a call of ``on_give_up``."""
     has_added_history: bool = False
     """Whether the history has grown since its size was last checked."""
     busy: int = 0

@@ -21,7 +21,7 @@ from uring.client.data_types import DataType
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.backoff import Backoff, check_delay
 from uring.client.jobs.job import Job
-from uring.client.jobs.lifecycle import Service, Waiter
+from uring.client.jobs.lifecycle import Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import TimerRun
@@ -37,6 +37,7 @@ from uring.client.jobs.timers.changes import (
     name_unconfirmed,
 )
 from uring.client.jobs.timers.filters import KeyFilter, make_filter
+from uring.client.jobs.timers.give_up import GiveUpCalls, check_callback
 from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
@@ -49,18 +50,17 @@ from uring.client.jobs.timers.records import (
     check_replace,
     make_record,
 )
+from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.store import ClientStore
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.jobs.tracing import current_trace
-from uring.client.key_calls import KeyCalls
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.transactions import delete_op
 from uring.client.values import Data
-from uring.core.recipes.keyed_timers import PERIOD_MS
 from uring.core.recipes.timer_cancellation import Cancellation
 from uring.core.recipes.timer_filters import NoKey, TimerFilter, TimerSearch, TimerState
 from uring.core.recipes.timer_store import SCANNED_MAX
-from uring.core.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
+from uring.core.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Record
 from uring.errors import UringError
 
 if TYPE_CHECKING:
@@ -71,7 +71,7 @@ T = TypeVar("T")
 MaybeAwaitable: TypeAlias = T | Awaitable[T]
 
 
-class Timers(Service, Generic[Data]):
+class Timers(TimerService, Generic[Data]):
     """A named set of timers, returned by :meth:`uring.client.Client.timers`.
 
     Any process can :meth:`set` or :meth:`cancel` a timer.  When a timer is due, its job runs in one
@@ -86,15 +86,10 @@ class Timers(Service, Generic[Data]):
         keep: float | timedelta | None,
         data_type: Any = None,
     ) -> None:
-        super().__init__(context)
         if "/" in check_name("the name of a set of timers", name, SET_NAME_BYTES_MAX):
             raise InvalidValue(f"the name of a set of timers cannot contain a slash: {name!r}")
-        self.name = name
-        self._keys = Keys(name)
-        self._ttl = check_ttl(ttl)
+        super().__init__(context, name, check_ttl(ttl), DataType(data_type))
         self._keep = None if keep is None else math.ceil(check_delay("keep", keep) * 1000)
-        self._data_type = DataType(data_type)
-        self._worker: TimerWorker | None = None
 
     # -- from any process ------------------------------------------------------------------------
 
@@ -339,6 +334,8 @@ class Timers(Service, Generic[Data]):
         backoff: Backoff = None,
         per_key: int | None = None,
         rate_limit: RateLimit | Callable[[Any], MaybeAwaitable[RateLimit | None]] | None = None,
+        on_give_up: Callable[[TimerRun[Data], str], Awaitable[Any]] | None = None,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> None:
         """Call ``job(run)`` for each due timer that this process claims.
 
@@ -361,10 +358,16 @@ class Timers(Service, Generic[Data]):
         :param rate_limit: A :class:`RateLimit` that must grant a call before each attempt.  You can
             also pass a function that takes the timer's ``concurrency_key``, which may be None, and
             returns a rate limit or None.  It is called again every few seconds while timers wait.
+        :param on_give_up: Called as ``on_give_up(run, error)`` when a run is given up, for any
+            reason.  It is called at least once, in some worker, and is retried until it succeeds.
+        :param shutdown_timeout: How many seconds after SIGTERM or :meth:`stop` the running jobs are
+            interrupted, and handed over to other processes.  By default, they can always finish.
         """
-        options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
+        options = Options.check(
+            retries, max_attempts, time_limit, on_stuck, backoff, shutdown_timeout
+        )
         limits = Limits.check(self._runtime, concurrency, per_key, rate_limit)
-        await self._run(partial(self._begin, job, limits, options))
+        await self._run(partial(self._begin, job, on_give_up, limits, options))
 
     def start(
         self,
@@ -378,14 +381,18 @@ class Timers(Service, Generic[Data]):
         backoff: Backoff = None,
         per_key: int | None = None,
         rate_limit: RateLimit | Callable[[Any], MaybeAwaitable[RateLimit | None]] | None = None,
+        on_give_up: Callable[[TimerRun[Data], str], Awaitable[Any]] | None = None,
+        shutdown_timeout: float | timedelta | None = None,
     ) -> None:
         """Like :meth:`run`, but return immediately and run the timers in the background.
 
         The timers run until you call :meth:`stop` or close the client.
         """
-        options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
+        options = Options.check(
+            retries, max_attempts, time_limit, on_stuck, backoff, shutdown_timeout
+        )
         limits = Limits.check(self._runtime, concurrency, per_key, rate_limit)
-        self._begin(job, limits, options, None)
+        self._begin(job, on_give_up, limits, options, None)
 
     def local_run(
         self,
@@ -428,6 +435,7 @@ class Timers(Service, Generic[Data]):
     def _begin(
         self,
         function: Callable[[Any], Any],
+        callback: Callable[..., Any] | None,
         limits: Limits,
         options: Options,
         waiter: Waiter | None,
@@ -438,31 +446,27 @@ class Timers(Service, Generic[Data]):
             )
             return self._worker.serve(self._keep)
 
+        if callback is not None:
+            check_callback(self._context, callback)
         self._start(function, options, serve, waiter)
+        if callback is not None:
+            self._add_callback(callback)
+
+    def _add_callback(self, callback: Callable[..., Any]) -> None:
+        """Make the running worker store calls of ``on_give_up``, and start their own worker."""
+        worker = self._worker
+        if worker is None or self._drain is None or self._companion or not self._is_running:
+            return
+        worker.store_give_up_calls()
+        calls = GiveUpCalls(self._context, self.name, self._ttl, self._data_type)
+        self._companion = calls
+        if self._is_stopping:
+            calls.stop()
+        calls.begin(callback, worker.concurrency, self._drain.timeout, self._waiter)
 
     @property
     def _title(self) -> str:
         return f"the timers {self.name!r}"
-
-    async def _is_idle(self, calls: KeyCalls) -> bool:
-        keys = self._keys
-        now = now_ms(self._context)
-        index = await calls.page(keys.due, None, 1)
-        running = await calls.page(keys.run, None, 1, index.revision)
-        if await calls.get(keys.paused) is not None:
-            return not running.items
-        if running.items or any(each.key < keys.due_before(now + 1) for each in index.items):
-            return False
-        async for item in calls.keys(keys.keyed.by_time, revision=index.revision):
-            if item.key > keys.keyed.period_of(now + PERIOD_MS):
-                break
-            if keys.keyed.parse_entry(item.key).time <= now:
-                return False
-        return True
-
-    def _wake(self) -> None:
-        if self._worker is not None:
-            self._worker.wake()
 
 
 def prepare_change(

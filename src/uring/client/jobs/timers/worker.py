@@ -57,13 +57,21 @@ class TimerWorker(JobSession):
     """
 
     def __init__(
-        self, context: Context, name: str, ttl: float, job: Job, limits: Limits, data_type: DataType
+        self,
+        context: Context,
+        name: str,
+        ttl: float,
+        job: Job,
+        limits: Limits,
+        data_type: DataType,
+        claim_class: type[Claim] = Claim,
     ) -> None:
         keys = Keys(name)
         super().__init__(context, keys.worker, ttl, job.options.silent_for)
         self._layout = keys
         self._job = job
         self._limits = limits
+        self._claim_class = claim_class
         self._process = process_name()
         self._numbers = count(1)
         self._exchange = Exchange(self, self._note_news)
@@ -98,6 +106,13 @@ class TimerWorker(JobSession):
         self._has_news = False
         self._news = Condition(self.runtime)
         self._stopped = Condition(self.runtime)
+
+    @property
+    def concurrency(self) -> int:
+        return self._limits.concurrency
+
+    def store_give_up_calls(self) -> None:
+        self._shared.has_callback = True
 
     async def serve(self, keep: int | None) -> None:
         """Claim and run due timers until this worker is asked to stop."""
@@ -191,7 +206,7 @@ class TimerWorker(JobSession):
                 concurrency_key=due.concurrency_key,
                 slot=due.slot,
             )
-            claims.append(Claim(self._shared, choice, info, lease))
+            claims.append(self._claim_class(self._shared, choice, info, lease))
             self._exchange.add(claims[-1])
         return claims
 

@@ -28,6 +28,18 @@ class Command(BaseCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument(
+            "--only",
+            action="append",
+            metavar="NAME",
+            help="Run only this schedule, timer set or item set. You can repeat the option.",
+        )
+        parser.add_argument(
+            "--shutdown-timeout",
+            type=float,
+            metavar="SECONDS",
+            help="Interrupt the running jobs this long after SIGTERM (default: let them finish).",
+        )
+        parser.add_argument(
             "--health-file",
             type=Path,
             help="Touch this file every second while the worker is healthy; else delete it.",
@@ -53,13 +65,21 @@ class Command(BaseCommand):
                 self.stdout.write(f"Running {job.title}")
                 self.stdout.flush()
 
-        worker = Worker(project, announce)
+        try:
+            worker = Worker(project, options["shutdown_timeout"], announce)
+            only = worker.check_names(options["only"])
+        except ValueError as error:
+            raise CommandError(error) from None
         port = worker.health_port(options["health_host"], options["health_port"])
         file = worker.health_file(options["health_file"])
         try:
             add_job_hooks()
             with project.client:
-                worker.run(_probe("use --health-port", port), _probe("write --health-file", file))
+                worker.run(
+                    _probe("use --health-port", port),
+                    _probe("write --health-file", file),
+                    only=only,
+                )
         except ImproperlyConfigured as error:
             raise CommandError(error) from None
         except UringError as error:

@@ -1,0 +1,118 @@
+"""Calls a timer set's ``on_give_up`` callback.  See ``core/recipes/give_up_calls.py``."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from uring.client.data_types import DataType
+from uring.client.errors import InvalidType
+from uring.client.jobs.job import Job
+from uring.client.jobs.lifecycle import Waiter
+from uring.client.jobs.results import Result
+from uring.client.jobs.retry_options import Options
+from uring.client.jobs.run import GiveUpCall, TimerRun
+from uring.client.jobs.timers.claim import Claim
+from uring.client.jobs.timers.limits import Limits
+from uring.client.jobs.timers.release import OwnRelease
+from uring.client.jobs.timers.service import TimerService
+from uring.client.jobs.timers.worker import TimerWorker
+from uring.client.results import Item
+from uring.client.wrappers import core_of
+from uring.core.recipes.give_up_calls import calls_name, is_withdrawn, timer_of
+from uring.core.recipes.timers import Keys, Record
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+def check_callback(context: Context, callback: Callable[..., Any]) -> None:
+    context.runtime.check_work(callback)
+    if inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
+        raise InvalidType(f"{callback!r} cannot be on_give_up, because it contains `yield`")
+    try:
+        inspect.signature(callback).bind("run", "error")
+    except TypeError:
+        raise InvalidType("on_give_up is called with two arguments: run and error") from None
+
+
+class GiveUpCalls(TimerService):
+    """The worker for the calls of one set, which starts and stops with the set's own worker."""
+
+    def __init__(self, context: Context, set_name: str, ttl: float, data_type: DataType) -> None:
+        super().__init__(context, calls_name(set_name), ttl, data_type)
+        self._set_name = set_name
+
+    @property
+    def _title(self) -> str:
+        return f"the on_give_up callback of the timers {self._set_name!r}"
+
+    def begin(
+        self,
+        callback: Callable[..., Any],
+        concurrency: int,
+        shutdown_timeout: float | None,
+        waiter: Waiter | None,
+    ) -> None:
+        def serve(job: Job) -> Awaitable[None]:
+            limits = Limits.check(self._runtime, concurrency, None, None)
+            self._worker = TimerWorker(
+                self._context, self.name, self._ttl, job, limits, self._data_type, _CallClaim
+            )
+            return self._worker.serve(None)
+
+        # The job's limits do not apply, because the callback must be called in the end.
+        options = Options.check(sys.maxsize, None, None, None, shutdown_timeout=shutdown_timeout)
+        self._start(partial(_call, callback), options, serve, waiter)
+
+
+def _call(callback: Callable[..., Any], run: Any) -> Any:
+    return callback(run, core_of(run)._give_up_call.error)
+
+
+class _CallClaim(Claim):
+    @property
+    def _set_name(self) -> str:
+        return timer_of(self._state.name)
+
+    @property
+    def _timer_key(self) -> str:
+        return Keys(self._set_name).timer + timer_of(self.name)
+
+    def _keys_to_read(self) -> tuple[str, ...]:
+        return *super()._keys_to_read(), self._timer_key
+
+    def _is_withdrawn(self, record: Record, found: Mapping[str, Item | None]) -> bool:
+        timer = found.get(self._timer_key)
+        # A timer that a later release has written is unreadable here, which proves nothing.
+        is_unreadable = timer is not None and Record.of(timer) is None
+        return record.given_up is None or (
+            not is_unreadable and is_withdrawn(record, Record.of(timer))
+        )
+
+    def _describe(self, run: TimerRun, begun: Record) -> None:
+        """Present the given-up run to the callback."""
+        given_up = begun.given_up
+        assert given_up is not None
+        key = self._state.keys.timer + self.name
+        run._give_up_call = GiveUpCall(key, begun.run_id, given_up.error)
+        run.name = self._set_name
+        run.timer = timer_of(self.name)
+        run.id = given_up.run_id
+        run.due = begun.timetable.for_display(given_up.due)
+        run.attempt = given_up.attempts
+        run.concurrency_key = given_up.concurrency_key
+
+    def _on_result(self, release: OwnRelease, begun: Record, result: Result) -> None:
+        if result.outcome != "failed":
+            release.queue_result(begun, result)
+        elif result.retry_in is None:  # the callback has raised GiveUp
+            release.queue_deletion()
+        else:
+            self._state.job.stalls.note_failure(
+                f"for the timer {timer_of(self.name)!r}: {result.error}", result.retry_in / 1000
+            )
+            release.queue_result(begun, result)
