@@ -80,6 +80,17 @@ def deliver(run):
     print("begun", run.timer, flush=True)
     time.sleep(run.data)
 """
+READ_THEN_WRITE = f"""
+import time
+from django.db import transaction
+from {PROJECT}.jobs import reminders
+from {PROJECT}.models import Effect
+for number in range(60):
+    with transaction.atomic():
+        Effect.objects.count()
+        time.sleep(0.03)
+        reminders.set(str(number), after=3600)
+"""
 HOOK = """
 from contextlib import contextmanager
 @contextmanager
@@ -222,6 +233,14 @@ class WorkerTests(ProjectTestCase):
         self.assertIn("shutdown_timeout", self.finish(worker))
         self.assertEqual(self.effects(), [("wrong ValueError: sleep length must be non-negative",)])
         self.assertFalse(hooks.get("long").failed)
+
+    def test_counting_changes_does_not_lock_a_script_out_of_sqlite(self):
+        node = self.enterContext(fresh_node())
+        self.settings["URING"] = {"ENDPOINTS": node.endpoint}
+        self.manage("migrate", "--run-syncdb")
+        self.manage("shell", "-c", READ_THEN_WRITE)
+        client = self.enterContext(Client(node.endpoint))
+        self.assertEqual(len(list(client.keys("timers/reminders/counter/"))), 1)
 
     def test_sigterm_waits_for_job(self):
         worker = self.start_job(1)

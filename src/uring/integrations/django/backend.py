@@ -196,6 +196,13 @@ class DjangoBackend(Backend):
         is_in_memory = connection.vendor == "sqlite" and connection.is_in_memory_db()
         return not is_in_memory and self.using in outbox_databases(self.using)
 
+    @property
+    def allows_background_writes(self) -> bool:
+        # Otherwise, a transaction that has read does not wait for SQLite's write lock.
+        connection = connections[self.using]
+        mode = str(connection.settings_dict["OPTIONS"].get("transaction_mode")).upper()
+        return connection.vendor != "sqlite" or mode in ("IMMEDIATE", "EXCLUSIVE")
+
     @contextmanager
     def connect(self) -> Iterator[Connection]:
         with delaying_forks():

@@ -170,6 +170,11 @@ class Backend(ABC):
         """Whether the database outlives this process, and can be used in the background."""
         return False
 
+    @property
+    def allows_background_writes(self) -> bool:
+        """False if a write at a random moment could make the program's own transaction fail."""
+        return True
+
     @abstractmethod
     def connect(self) -> AbstractContextManager[Connection]:
         """Return a context manager that yields a connection, and commits its changes on exit."""

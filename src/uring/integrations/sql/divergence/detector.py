@@ -46,18 +46,18 @@ def is_enabled(backend: Backend) -> bool:
 
 
 def note_activity(backend: Backend, names: Iterable[str]) -> None:
-    """Have the pairs of these sets advanced soon.  Call this after the change.  It never waits."""
+    """Have the pairs of these sets advanced soon.  Call this after the change."""
     if isinstance(backend, ItemBackend):
         backend = backend.inner
     detector = backend.context.state.shared(Detector).get(backend)
     if detector is None and not is_enabled(backend):
         return
-    if new := {name for name in names if detector is None or name not in detector.active}:
+    if new := {name for name in names if detector is None or not detector.has_noted(name)}:
         backend.wait(_note(backend, new))
 
 
 async def _note(backend: Backend, names: Collection[str]) -> None:
-    (await Detector.of(backend)).note(names)
+    await (await Detector.of(backend)).note(names)
 
 
 class Detector:
@@ -87,6 +87,9 @@ class Detector:
         """The sets that have had activity here, or for which this worker has seen to a pair."""
         self._serving: Task[None] | None = None
         self._checked_at = -math.inf
+        self._steps_with_caller = not backend.allows_background_writes
+        """Whether steps are taken only while the caller of ``note`` waits, and at the end."""
+        self._stepped_at = -math.inf
         self._failures = 0
         self._is_check_wanted = False
         self._is_used = False
@@ -102,10 +105,20 @@ class Detector:
         detectors = backend.context.state.shared(cls)
         return detectors.get(backend) or detectors.setdefault(backend, cls(backend))
 
-    def note(self, names: Collection[str]) -> None:
+    def has_noted(self, name: str) -> bool:
+        return name in self.active and not self._steps_with_caller
+
+    async def note(self, names: Collection[str]) -> None:
         self.active.update(names)
         self._is_used = True
-        self._wake()
+        if not self._steps_with_caller:
+            self._wake()
+        elif self._runtime.seconds() >= self._stepped_at + PAUSE_SECONDS:
+            self._stepped_at = math.inf
+            try:
+                await self._in_background(self._work_once)
+            finally:
+                self._stepped_at = self._runtime.seconds()
 
     async def start(self, declared: Sets, *, is_used: bool = True) -> None:
         """Check the ``declared`` sets until :meth:`stop` is called, or the client is closed.
@@ -115,6 +128,7 @@ class Detector:
         self._declared = declared
         self._is_used |= is_used
         self._is_permanent = True
+        self._steps_with_caller = False  # a worker writes at any time anyway
         self._is_check_wanted = True
         self._wake()
 
@@ -147,6 +161,8 @@ class Detector:
         """Take the steps for the last activity, unless that takes long, and stop."""
         self._is_stopping = True
         self._changed.notify()
+        if self._has_work:
+            self._wake()
         atexit.unregister(self._stop_at_exit)
         if self._state.shared(Detector).get(self._backend) is self:
             del self._state.shared(Detector)[self._backend]
@@ -212,6 +228,10 @@ class Detector:
             except self._runtime.Cancelled:
                 self._finish_with_loop()
                 raise
+
+    def _work_once(self) -> None:
+        with self._backend.leaving_no_connection():
+            self._try_round()
 
     def _finish_with_loop(self) -> None:
         """Take the last steps of a script whose ``asyncio.run`` ends with the client still open."""
