@@ -158,6 +158,7 @@ class RecoveryWorkload(AtomicWorkload):
 
     def intervene(self):
         self.rewind.run(self._rewound)
+        self.model.read_cluster()
         self.alarms.measure_loss()
         if self._is_repaired_early:
             self._begin_repair()

@@ -45,6 +45,11 @@ class RepairModel:
         self._surviving.clear()
         self._newest.clear()
 
+    def read_cluster(self):
+        """Note the timers of a restored cluster, which no change has brought there."""
+        records = {name: self._stored(name) for name in self._names}
+        self._seen = {name: (it["id"], it["data"]) for name, it in records.items() if it}
+
     def changed(self, values):
         for name in self._names:
             is_changed = f"{PREFIX}timer/{name}" in values or f"{PREFIX}run/{name}" in values
