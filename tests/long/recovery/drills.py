@@ -100,7 +100,8 @@ def drill(loss, site, *, restarts=False):
 
 def race(site):
     """Transactions change the timers that a repair is recreating from stale results."""
-    site.start_application(web="busy_web")
+    site.start_application()
+    site.webs += [site.start_role(f"busy-web-{number}", "busy_web") for number in range(3)]
     site.client.timers(TIMERS).cancel_many()
     site.postgres.rows("UPDATE timers SET token = 'lost', due = now() + interval '1 day'")
     before = site.postgres.count("transactions")

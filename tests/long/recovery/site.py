@@ -50,11 +50,11 @@ class Site(Deployment):
     def start_role(self, name, role, **variables):
         return self.start(name, self._command(role), env=os.environ | variables)
 
-    def start_application(self, name="", web="web", **variables):
+    def start_application(self, name="", **variables):
         """Start a worker and a web process, and wait until they are at work."""
         worker = self.start_role(f"{name}worker", "worker", **variables)
         self.workers.append(worker)
-        self.webs.append(self.start_role(f"{name}web", web, **variables))
+        self.webs.append(self.start_role(f"{name}web", "web", **variables))
         wait_until(lambda: "notices:" in worker.output, "the worker's start")
         self.wait_for_load()
 
