@@ -122,6 +122,8 @@ class DeliveryTests(GiveUpTestCase):
         self.set("a", after=0)
         [problem] = self.problems_after(10, process)
         self.assertIn("'a': OSError: no mail", problem)
+        [notice] = process.client.health().notices
+        self.assertRegex(notice, "^the on_give_up callback of the timers 'set' is failing")
         self.assertEqual([round(each.at) for each in self.calls], [0, 1, 3, 7])
         self.done(self.timers.cancel("a"))  # the call has begun, so it stays
         self.in_callback = lambda process: None

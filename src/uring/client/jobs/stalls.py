@@ -48,6 +48,7 @@ class Stalls:
             context, subject, grace=3 * FIRST_PAUSE_SECONDS, kind="database"
         )
         self._looping = LapsingProblem(context, subject, fails_health=False)
+        self._failing = LapsingProblem(context, title, fails_health=False)
         self._pause: Cancellable | None = None
         self._pause_seconds = 0.0
         self._runs = runs
@@ -60,6 +61,7 @@ class Stalls:
     def close(self) -> None:
         self._blocked.resolve()
         self._looping.resolve()
+        self._failing.resolve()
         if self._watchdog is not None:
             self._watchdog.cancel()
             self._watchdog = None
@@ -126,7 +128,7 @@ class Stalls:
 
     def note_failure(self, text: str, seconds: float) -> None:
         """Report a notice about a call that is retried without limit, next in ``seconds``."""
-        self._looping.report(f"is failing {text}", seconds)
+        self._failing.report(f"is failing {text}", seconds)
 
     def note_restart(self, run: Run, restarts: int, seconds: float, reason: str) -> None:
         """Report a notice if ``run`` has restarted too often.
