@@ -6,13 +6,14 @@ import json
 import msgspec
 
 from tests.client.jobs.test_schedules import SchedulesTestCase
-from tests.support.job_keys import crashing_schedule, timer_keys
+from tests.support.job_keys import call_keys, crashing_schedule, given_up_keys, timer_keys
 from tests.support.memory_cluster import MemoryCluster
 from uring.cli.commands.export import Export
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
+from uring.core.recipes.give_up_calls import calls_keys, is_withdrawn
 from uring.core.recipes.keyed_timers import SlotInfo
-from uring.core.recipes.timers import ClaimInfo
+from uring.core.recipes.timers import ClaimInfo, Record
 
 
 class ScheduleTransferTests(SchedulesTestCase):
@@ -85,6 +86,23 @@ class ScheduleTransferTests(SchedulesTestCase):
         foreign = {"timers/mine/due/x": "text", "timers/mine/timer/x": "{}"}
         self.assertEqual(self.import_keys(exported | foreign).stored, len(whole | foreign))
         self.assertEqual(self.stored(), whole | foreign)
+
+    def test_calls_get_their_indexes_and_are_stored_after_their_timers(self):
+        whole = {}
+        for number in range(40):
+            whole |= given_up_keys("mail", str(number), 5)
+        self.import_keys({key: whole[key] for key in sorted(whole) if "/timer/" in key})
+        self.assertEqual(self.stored(), whole)
+        call = self.done(self.client.look("timers/mail/give_up/timer/0/call"))
+        timer = self.done(self.client.look("timers/mail/timer/9"))
+        self.assertGreater(call.revision, timer.revision)
+
+    def test_running_call_of_a_cancelled_timer_is_not_withdrawn(self):
+        self.import_keys(call_keys("mail", "a", 5, ClaimInfo("id", 1, "host 1", 0)))
+        keys = calls_keys("mail")
+        call = Record.decode(self.stored()[keys.timer + "a/call"])
+        self.assertFalse(is_withdrawn(call, None))
+        self.assertIn(keys.due_key("a/call", call.start), self.stored())
 
     def test_keyed_timers_get_their_indexes_and_no_slots(self):
         whole = {}

@@ -172,6 +172,15 @@ class ReserveTests(NodeTestCase):
             refused = [each for each in commands if space.refusal(each, leader=2)]
             self.assertEqual(refused, list(commands[:expected]))
 
+    def test_calls_of_on_give_up_are_admitted_like_results(self) -> None:
+        space = self.watched().node.space
+        names = "timer/b/1", "due/1/b/1", "failed/b/1", "run/b/1", "worker/1"
+        commands = [put(f"timers/a/give_up/{name}", "") for name in names]
+        for used, expected in (0.7, 0), (0.9, 3), (1.0, 5):
+            space.reported(2, True, used)
+            refused = [each for each in commands if space.refusal(each, leader=2)]
+            self.assertEqual(refused, commands[:expected])
+
     def test_no_headroom_applies_below_the_reserve(self) -> None:
         harness = self.over_quota()
         self.free = RESERVE - 1

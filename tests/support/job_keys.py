@@ -3,9 +3,10 @@
 import time
 
 from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.give_up_calls import calls_name
 from uring.core.recipes.schedules.keys import CRASHES, STATE
 from uring.core.recipes.schedules.state import Attempt, Crashes, State, encode
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import GivenUp, Keys, Record
 
 EVERY_SECOND = Timetable(None, 1000, "UTC")
 
@@ -31,3 +32,17 @@ def timer_keys(set_name, name, due, claim=None, every=None, **fields):
     record = Record("id", due_ms, due_ms, Timetable(None, every, "UTC"), **fields)
     changes = keys.changes(name, None, record, is_running=claim is not None)
     return changes | ({keys.run + name: claim.encode()} if claim else {})
+
+
+def given_up_keys(set_name, name, ago, claim=None, **fields):
+    """Return a given-up timer, and its call of ``on_give_up``, which has the ``fields``."""
+    timer = timer_keys(set_name, name, -ago, error="OSError", failed=True, attempts=1)
+    due = Record.decode(timer[Keys(set_name).timer + name]).due
+    return timer | call_keys(set_name, name, ago, claim, due, **fields)
+
+
+def call_keys(set_name, name, ago, claim=None, run_due=0, call_id="call", **fields):
+    """Return a call of ``on_give_up`` for the timer's run that was due at ``run_due``."""
+    run = GivenUp("id", run_due, 1, "OSError")
+    call = f"{name}/{call_id}"
+    return timer_keys(calls_name(set_name), call, -ago, claim, given_up=run, **fields)

@@ -10,7 +10,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.import_export.bulk_leases import BulkLeases
 from uring.cli.import_export.file_format import KeyRecord
-from uring.cli.import_export.timer_importer import TimerImport, is_pause
+from uring.cli.import_export.timer_importer import DeferredCalls, TimerImport, is_pause
 from uring.client import Item, compare, get_op, put_op
 from uring.client.internal import BaseClient, key_bytes, key_to_json
 from uring.core.keyspace.limits import TXN_OPERATIONS_MAX
@@ -48,6 +48,7 @@ class Import:
     kept_timers: int = field(default=0, init=False)
     """The number of timers that were skipped because they already exist in the cluster."""
     _timers: TimerImport = field(factory=TimerImport, init=False)
+    _calls: DeferredCalls = field(factory=DeferredCalls, init=False)
     _group: dict[str, KeyRecord] = field(factory=dict, init=False)
     _size: int = field(default=0, init=False)
     _sending: Sequence[KeyRecord] = field(default=(), init=False)
@@ -77,6 +78,7 @@ class Import:
                 await self._send_group()
                 raise self._stop(exit_codes.BAD_USE, problem) from None
             await self._send_group()
+            await self._send_calls()
         except UringError as error:
             place = self._sending[0].place if self._sending else (0, 0)
             cause = InputError(self._name, str(error), *place)
@@ -96,6 +98,8 @@ class Import:
             self._count(self._includes_running and await self._store_running(record))
         elif record.key.startswith((CRASHES, divergence.ALARMS)):
             pass  # Skip crash records and alarms, which describe the exported cluster.
+        elif self._calls.take(record):
+            pass
         elif self._timers.take(record):
             if self._timers.is_full:
                 await self._send_timers()
@@ -167,6 +171,13 @@ class Import:
         keys, kept = await self._timers.store(self._client)
         self._count(True, keys)
         self.kept_timers += kept
+
+    async def _send_calls(self) -> None:
+        for record in self._calls.records():
+            self._timers.take(record)
+            if self._timers.is_full:
+                await self._send_timers()
+        await self._send_timers()
 
     async def _send_group(self) -> None:
         await self._send_timers()

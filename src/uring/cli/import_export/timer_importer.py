@@ -8,13 +8,15 @@ would never run.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from uring.cli.import_export.file_format import KeyRecord
 from uring.client import compare, get_op, put_op
 from uring.client.internal import BaseClient, key_to_json
 from uring.core.recipes import timers
+from uring.core.recipes.give_up_calls import ANY_SET, FOLDER
 from uring.core.recipes.keyed_timers import SlotInfo
 from uring.core.recipes.stored_json import Stored
 from uring.core.recipes.timer_store import OPERATIONS_MAX
@@ -36,12 +38,54 @@ _INDEXES: dict[str, type[Stored]] = {
     "keyed-by-time": timers.Entry,
     "keyed/slot": SlotInfo,
 }
-_KEY = re.compile(rf"(?s){timers.PREFIX}([^/]+)/(timer|{'|'.join(_INDEXES)})/(.+)")
+_KEY = re.compile(rf"(?s){timers.PREFIX}({ANY_SET})/(timer|{'|'.join(_INDEXES)})/(.+)")
+_CALL_KEY = re.compile(rf"(?s){timers.PREFIX}([^/]+)/{FOLDER}/(timer|run)/(.+)")
 _PAUSE_KEY = re.compile(rf"{timers.PREFIX}[^/]+/paused")
 
 
 def is_pause(record: KeyRecord) -> bool:
     return _PAUSE_KEY.fullmatch(record.key) is not None
+
+
+@define
+class DeferredCalls:
+    """Holds back the calls of ``on_give_up`` until all timers are stored.
+
+    In a file, calls precede their timers.  A worker withdraws a call whose timer is missing.
+    """
+
+    _calls: dict[tuple[str, str], tuple[KeyRecord, timers.Record]] = field(factory=dict, init=False)
+    _claimed: set[tuple[str, str]] = field(factory=set, init=False)
+
+    def take(self, record: KeyRecord) -> bool:
+        """Collect ``record`` if it is a call or a call's claim, and return whether it is."""
+        if (found := _match(_CALL_KEY, record)) is None:
+            return False
+        set_name, kind, name = found.groups()
+        if kind == "run" and timers.ClaimInfo.decode(record.value) is not None:
+            self._claimed.add((set_name, name))
+            return True
+        call = timers.Record.decode(record.value)
+        if kind == "timer" and call is not None and not call.is_recurring:
+            self._calls[set_name, name] = record, call
+            return True
+        return False
+
+    def records(self) -> Iterator[KeyRecord]:
+        for name, (record, call) in self._calls.items():
+            if name in self._claimed:
+                # Claims are not imported, so the call itself must show that it has begun.
+                yield evolve(record, value=call.begin(call.start).interrupt().encode())
+            else:
+                yield record
+
+
+def _match(pattern: re.Pattern[str], record: KeyRecord) -> re.Match[str] | None:
+    """Match the record's key, unless it has a lease or is not UTF-8, unlike any timer's key."""
+    found = pattern.fullmatch(record.key)
+    if found is None or record.ttl is not None or not isinstance(key_to_json(record.key), str):
+        return None
+    return found
 
 
 @define
@@ -62,8 +106,7 @@ class TimerImport:
 
         Return True in both cases.  Return False for any other record, which the caller must store.
         """
-        found = _KEY.fullmatch(record.key)
-        if found is None or record.ttl is not None or not isinstance(key_to_json(record.key), str):
+        if (found := _match(_KEY, record)) is None:
             return False
         set_name, kind, name = found.groups()
         if kind in _INDEXES:

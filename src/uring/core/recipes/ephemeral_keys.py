@@ -11,11 +11,12 @@ from __future__ import annotations
 import re
 
 from uring.core.recipes import problems, timers
+from uring.core.recipes.give_up_calls import ANY_SET
 from uring.core.recipes.locks import GROUPS_PREFIX, is_lock_key
 from uring.core.recipes.partitions import kind_of
 from uring.core.recipes.schedules.keys import LIVE, RUN
 
-_TIMER_WORKER = re.compile(timers.PREFIX.encode() + rb"([^/]+)/(worker|full)/[^/]+")
+_TIMER_WORKER = re.compile(f"{timers.PREFIX}({ANY_SET})/(worker|full)/[^/]+".encode())
 
 
 def is_running(key: bytes, lease: int) -> bool:

@@ -16,6 +16,8 @@ from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timers import GivenUp, Keys, Record
 
 FOLDER = "give_up"
+ANY_SET = f"[^/]+(?:/{FOLDER})?"
+"""A regular expression for the name of a timer set, or of its nested set."""
 
 
 def calls_name(set_name: str) -> str:
