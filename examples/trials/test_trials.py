@@ -87,6 +87,12 @@ def test_tenants_get_their_own_invitations(web: TestClient, uring_node: UringNod
     assert web.get("/tenants/zeta").json()["messages"] == ["You have invited ada@example.org"]
 
 
+def test_tenant_is_told_about_a_failed_invitation(web: TestClient, uring_node: UringNode) -> None:
+    web.post("/tenants/acme/invitations", json={"addresses": ["ada@nowhere"]})
+    uring_node.advance(seconds=1)
+    assert web.get("/tenants/acme").json()["messages"] == ["We could not invite ada@nowhere"]
+
+
 def test_reconcile_restores_unfinished_work(web: TestClient, uring_node: UringNode) -> None:
     web.post("/tenants", json=ACME | {"name": "zeta"})
     web.post("/tenants/zeta/subscription")

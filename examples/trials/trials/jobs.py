@@ -8,7 +8,7 @@ from typing import Any
 from sqlalchemy import select
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from uring.client.asyncio import RateLimit, TimerRun
+from uring.client.asyncio import GiveUp, RateLimit, TimerRun
 from uring.integrations.sqlalchemy import AsyncOwnedItem, TimerArguments
 
 from .database import client, database, subscribers
@@ -73,8 +73,19 @@ async def invite(run: TimerRun[Invitation], session: AsyncSession) -> None:
     guest = await session.get(Guest, (run.concurrency_key, run.data.address))
     # After a restore, the guest can be unknown, or already invited.
     if guest is not None and not guest.is_invited:
+        if "." not in guest.address.partition("@")[2]:
+            raise GiveUp("the address has no valid domain")  # retrying would not help
         guest.is_invited = True
         session.add(Message(tenant=guest.tenant, text=f"You have invited {guest.address}"))
+
+
+@invitations.on_give_up
+async def report_failed_invitation(run: TimerRun[Any], error: str, session: AsyncSession) -> None:
+    tenant, _, address = run.timer.partition("/")
+    guest = await session.get(Guest, (tenant, address))
+    if guest is not None and not guest.is_invited:
+        await session.delete(guest)  # or reconcile would expect the invitation
+        session.add(Message(tenant=tenant, text=f"We could not invite {address}"))
 
 
 @invitations.expected
