@@ -154,7 +154,8 @@ _FINDINGS = {
     Kind.OVERDUE: (
         f"A schedule or timer is at least {OVERDUE_SECONDS} s late. Either no worker can run it, "
         "all workers are busy, or the previous run has not finished. Waiting for a limit "
-        "does not count.",
+        "does not count. A call of `on_give_up` is overdue in the same way, for example if no "
+        "worker has the callback.",
         "Start a worker, kill the hung job, or remove the job if it is unused.",
     ),
     Kind.FAILED_RUN: (

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
+from tests.support.job_keys import call_keys, given_up_keys
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.sync import Client
 from uring.testing.node import fresh_node
@@ -34,6 +35,17 @@ class TimerTests(CommandTestCase):
         self.timers("cancel", "mail", "order/17")
         for command in ("cancel", "show"):
             self.assertIn("has no timer", self.timers(command, "mail", "order/17", code=1))
+
+    def test_show_and_doctor_report_calls_of_on_give_up(self):
+        keys = given_up_keys("mail", "ada", 60)
+        keys |= call_keys("mail", "gone", 0, attempts=2, error="KeyError: 7")
+        for key, value in keys.items():
+            self.client.put(key, value)
+        self.assertIn("on_give_up is late", self.timers("show", "mail", "ada"))
+        (shown,) = self.objects("show", "mail", "ada")
+        self.assertEqual([each["run_id"] for each in shown["give_up_calls"]], [shown["run_id"]])
+        self.assertIn("KeyError: 7", self.timers("show", "mail", "gone", code=1))
+        self.assertIn("no worker has the callback", self.uring("--text", "doctor", code=8))
 
     def test_list_includes_unreadable_timers(self):
         self.client.timers("mail").set("ada", after=600)

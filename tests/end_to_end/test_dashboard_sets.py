@@ -2,7 +2,7 @@
 
 from tests.end_to_end.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
-from tests.support.job_keys import timer_keys
+from tests.support.job_keys import call_keys, given_up_keys, timer_keys
 from uring.client.transactions import put_op
 from uring.core.recipes.timers import Keys, WorkerInfo
 
@@ -67,6 +67,17 @@ class SetPageTests(BrowserTestCase):
 
     async def waiting(self, set_name):
         return {each.name for each in await self.node.timers(set_name).list()}
+
+    async def test_set_and_timer_show_calls_of_on_give_up(self):
+        await self.start_node()
+        failing = call_keys("hooks", "a", -600, call_id="other", attempts=2, error="KeyError: 7")
+        await self.store(given_up_keys("hooks", "a", 60), failing)
+        page = await self.opened(self.address)
+        await page.until_text("2 calls of on_give_up are pending. 1 is failing.")
+        await page.evaluate("document.querySelector('#timer-list a').click()")
+        await self.until_in(page, "#set-notices", "no worker has the callback")
+        await page.evaluate("document.querySelector('#set-notices a').click()")
+        await self.until_in(page, "#job-body", "It should have started", "failing: KeyError: 7")
 
     async def test_an_incident_is_handled_in_at_most_eight_clicks(self):
         await self.start_node()

@@ -22,7 +22,7 @@ from uring.core.recipes.timers import Keys, Pause, Record, ignoring_pause
 from uring.errors import BadRequest, Conflict, NotFound, Overloaded
 from uring.request_handlers.arguments import Arguments, ChangingTask, Outcome
 from uring.request_handlers.named_sets import prefix_range
-from uring.request_handlers.timer_reads import StoredTimer, read_timers
+from uring.request_handlers.stored_timers import StoredTimer, read_timers
 from uring.request_handlers.timer_search import (
     PAGE_TIMERS_MAX,
     ConcurrencyKey,

@@ -20,6 +20,7 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read
 from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.retry_and_crash_rules import (
     HANGING_SECONDS,
     INTERRUPTED,
@@ -40,8 +41,10 @@ from uring.core.recipes.timers import (
 )
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
+from uring.request_handlers.give_up_calls import count_calls
 from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
 from uring.request_handlers.named_sets import prefix_range, read_keys
+from uring.request_handlers.stored_timers import is_held
 from uring.request_handlers.timer_sets import similar_set
 from uring.utils.batching import batched
 
@@ -68,7 +71,7 @@ class GetTimers(ReadingTask, frozen=True):
 async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     """Return a set's summary.
 
-    Raises NotFound if the set has no timers, workers or history, and is not paused.
+    Raises NotFound if the set has no timers, workers, history or calls, and is not paused.
     """
     keys = Keys(name)
     now = int(time.time() * 1000)
@@ -77,7 +80,7 @@ async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, A
     keyed = await KeyedCounter(engine, keys.keyed, limits, is_stale).count(now, late_before)
     behind_end = keys.due_before(now + 1 if limits.limits_unkeyed else late_before)
     due = prefix_range(keys.due, count_only=True)
-    past, histories, first, behind, indexed, workers, runs, failed, all_failed = await read(
+    past, histories, first, behind, indexed, workers, runs, failed, all_failed, calls = await read(
         engine,
         prefix_range(keys.history, limit=1),
         prefix_range(keys.expiry, count_only=True),
@@ -88,8 +91,10 @@ async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, A
         prefix_range(keys.run, limit=EXAMINED_MAX, count_all=True),
         prefix_range(keys.failed, limit=EXAMINED_MAX),
         prefix_range(keys.failed, count_only=True),
+        prefix_range(calls_keys(name).timer, count_only=True),
         stale=is_stale,
     )
+    give_up_calls = await count_calls(engine, name, calls.count, now, is_stale)
     is_large = len(runs.items) + len(failed.items) > FEW_KEYS
     running, orphans = await compute(engine, partial(_claims, keys, runs, workers), is_large)
     interrupted = await _not_cancelled(engine, keys, orphans, is_stale)
@@ -100,7 +105,8 @@ async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, A
     next_times = [start for start, _ in (*unkeyed, *interrupted)]
     next_times += [] if keyed.next is None else [keyed.next]
     is_used = any(it.lease for it in workers.items) or any(map(History.of, past.items))
-    if not (next_times or running or any(problems.values()) or is_used or limits.is_paused):
+    has_work = next_times or running or any(problems.values()) or give_up_calls
+    if not (has_work or is_used or limits.is_paused):
         raise NotFound(f"there are no timers {name!r}, and no workers for them")
     problems["hanging"] |= await _delaying_next_run(
         engine, keys, running[:EXAMPLES_MAX], now, is_stale
@@ -139,6 +145,7 @@ async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, A
         "crashing": len(problems["crashing"]),
         "hanging": len(problems["hanging"]),
         "histories": histories.count,
+        "give_up_calls": give_up_calls,
         "clocks_ahead": _clocks_ahead(workers),
         "examples": {
             kind: [
@@ -175,18 +182,6 @@ def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
     for item in index.items:
         with suppress(ValueError):  # Skip keys that uring did not write.
             yield keys.parse_due(item.key.decode())
-
-
-def is_held(keys: Keys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
-    """Return whether the worker that is running a timer is still alive.
-
-    ``item`` is the key that marks the timer as running, and ``claim`` is its decoded value.
-    ``since`` maps each live worker's key to its create revision.
-    """
-    # The worker's key, which is named after its lease ID, must exist and be no newer than the
-    # claim.  A newer key belongs to a different worker, which can get the same lease ID after the
-    # data is copied to another cluster.
-    return 0 < since.get(keys.worker_key(claim.lease).encode(), 0) <= item.create_revision
 
 
 def _claims(

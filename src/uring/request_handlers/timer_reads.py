@@ -1,7 +1,4 @@
-"""Reads timers by name, with their claims and history, and converts them to JSON.
-
-A *claim* is the key with which a worker marks a timer as running.
-"""
+"""Converts timers, with their claims and history, to JSON."""
 
 from __future__ import annotations
 
@@ -9,81 +6,23 @@ import time
 from collections.abc import Sequence
 from typing import Annotated, Any
 
-from attrs import frozen
 from msgspec import Meta
 
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import read
-from uring.core.keyspace.commands import Range, RangeResult
-from uring.core.keyspace.records import CLIENT, KeyValue
-from uring.core.recipes.timer_history import Event, History, keep_of
+from uring.core.recipes.timer_history import Event
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt, is_late
 from uring.core.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Keys, Record
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Arguments, Outcome, ReadingTask
+from uring.request_handlers.give_up_calls import calls_of_timer
 from uring.request_handlers.keyed_timer_counts import read_limits
-from uring.request_handlers.named_sets import prefix_range
-from uring.request_handlers.timer_counts import is_held
+from uring.request_handlers.stored_timers import StoredTimer, read_timers
 from uring.request_handlers.timer_sets import require_set
-from uring.utils.batching import batched
-
-NAMES_PER_READ = 40
-"""The number of timers per read request.  Each needs three key reads, and etcd allows 128."""
 
 
 class OneTimer(Arguments, frozen=True):
     timer: Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
-
-
-@frozen
-class StoredTimer:
-    """Everything that is stored for one timer name, read at a single revision."""
-
-    name: str
-    timer: KeyValue | None
-    claim: KeyValue | None
-    history: KeyValue | None
-    keep: int
-    is_running: bool
-    """Whether the timer is claimed by a worker that is still alive."""
-
-    @property
-    def has_attempt(self) -> bool:
-        """Whether an attempt is running, or was interrupted and will be retried.
-
-        A dead worker's claim outlives the timer's cancellation, until another worker deletes it.
-        """
-        return self.claim is not None and (self.is_running or self.timer is not None)
-
-    def events(self, now: int) -> tuple[Event, ...]:
-        history = History.of(self.history) or History()
-        return history.since(now - self.keep) if self.keep else ()
-
-
-async def read_timers(
-    engine: Engine, keys: Keys, names: Sequence[str], is_stale: bool = False
-) -> list[StoredTimer]:
-    found = []
-    for batch in batched(names, NAMES_PER_READ):
-        wanted = [kind + name for name in batch for kind in (keys.timer, keys.run, keys.history)]
-        ranges = (Range(CLIENT + key.encode()) for key in (keys.options, *wanted))
-        workers, *results = await read(engine, prefix_range(keys.worker), *ranges, stale=is_stale)
-        items = map(_item, results)
-        keep = keep_of(next(items))
-        since = {each.key: each.create_revision for each in workers.items}
-        for name in batch:
-            timer = next(items)
-            claim = next(items)
-            history = next(items)
-            info = ClaimInfo.of(claim)
-            is_running = bool(claim and info and is_held(keys, claim, info, since))
-            found.append(StoredTimer(name, timer, claim, history, keep, is_running))
-    return found
-
-
-def _item(result: RangeResult) -> KeyValue | None:
-    return result.items[0] if result.items else None
 
 
 class GetTimer(ReadingTask, frozen=True):
@@ -95,7 +34,8 @@ class GetTimer(ReadingTask, frozen=True):
         limits = await read_limits(engine, keys, is_stale)
         (stored,) = await read_timers(engine, keys, [self.timer], is_stale)
         now = int(time.time() * 1000)
-        if (view := summary(stored, limits, now)) is None:
+        calls = await calls_of_timer(engine, self.name, self.timer, now, is_stale)
+        if not (_is_known(stored, now) or calls["give_up_calls"]):
             await require_set(engine, self.name, is_stale)
             raise NotFound(
                 f"the set {self.name!r} has no timer {self.timer!r}, and "
@@ -103,17 +43,25 @@ class GetTimer(ReadingTask, frozen=True):
             )
         record = Record.of(stored.timer)
         history = [_event(each) | _details(each) for each in stored.events(now)]
+        view = _view(stored, limits, now) | calls
         view["run_id"] = record and record.run_id
         return 200, view | _details(record) | {"keep": stored.keep / 1000, "history": history}, None
 
 
 def summary(stored: StoredTimer, limits: PublishedLimits, now: int) -> dict[str, Any] | None:
     """Return a timer as JSON, without data or tracebacks, or None if nothing is stored for it."""
+    return _view(stored, limits, now) if _is_known(stored, now) else None
+
+
+def _is_known(stored: StoredTimer, now: int) -> bool:
+    has_claim = stored.has_attempt and ClaimInfo.of(stored.claim)
+    return bool(stored.timer or has_claim or stored.events(now))
+
+
+def _view(stored: StoredTimer, limits: PublishedLimits, now: int) -> dict[str, Any]:
     record = Record.of(stored.timer)
     claim = ClaimInfo.of(stored.claim) if stored.has_attempt else None
     events = stored.events(now)
-    if not (stored.timer or claim or events):
-        return None
     timetable = record and record.timetable
     is_idle = record is not None and stored.claim is None
     state = _state(stored, record, events, limits, now)

@@ -30,7 +30,8 @@ from uring.core.recipes.timers import NAME_BYTES_MAX, Keys
 from uring.request_handlers.arguments import PAGE_BYTES, Arguments, Outcome, ReadingTask
 from uring.request_handlers.keyed_timer_counts import FEW_KEYS, read_limits
 from uring.request_handlers.named_sets import prefix_range
-from uring.request_handlers.timer_reads import final_state, read_timers, summary
+from uring.request_handlers.stored_timers import read_timers
+from uring.request_handlers.timer_reads import final_state, summary
 from uring.request_handlers.timer_sets import set_warning
 from uring.request_handlers.timer_store import EngineStore, cursor_for, name_in_cursor
 

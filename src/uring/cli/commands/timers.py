@@ -23,6 +23,7 @@ from uring.cli.commands.timer_steering import (
     state_filter,
 )
 from uring.cli.exit_codes import Stop
+from uring.cli.give_up_calls import call_text, read_calls
 from uring.cli.job_history import ALL_TRACEBACKS, show_history, traceback_text
 from uring.cli.json_input import read_document
 from uring.cli.output import (
@@ -180,9 +181,15 @@ def _failed_timers(client: Client, set_name: str, prefix: str) -> Iterable[Timer
 @_name
 @with_client
 def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Show the timer NAME, with its data, last error and traceback."""
+    """Show the timer NAME, with its data, last error, traceback and calls of on_give_up."""
     of_set = client.timers(set_name)
-    if (found := of_set.get(name)) is None:
+    found = of_set.get(name)
+    calls = read_calls(client, set_name, name)
+    calls_text = "".join(f"\n\n{call_text(each)}" for each in calls)
+    if found is None:
+        if calls:  # The exit code still tells scripts that the timer does not exist.
+            gone = {"name": name, "status": "gone", "give_up_calls": calls}
+            show(settings, gone, calls_text.lstrip())
         raise _missing(client, set_name, name, has_history=bool(of_set.history(name)))
     workers = read_workers(client, set_name, name)
     record = Record.of(client.get(Keys(set_name).timer + name, detail=True))
@@ -201,8 +208,8 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
     text = "\n".join(f"{label:9} {one_line(value)}" for label, value in lines.items())
     if found.traceback:
         text += f"\n\n{traceback_text(found.traceback)}"
-    further = {"status": workers.status(found), "run_id": run_id}
-    show(settings, asdict(found, recurse=False) | further, text)
+    further = {"status": workers.status(found), "run_id": run_id, "give_up_calls": calls}
+    show(settings, asdict(found, recurse=False) | further, text + calls_text)
 
 
 @timers.command()

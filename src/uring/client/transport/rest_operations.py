@@ -43,6 +43,7 @@ ROUTES = {
     "GetSchedules": "GET /schedules",
     "GetAllTimers": "GET /timers",
     "GetTimers": "GET /timers/:name",
+    "GetTimer": "GET /timers/:name/:action",
     "GetAllAssignments": "GET /assignments",
     "GetAllPartitions": "GET /partitions",
     "GetPartitions": "GET /partitions/:name",

@@ -8,6 +8,7 @@ from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.recipes.celery_names import ACTIVE_BEAT, DELAYED_TASKS
+from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.problems import PROCESSES_MAX, ProcessProblems
 from uring.core.recipes.timer_status import GIVEN_UP
 
@@ -102,6 +103,7 @@ def check_timers(sets: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
     """Yield findings from a response of GET /timers."""
     for each in sets:
         yield from _check_set(each)
+        yield from _overdue_calls(each)
         yield from _wrong_clocks(each)
 
 
@@ -142,6 +144,32 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         text = f"the last attempt of {_timers(found['failed'])} has failed{_prospects(found)}"
         remedy = f"uring timers retry {name} --failed  # after fixing the cause; or: {cancel}"
         yield finding(Kind.FAILED_RUN, "failed", text, look, remedy)
+
+
+def _overdue_calls(found: Mapping[str, Any]) -> Iterator[Finding]:
+    """Report calls of ``on_give_up`` that nobody makes.  Workers report the ones that fail."""
+    calls = found.get("give_up_calls")
+    if not calls or not (calls["late"] or (calls["unexamined"] and not calls["workers"])):
+        return
+    if calls["workers"]:
+        reason = "its workers are busy with other calls"
+        advice = ["start more workers; if the callback hangs, restart them: it has no time limit"]
+    else:
+        reason = "no worker has the callback"
+        prefix = shlex.quote(calls_keys(found["name"]).prefix)
+        advice = [
+            "start a worker that has this set's on_give_up callback",
+            f"uring del --prefix {prefix}  # drops the calls, if the callback was removed",
+        ]
+    if calls["late"]:
+        count = "1 call" if calls["late"] == 1 else f"{calls['late']} calls"
+        text = f"{count} of on_give_up should have started, up to {calls['overdue']} s ago"
+    else:
+        text = "calls of on_give_up may be overdue"
+    if calls["example"] is not None:
+        advice.insert(0, shlex.join(["uring", "timers", "show", found["name"], calls["example"]]))
+    evidence = [f"{calls['unexamined']} more were not examined"] if calls["unexamined"] else []
+    yield Finding(Kind.OVERDUE, f"timers {found['name']!r}", f"{text}: {reason}", evidence, advice)
 
 
 def _missing_worker(name: str) -> tuple[str, str]:

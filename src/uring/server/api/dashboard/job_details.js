@@ -40,9 +40,24 @@ function reasonOf({ state, status, next, claim, last, attempts, snoozes, error }
     case "given up": return `It was given up after ${counted(attempts, "attempt")}, and stays until it is retried or cancelled.`;
     case "succeeded": return `It ran at ${timeOf(last.started)} in ${last.process}.`;
     case "cancelled": return last.outcome === status ? `It was cancelled at ${timeOf(last.started)} by ${last.process}.` : "It was cancelled during its last attempt.";
-    case "gone": return "It was deleted by a process that records no history.";
+    case "gone": return "It was deleted, and no history says how.";
     default: return "This node cannot read the stored timer. A later release or another program may have written it.";
   }
+}
+
+function callText({ status, since, attempts, next }) {
+  const tried = attempts ? ` after ${counted(attempts, "attempt")}` : "";
+  const outlook = status === "running" ? "It is running."
+    : status === "late" ? `It should have started ${relative(next)}. Check that a worker has the callback.`
+    : status === "failing" ? `It is retried ${relative(next)}.` : "";
+  return `Pending since ${at(since)}${tried}. ${outlook}`;
+}
+
+function callsPart({ give_up_calls: calls = [], more_give_up_calls: hasMore }) {
+  const entry = (call) => element("div", null,
+    element("p", call.status === "late" ? "reason warn" : "reason", "For the run ", element("code", null, call.run_id), `: ${callText(call)}`),
+    call.error && element("p", "bad", `The callback is failing: ${call.error}`), tracebackBlock(call.traceback));
+  return calls.length > 0 && part("Calls of on_give_up", ...calls.map(entry), hasMore && element("p", "empty", "There may be more calls."));
 }
 
 function timerParts(timer) {
@@ -58,6 +73,7 @@ function timerParts(timer) {
         "Concurrency key": timer.concurrency_key, Snoozes: timer.snoozes, "Finished attempts": timer.attempts, "History kept for": timer.keep && duration(timer.keep),
       }),
       timer.error && part("Last error", element("p", "bad", timer.error), tracebackBlock(timer.traceback)),
+      callsPart(timer),
       data && part("Data", data),
       historyPart(timer.history, timer.keep ? "Nothing has happened yet." : "This set keeps no history. Turn it on with keep=, or with uring timers keep.", timer.traceback),
     ],

@@ -6,7 +6,7 @@ import { stateTag, table } from "./job_parts.js";
 import { $, button, element, having, icon, link, update, write } from "./page.js";
 import { ignoredText, pauseButton, retryFailedButton } from "./set_actions.js";
 import { sparkline, timerCharts } from "./timer_charts.js";
-import { byUrgency, latenessOf, timerPanel } from "./timers.js";
+import { byUrgency, callsOf, hasStuckCalls, latenessOf, timerPanel } from "./timers.js";
 
 // Maps each column heading to its count field, which is also the state filter that lists those timers.
 const COUNTS = { Waiting: "waiting", Running: "running", Limited: "limited", Late: "late", Retrying: "retrying", "Given up": "given_up", Failed: "failed" };
@@ -37,6 +37,12 @@ function pauseText({ pause, held }) {
   return `This set ${origin}. ${counted(held, "due timer waits", "due timers wait")} until you resume it.`;
 }
 
+function callsNotice(set) {
+  const text = callsOf(set), timer = set.give_up_calls?.example, isStuck = hasStuckCalls(set);
+  return text && element("p", isStuck ? "notice" : "notice intended", icon(isStuck ? "warn" : "clock"),
+    element("span", null, `${text} `, timer && link(jobsLink({ set: set.name, timer }), `Show ${shortened(timer)}`)));
+}
+
 function drawChosen(set) {
   $("one-set").hidden = !set;
   if (!set) return;
@@ -47,7 +53,8 @@ function drawChosen(set) {
   update($("set-notices"),
     notice(set.paused && pauseText(set), true),
     notice(ignoredBy.length > 0 && ignoredText(ignoredBy)),
-    notice(latenessOf(set)));
+    notice(latenessOf(set)),
+    callsNotice(set));
   update($("set-charts"), timerCharts(set.name, redraw));
 }
 

@@ -20,6 +20,20 @@ export function latenessOf({ late, overdue, workers, unserved }) {
   return late > 0 && `Late by up to ${duration(overdue)}: ${reason}.`;
 }
 
+// Describes the calls of a set's on_give_up callback that have not succeeded yet.
+export function callsOf({ give_up_calls: calls }) {
+  if (!calls) return null;
+  const { pending, failing, late, overdue, unexamined, workers } = calls;
+  return [
+    `${counted(pending, "call of on_give_up is", "calls of on_give_up are")} pending.`,
+    failing && `${counted(failing, "is", "are")} failing.`,
+    late && `Late by up to ${duration(overdue)}: ${workers ? "the workers are busy" : "no worker has the callback"}.`,
+    unexamined && `${whole(unexamined)} more were not examined.`,
+  ].filter(Boolean).join(" ");
+}
+
+export const hasStuckCalls = ({ give_up_calls: calls }) => Boolean(calls?.failing || calls?.late);
+
 const givenUpFirst = (one, other) => (other.state === "given_up") - (one.state === "given_up");
 
 function exampleText(kind, { timer, detail, state }) {
@@ -29,7 +43,7 @@ function exampleText(kind, { timer, detail, state }) {
 
 function problemsOf(set) {
   const named = Object.keys(VERBS).map((kind) => set.examples[kind].toSorted(givenUpFirst).slice(0, EXAMPLES).map((each) => exampleText(kind, each)));
-  return [set.late ? [latenessOf(set)] : [], ...named].filter((texts) => texts.length);
+  return [set.late ? [latenessOf(set)] : [], hasStuckCalls(set) ? [callsOf(set)] : [], ...named].filter((texts) => texts.length);
 }
 
 const needsAttention = (set) => problemsOf(set).length > 0 || set.paused;
