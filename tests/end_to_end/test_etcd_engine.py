@@ -12,7 +12,7 @@ from contrib.cluster import free_ports
 from tests.end_to_end.test_partitions import WorkerTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
-from tests.support.job_keys import timer_keys
+from tests.support.job_keys import given_up_keys, timer_keys
 from uring.client import Client, LockTimeout
 from uring.client.transactions import put_op
 from uring.testing import start_node
@@ -143,6 +143,11 @@ class EtcdEngineTests(WorkerTestCase):
         await self.uring("timers", "pause", "mail")
         self.assertIn("paused", await self.uring("--text", "timers"))
         await self.uring("timers", "resume", "mail")
+        async with Client(self.etcd, reactor=self.reactor) as direct:
+            keys = given_up_keys("hooks", "a", 60) | given_up_keys("hooks", "a/b", 60)
+            await direct.txn(then=[put_op(*each) for each in keys.items()])
+        shown = await self.uring("--text", "timers", "show", "hooks", "a")
+        self.assertEqual(shown.count("on_give_up is late"), 1)
         await self.uring("timers", "trigger", "mail", "a")
         await self.uring("timers", "cancel-many", "mail", "b", "--yes", warns="outbox")
         await self.uring("timers", "cancel", "mail", "a")

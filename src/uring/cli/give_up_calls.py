@@ -15,7 +15,7 @@ from uring.utils.runtime import threaded
 
 def read_calls(client: Client, set_name: str, timer: str) -> list[dict[str, Any]]:
     """Return the calls that have not succeeded yet.  Nodes up to 0.7 report none."""
-    fields = {"name": set_name, "action": "show", "timer": timer}
+    fields = {"name": set_name, "timer": timer}
     try:
         found = threaded.run(requester_of(client)("GetTimer", fields))
     except NotFound:

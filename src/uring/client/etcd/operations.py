@@ -29,6 +29,7 @@ from uring.request_handlers.decode import convert, decode
 from uring.request_handlers.job_passes import JobPasses
 from uring.request_handlers.schedules import GetSchedules
 from uring.request_handlers.timer_counts import GetTimers
+from uring.request_handlers.timer_reads import GetTimer
 from uring.request_handlers.values import dumps
 from uring.request_handlers.websocket.session import run_commands
 
@@ -55,6 +56,7 @@ TASKS = (
             lock_holders.BreakLock,
             lock_holders.ListLeases,
             GetSchedules,
+            GetTimer,
             GetTimers,
         ),
         *(partitions.GetAllPartitions, partitions.GetPartitions, partitions.Steer),

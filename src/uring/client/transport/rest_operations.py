@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from uring.client.transport.commands import JSON, Command, headers_from, path, query
@@ -43,7 +44,7 @@ ROUTES = {
     "GetSchedules": "GET /schedules",
     "GetAllTimers": "GET /timers",
     "GetTimers": "GET /timers/:name",
-    "GetTimer": "GET /timers/:name/:action",
+    "GetTimer": "GET /timers/:name/show",
     "GetAllAssignments": "GET /assignments",
     "GetAllPartitions": "GET /partitions",
     "GetPartitions": "GET /partitions/:name",
@@ -54,6 +55,7 @@ ROUTES = {
 A ``:name`` segment is filled in from the field of that name.  The remaining fields form the body of
 a POST, or the query string for other methods.
 """
+_PARAMETER = re.compile(r"/:(\w+)")
 
 
 class Operation(Command):
@@ -69,8 +71,8 @@ class Operation(Command):
 
     def for_http(self) -> Request:
         method, route = ROUTES[self.name].split()
-        start, *names = route.split("/:")
-        target = start + path(*(str(self.fields[name]) for name in names)) if names else route
+        names = _PARAMETER.findall(route)
+        target = _PARAMETER.sub(lambda found: path(str(self.fields[found[1]])), route)
         rest = (
             {key: it for key, it in self.fields.items() if key not in names}
             if names
