@@ -4,6 +4,7 @@ Warnings are errors, so a link that leads nowhere ends the build.
 """
 
 import re
+import shutil
 from pathlib import Path
 from runpy import run_path
 
@@ -12,12 +13,14 @@ from sphinx.application import Sphinx
 
 import uring
 
+HERE = Path(__file__).parent
+
 project = "uring"
 version = release = uring.__version__
 copyright = "the authors of uring"  # noqa: A001  (Sphinx wants it so)
 
 extensions = ["myst_parser", "sphinx.ext.autodoc"]
-source_suffix = {".md": "markdown"}
+source_suffix = {".md": "markdown", ".rst": "restructuredtext"}
 exclude_patterns = ["pictures/*.py"]
 
 myst_heading_anchors = 4
@@ -51,12 +54,30 @@ def qualify_classes(
     return arguments, result and re.sub(r"(?<![\w.])(Lock|Settings)\b", rf"~{module}.\1", result)
 
 
+def topics() -> dict[str, tuple[str, list[str]]]:
+    """Return the title and the pages of each list in index.md, by the name of its own page."""
+    lists = re.findall(r"^## (.*)\n\n((?:- .*\n)+)", (HERE / "index.md").read_text(), re.MULTILINE)
+    return {
+        "topics/" + re.sub(r"\W+", "-", title.lower()): (title, re.findall(r"\]\((.*)\.md\)", text))
+        for title, text in lists
+    }
+
+
+def write_topics(app: Sphinx) -> None:
+    """Write a page for each topic, under which the sidebar lists the topic's pages."""
+    shutil.rmtree(HERE / "topics", ignore_errors=True)
+    (HERE / "topics").mkdir()
+    for name, (title, pages) in topics().items():
+        entries = "".join(f"   /{page}\n" for page in pages)
+        text = f"{title}\n{'=' * len(title)}\n\n.. toctree::\n   :maxdepth: 1\n\n{entries}"
+        (HERE / f"{name}.rst").write_text(text)
+
+
 def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
-    """Make the sidebar from the lists in index.md.  A git host would show a toctree as code."""
+    """Add the sidebar's top level.  A git host would show a toctree in index.md as code."""
     if name == "index":
-        for caption, text in re.findall(r"^## (.*)\n\n((?:- .*\n)+)", source[0], re.MULTILINE):
-            pages = "\n".join(re.findall(r"\]\((.*)\.md\)", text))
-            source[0] += f"\n```{{toctree}}\n:caption: {caption}\n:hidden:\n\n{pages}\n```\n"
+        pages = "\n".join(topics())
+        source[0] += f"\n```{{toctree}}\n:hidden:\n\n{pages}\n```\n"
 
 
 def order_members(app: Sphinx, name: str, source: list[str]) -> None:
@@ -68,6 +89,7 @@ def order_members(app: Sphinx, name: str, source: list[str]) -> None:
 def setup(app: Sphinx) -> None:
     # Pygments has no lexer for HAProxy.  The tests find its block in the manual by this name.
     app.add_lexer("haproxy", TextLexer)
+    app.connect("builder-inited", write_topics)
     app.connect("source-read", add_navigation)
     app.connect("source-read", order_members)
     app.connect("autodoc-process-signature", qualify_classes)

@@ -81,28 +81,23 @@ class Drawing:
 
 
 def overview() -> Drawing:
-    """Programs that use uring, and the nodes."""
-    it = Drawing("Programs that coordinate through uring", 800, 320)
-    it.text(120, 22, "your Python programs")
-    it.text(630, 22, "uring on three machines")
-    it.box(480, 34, 300, 252, "plain")
-    it.text(630, 306, "uring works while two of the three nodes run")
-    for place, (program, use) in enumerate(
-        (
-            (("web server", "saves an order"), "set a timer, committed with the order"),
-            (("worker", "sends the reminder"), "claim the timer when it is due"),
-            (("worker", "writes the nightly report"), "claim one run of a schedule"),
-            (("any program",), "locks, rate limits, partitions, settings"),
-        )
-    ):
-        y = 40 + 64 * place
-        it.box(30, y, 180, 48, "client", *program)
-        it.arrow((210, y + 24), (480, y + 24), words=use, both=True)
-    it.box(500, 54, 260, 56, "core", "node 1", "leader")
-    it.box(500, 132, 260, 56, "core", "node 2", "follower with a full copy")
-    it.box(500, 210, 260, 56, "core", "node 3", "follower with a full copy")
-    it.arrow((630, 110), (630, 132), both=True)
-    it.arrow((630, 188), (630, 210), both=True)
+    """An application, its database and the cluster."""
+    it = Drawing("An application, its database and the uring cluster", 800, 300)
+    it.text(110, 22, "your application")
+    it.box(20, 34, 180, 64, "client", "web server", "saves an order,", "and sets its timer")
+    it.box(20, 206, 180, 64, "client", "workers", "one of them", "sends the reminder")
+    it.box(310, 96, 170, 96, "disk", "your database", "orders", "outbox of timers", "finished runs")
+    it.text(680, 22, "uring, on three machines")
+    it.box(580, 34, 200, 236, "plain")
+    it.text(680, 290, "works while two nodes run")
+    for place, role in enumerate(("leader", "full copy", "full copy")):
+        it.box(596, 48 + 74 * place, 168, 56, "core", f"node {place + 1}", role)
+    it.arrow((680, 104), (680, 122), both=True)
+    it.arrow((680, 178), (680, 196), both=True)
+    it.arrow((200, 66), (395, 66), (395, 96), words="1. one transaction for both")
+    it.arrow((480, 144), (580, 144), words="2. the timer")
+    it.arrow((580, 254), (200, 254), words="3. when it is due, to one worker")
+    it.arrow((200, 222), (395, 222), (395, 192), words="4. the job commits once")
     return it
 
 
