@@ -7,6 +7,7 @@ from twisted.logger import formatEvent, globalLogPublisher
 from tests.client.jobs.test_bad_jobs import CRASH, HANG, SLEEP
 from tests.client.jobs.test_retries import RetriesTestCase
 from uring.client import GiveUp, Run
+from uring.client.jobs.timers.claim import Claim
 from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, TIMED_OUT
 
@@ -166,6 +167,18 @@ class WithdrawalTests(GiveUpTestCase):
         self.clock.run_for(1)
         timers.stop()
         self.clock.run_for(3)
+
+    def test_call_stays_withdrawn_if_a_worker_dies_after_its_first_claim(self):
+        self.give_up_without_call(["a"], after=0)
+        self.done(self.timers.cancel("a"))
+        process = self.process()
+        death = self.patch(Claim, "_start", lambda *_: process.kill())
+        self.start(process)
+        self.clock.run_for(1)
+        death.restore()
+        self.start(self.process())
+        self.clock.run_for(10)
+        self.assertEqual((self.called(), self.keys(CALLS.timer)), ([], []))
 
     def test_retry_replacement_and_cancellation_withdraw_a_call(self):
         for arguments in ({"after": 0}, {"every": 3600}):

@@ -5,7 +5,7 @@ do not look.  It is therefore claimed, retried and recovered from crashes like a
 name is the name of the given-up timer, a slash, and its own ID.
 
 Whoever retries, replaces or cancels the timer does not touch its calls.  A worker finds out that a
-call is withdrawn when it claims it.
+call is withdrawn when it is about to claim it.
 """
 
 from __future__ import annotations

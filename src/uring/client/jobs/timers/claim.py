@@ -61,7 +61,8 @@ class Claim(Step):
             due = self._due
             self._value = self._info.encode()
             self.characters = len(self._value)
-            self.reads = self._keys_to_read()
+            timer = state.keys.timer + self.name
+            self.reads = (timer, state.keys.history + self.name) if state.keep else (timer,)
             conditions = [
                 compare(due.key, "revision", due.revision),
                 # The worker must still be registered.  Orphan recovery runs when a worker
@@ -79,11 +80,6 @@ class Claim(Step):
             self.conditions = conditions
             self.operations = operations
         return self._lease is state.session.lease
-
-    def _keys_to_read(self) -> tuple[str, ...]:
-        keys = self._state.keys
-        timer = keys.timer + self.name
-        return (timer, keys.history + self.name) if self._state.keep else (timer,)
 
     def on_success(self, revision: int, results: Sequence[Any]) -> None:
         read = zip(self.reads, results, strict=False)
@@ -137,9 +133,6 @@ class Claim(Step):
             # The index entry was stale; the release corrects it without running the job.
             release.queue()
             return
-        if self._is_withdrawn(record, found):
-            release.queue_deletion()
-            return
         try:
             begun = record.begin(info.started)
             due = begun.timetable.as_datetime(begun.due)
@@ -170,9 +163,6 @@ class Claim(Step):
         execution.start(partial(_mark_claim, state, self.name, info, token, lease))
 
     # -- the steps in which a call of ``on_give_up`` differs from a timer ------------------------
-
-    def _is_withdrawn(self, record: Record, found: Mapping[str, Item | None]) -> bool:
-        return False
 
     def _describe(self, run: TimerRun, begun: Record) -> None:
         run.timer = self.name

@@ -4,23 +4,26 @@ from __future__ import annotations
 
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidType
+from uring.client.jobs.batching import Found, Operations, all_hold
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Waiter
 from uring.client.jobs.results import Result
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import GiveUpCall, TimerRun
+from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.claim import Claim
 from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.release import OwnRelease
 from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.results import Item
+from uring.client.transactions import compare
 from uring.client.wrappers import core_of
 from uring.core.recipes.give_up_calls import calls_name, is_withdrawn, timer_of
 from uring.core.recipes.timers import Keys, Record
@@ -74,24 +77,63 @@ def _call(callback: Callable[..., Any], run: Any) -> Any:
 
 
 class _CallClaim(Claim):
+    """Claims a call, or deletes it if it is withdrawn.
+
+    That is decided before the claim, because a claim whose worker dies counts as an attempt that
+    has begun.  The first transaction assumes that neither the call nor its timer exists, and the
+    resulting conflict supplies both.
+    """
+
+    _is_unchanged: Operations = ()
+    _is_withdrawn = False
+
     @property
     def _set_name(self) -> str:
         return timer_of(self._state.name)
 
     @property
+    def _call_key(self) -> str:
+        return self._state.keys.timer + self.name
+
+    @property
     def _timer_key(self) -> str:
         return Keys(self._set_name).timer + timer_of(self.name)
 
-    def _keys_to_read(self) -> tuple[str, ...]:
-        return *super()._keys_to_read(), self._timer_key
+    def plan(self) -> bool:
+        is_wanted = super().plan()
+        if not self._is_unchanged:
+            self._may_claim = self.conditions
+            self._claim = self.operations
+            self._decide({})
+        return is_wanted
 
-    def _is_withdrawn(self, record: Record, found: Mapping[str, Item | None]) -> bool:
-        timer = found.get(self._timer_key)
-        # A timer that a later release has written is unreadable here, which proves nothing.
-        is_unreadable = timer is not None and Record.of(timer) is None
-        return record.given_up is None or (
-            not is_unreadable and is_withdrawn(record, Record.of(timer))
-        )
+    def _decide(self, found: Found) -> None:
+        self._is_unchanged = [
+            compare(key, "revision", found[key].revision if key in found else 0)
+            for key in (self._call_key, self._timer_key)
+        ]
+        self.conditions = [*self._may_claim, *self._is_unchanged]
+        call = Record.of(found.get(self._call_key))
+        self._is_withdrawn = call is not None and _is_withdrawn(call, found.get(self._timer_key))
+        if self._is_withdrawn:
+            deletion = self._state.keys.changes(self.name, call, None) | {self._due.key: None}
+            self.operations = as_operations(deletion)
+            self.characters = 0
+        else:
+            self.operations = self._claim
+            self.characters = len(self._value)
+
+    def on_conflict(self, found: Found) -> bool:
+        if not all_hold(self._may_claim, found):
+            return super().on_conflict(found)
+        self._decide(found)
+        return True
+
+    def on_success(self, revision: int, results: Sequence[Any]) -> None:
+        if self._is_withdrawn:
+            self._state.selection.queue.forget(self._due)
+        else:
+            super().on_success(revision, results)
 
     def _describe(self, run: TimerRun, begun: Record) -> None:
         """Present the given-up run to the callback."""
@@ -116,3 +158,10 @@ class _CallClaim(Claim):
                 f"for the timer {timer_of(self.name)!r}: {result.error}", result.retry_in / 1000
             )
             release.queue_result(begun, result)
+
+
+def _is_withdrawn(call: Record, stored: Item | None) -> bool:
+    timer = Record.of(stored)
+    # A timer that a later release has written is unreadable here, which proves nothing.
+    is_unreadable = stored is not None and timer is None
+    return call.given_up is None or (not is_unreadable and is_withdrawn(call, timer))
