@@ -5,7 +5,8 @@ chooses one workload:
 
 - ``timers.py`` makes every public call of a timer set, and ``outbox.py`` makes them in transactions
   of a real SQLite database.  ``timer_model.py`` checks both.  ``key_limits.py`` and
-  ``shared_limit.py`` check their concurrency keys and rate limits.
+  ``shared_limit.py`` check their concurrency keys and rate limits.  ``give_up_calls.py`` checks
+  ``on_give_up``, and ``shutdowns.py`` checks ``shutdown_timeout``.
 - ``recovery.py`` reconciles timers with a table, usually after ``rewinds.py`` has taken the
   database or the cluster back.  ``repair_model.py`` checks the result.  ``alarm_model.py`` checks
   the alarms, in every run that has a database.

@@ -19,7 +19,7 @@ IDLE_SHARE = 0.15
 
 
 class AtomicWorkload(Workload):
-    """Relays, detects divergence, and runs ``timers(process)`` with ``worker_options(process)``."""
+    """Relays, detects divergence, and passes an atomic job to the subclass's ``run_worker``."""
 
     has_database = True
 
@@ -50,21 +50,21 @@ class AtomicWorkload(Workload):
         outbox = Outbox(self.backend(process))
 
         async def job(run):
-            await in_thread(self.world, partial(self._call, process, run))
+            await in_thread(self.world, partial(self._call, self._work, process, run))
 
         await outbox.start_relay()
         detector = await Detector.of(self.backend(process))
         await detector.start(lambda: [self.timers(process).name])
-        await self.timers(process).run(job, **self.worker_options(process))
+        await self.run_worker(process, job)
         await outbox.stop_relay()
         await detector.stop()
 
-    def _call(self, process, run):
+    def _call(self, work, process, run):
         """Do what the frameworks' integrations do around a handler."""
         backend = self.backend(process)
         begin_preparation(run)
         with backend.connect() as connection:
-            job = partial(self._work, process, run, connection)
+            job = partial(work, process, run, connection)
             AtomicJob(backend, connection, run, is_local=False).call_once(job)
 
     def _work(self, process, run, connection):

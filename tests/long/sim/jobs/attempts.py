@@ -18,6 +18,8 @@ BEHAVIOURS = {
     "hang": 1,
     "crash": 0.5,
 }
+TROUBLED = BEHAVIOURS | {"succeed": 4, "hang": 2.5, "crash": 1.5}
+"""For the runs that examine giving up and shutdowns."""
 
 
 class JobFailed(Exception):
@@ -59,6 +61,8 @@ class Attempts:
         """How often somebody has asked for failed runs to be retried."""
         self.has_changed_missed = False
         """If so, a crashed run may be counted for an earlier due time than it had."""
+        self.has_unfit_data = False
+        """If so, attempts may fail without a call of the job."""
         self._workload = workload
         self._world = workload.world
         self._name = name
@@ -94,7 +98,8 @@ class Attempts:
         options = self._workload.options
         is_exhausted = options["max_attempts"] and run.attempt >= options["max_attempts"]
         # A time limit can run out before the job is called, unseen by the model.
-        if run.is_last_attempt and not is_exhausted and not options["time_limit"]:
+        may_fail_unseen = options["time_limit"] or self.has_unfit_data
+        if run.is_last_attempt and not is_exhausted and not may_fail_unseen:
             failures = sum(each.outcome in ("fail", "uncommitted") for each in self.of_run(run.id))
             is_last = failures >= options["retries"]
             self._require(is_last, f"{run.id} has no retry left after {failures} failures")
@@ -150,15 +155,15 @@ class Attempts:
         is_exhausted = options["max_attempts"] and any(
             each.run.attempt >= options["max_attempts"] for each in attempts
         )
-        is_given_up = any(each.outcome == "give up" for each in attempts)
+        is_given_up = self.has_unfit_data or any(each.outcome == "give up" for each in attempts)
         return bool(is_given_up or failures > options["retries"] or has_crashed or is_exhausted)
 
 
-async def perform(attempt):
+async def perform(attempt, behaviours=BEHAVIOURS):
     """Do what the seed chooses, and note the outcome."""
     process = attempt.process
     world = process.world
-    (behaviour,) = process.random.choices(list(BEHAVIOURS), list(BEHAVIOURS.values()))
+    (behaviour,) = process.random.choices(list(behaviours), list(behaviours.values()))
     if not world.faults.active and behaviour != "fail":
         behaviour = "succeed"
     world.operations[f"jobs that {behaviour}"] += 1

@@ -27,6 +27,7 @@ class OutboxWorkload(AtomicWorkload, TimerWorkload):
     def _work(self, process, run, connection):
         end_preparation(run)
         attempt = self.model.begin(process, run)
+        self.shutdowns.maybe_stop(attempt)
         try:
             connection.execute("INSERT INTO effects VALUES (:run)", run=run.id)
             is_sane = abs(process.skew) < 10
@@ -37,7 +38,20 @@ class OutboxWorkload(AtomicWorkload, TimerWorkload):
             attempt.outcome = "fail"
             attempt.ended = self.world.now
             raise
-        wait(perform(attempt))
+        self._perform(attempt, connection)
+
+    async def _on_give_up(self, process, run, error):
+        work = partial(self._call_back, error)
+        await in_thread(self.world, partial(self._call, work, process, run))
+
+    def _call_back(self, error, process, run, connection):
+        end_preparation(run)
+        attempt = self.calls.begin(process, run, error)
+        connection.execute("INSERT INTO effects VALUES (:call)", call=run.key)
+        self._perform(attempt, connection)
+
+    def _perform(self, attempt, connection):
+        wait(perform(attempt, self.behaviours))
         # An atomic job has succeeded only once its transaction has committed.
         attempt.outcome = "uncommitted"
         connection.when_committed.append(partial(setattr, attempt, "outcome", "succeed"))

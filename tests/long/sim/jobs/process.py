@@ -70,6 +70,8 @@ class JobProcess(Program):
         self.steps_left = None
         """If it is set, the process dies or pauses after so many more events."""
         self.fate = None
+        self.is_hurried = False
+        """Whether its worker was cancelled, as by Ctrl-C."""
         self.on_death = []
         self.errors = []
         self.runtime = self.client._context.runtime

@@ -83,8 +83,9 @@ class RecoveryWorkload(AtomicWorkload):
 
     # -- workers ---------------------------------------------------------------------------------
 
-    def worker_options(self, process):
-        return {"concurrency": 2, "retries": 100, "backoff": (0.1, 1.0)}
+    async def run_worker(self, process, job):
+        options = {"concurrency": 2, "retries": 100, "backoff": (0.1, 1.0)}
+        await self.timers(process).run(job, **options)
 
     async def serve(self, process):
         while self._workers_wait:

@@ -64,6 +64,16 @@ class State(NamedTuple):
     def run_id(self):
         return f"{self.record['id']}-{self.record['due']}"
 
+    def given_up_since(self, old):
+        """Return the ID of the run that the change from ``old`` gives up, or None."""
+        if not (old.is_running and self.record and self.record["id"] == old.record["id"]):
+            return None
+        if self.is_failed:
+            return self.run_id
+        due = self.record.get("failed_due")
+        is_new = due is not None and due >= old.record["due"]
+        return f"{self.record['id']}-{due}" if is_new else None
+
 
 def _entry_keys(name, record):
     start = record["start"]
@@ -290,6 +300,7 @@ class TimerModel:
         for name, calls in self.calls.items():
             state = self.current(name)
             may_be_unseen = self._options["max_attempts"] and state.is_failed
+            may_be_unseen = may_be_unseen or self.attempts[name].has_unfit_data
             if state.is_waiting or state.is_running or may_be_unseen:
                 continue
             last_start = max((each.started for each in self.attempts[name].all), default=-1.0)

@@ -5,10 +5,16 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
+from typing import Annotated
 
-from tests.long.sim.jobs.attempts import choose_options, perform
+from msgspec import Meta
+
+from tests.long.sim.jobs.attempts import BEHAVIOURS, TROUBLED, choose_options, perform
+from tests.long.sim.jobs.give_up_calls import GiveUpCalls
 from tests.long.sim.jobs.key_limits import KeyLimits
 from tests.long.sim.jobs.shared_limit import SharedLimit
+from tests.long.sim.jobs.shutdowns import Shutdowns
 from tests.long.sim.jobs.timer_model import PREFIX, TimerModel
 from tests.long.sim.jobs.workload import TTL, Workload
 from uring.errors import UringError
@@ -24,6 +30,8 @@ ACTIONS = {
     "history": 0.5,
     "pause": 0.5,
 }
+FITTING = Annotated[int, Meta(gt=0)]
+"""The workers' ``data_type`` in the runs that also set negative versions."""
 
 
 class TimerWorkload(Workload):
@@ -39,22 +47,48 @@ class TimerWorkload(Workload):
         self.model = TimerModel(self, self.names, self.options, self.is_ordered)
         self.limits = KeyLimits(self)
         self.tolerates_wrong_clocks = not self.limits.rate
+        self.calls = GiveUpCalls(self)
+        self.shutdowns = Shutdowns(self)
+        self.behaviours = BEHAVIOURS
+        if self.calls.is_enabled or self.shutdowns.timeout is not None:
+            self.behaviours = TROUBLED
+            stricter = ({"retries": 0}, {"retries": 0, "max_attempts": 1}, {"max_attempts": 1}, {})
+            self.options |= world.random("stricter options").choice(stricter)
+        may_be_unfit = self.calls.is_enabled and not self.has_database
+        self._sets_unfit_data = may_be_unfit and world.random("unfit data").random() < 0.4
         self._sets = {}
+        self._workers = {}
         self._claims = set()
 
     def worker_options(self, process):
         limits = self.limits.worker_options(process)
-        return {"concurrency": self.concurrency, **self.options, **limits}
+        return {
+            "concurrency": self.concurrency,
+            "on_give_up": partial(self._on_give_up, process) if self.calls.is_enabled else None,
+            "shutdown_timeout": self.shutdowns.timeout,
+            **self.options,
+            **limits,
+        }
 
     def timers(self, process):
         if process not in self._sets:
             self._sets[process] = process.client.timers("set", ttl=TTL, keep=self.keep)
         return self._sets[process]
 
+    def _worker(self, process):
+        if not self._sets_unfit_data:
+            return self.timers(process)
+        if process not in self._workers:
+            options = {"ttl": TTL, "keep": self.keep, "data_type": FITTING}
+            self._workers[process] = process.client.timers("set", **options)
+        return self._workers[process]
+
     def changed(self, revision, values):
         self._check_pause(values)
         self.model.changed(revision, values)
         self.limits.changed(revision, values)
+        self.calls.changed(revision, values)
+        self.shutdowns.changed(revision, values)
 
     def _check_pause(self, values):
         is_paused = self.world.values.get(f"{PREFIX}paused") is not None
@@ -70,6 +104,7 @@ class TimerWorkload(Workload):
     async def serve(self, process):
         async def job(run):
             attempt = self.model.begin(process, run)
+            self.shutdowns.maybe_stop(attempt)
             if (
                 self.world.faults.active
                 and abs(process.skew) < 10
@@ -78,12 +113,20 @@ class TimerWorkload(Workload):
                 self.count("jobs that set their own timer")
                 with suppress(UringError):
                     await self._set(process, run.timer)
-            await perform(attempt)
+            await perform(attempt, self.behaviours)
 
-        await self.timers(process).run(job, **self.worker_options(process))
+        await self.run_worker(process, job)
+
+    async def run_worker(self, process, job):
+        running = self._worker(process).run(job, **self.worker_options(process))
+        await self.shutdowns.watch(process, running)
+
+    async def _on_give_up(self, process, run, error):
+        await perform(self.calls.begin(process, run, error))
 
     def stop(self, process):
-        self.timers(process).stop()
+        self.shutdowns.note_stop(process)
+        self._worker(process).stop()
 
     # -- callers ---------------------------------------------------------------------------------
 
@@ -106,6 +149,9 @@ class TimerWorkload(Workload):
             at = datetime.fromtimestamp(process.wall_time() + offset, UTC)
             when = random.choice(({"after": seconds}, {"at": at}))
             call = self.model.new_call(name, replace)
+        if self._sets_unfit_data and name == self.names[-1] and random.random() < 0.5:
+            call.version = -call.version
+            self.model.attempts[name].has_unfit_data = True
         call.concurrency_key = random.choice(self.limits.keys)
         when["concurrency_key"] = call.concurrency_key
         process.note(f"sets {name} to version {call.version}: {when}, replace={replace}")
@@ -222,6 +268,7 @@ class TimerWorkload(Workload):
             "entries, claims, slots or the history are left",
             lambda: [key for key in self.world.values if key.startswith(temporary)],
         )
+        await self.until(process, "calls of on_give_up are left", self.calls.left)
 
     def is_permanent(self, key):
         if key.startswith("rate-limits/"):  # the lease of a very slow limit outlasts the run

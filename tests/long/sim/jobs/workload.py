@@ -103,6 +103,7 @@ class Machine:
         """Stop the process as SIGTERM does, or with ``hurry`` as Ctrl-C does."""
         process = self.process
         process.note("is asked to stop")
+        process.is_hurried |= hurry
         process.schedule(
             0.0, self._serving.cancel if hurry else lambda: self.world.workload.stop(process)
         )
