@@ -97,6 +97,10 @@ class Process:
     def has_exited(self):
         return self._program.has_exited
 
+    def stop(self):
+        """Return the exit code after SIGTERM."""
+        return self._program.stop()
+
     def kill(self):
         if self._program is not None:
             self._program.kill()

@@ -106,6 +106,14 @@ def atomic_job(site, name):
 
 
 @scenario("worker")
+def atomic_callback(site, name):
+    site.start_job("ending", name, do.fail(), do.on_give_up(do.write(name)))
+    expect(len(site.finish_jobs("ending", name)), 1)
+    site.finish_calls("ending", name)
+    expect(site.effects(name), [name])
+
+
+@scenario("worker")
 def plain_job(site, name):
     site.start_job("plain", name, do.note(name))
     expect(site.finish_jobs("plain", name), [])

@@ -17,6 +17,7 @@ from tests.support.servers import HOST, running_redis
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
+from uring.core.recipes.give_up_calls import calls_keys
 
 TIMEOUT_SECONDS = 10
 DELAYED_TASKS = "celery.contract.delayed-tasks"
@@ -143,6 +144,11 @@ class Site:
         timers = self.client.timers(timer_set)
         self.wait(lambda: all(each.failed for each in timers.list(prefix)), "the jobs finish")
         return [each.error for each in timers.list(prefix)]
+
+    def finish_calls(self, timer_set, prefix):
+        """Wait until no call of ``on_give_up`` is stored for these timers."""
+        calls = calls_keys(timer_set).timer + prefix
+        self.wait(lambda: not list(self.client.keys(calls)), "the callbacks finish")
 
     def run_schedule(self):
         """Trigger the schedule, and return the number of rows that its run has written."""

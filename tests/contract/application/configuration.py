@@ -13,9 +13,12 @@ HANDLERS = {
     "atomic": {"atomic": True, "concurrency": POOL_SIZE},
     "retried": {"atomic": True, "retries": 2, "backoff": (0.05, 0.05)},
     "serial": {"atomic": True, "concurrency": 1},
+    "ending": {"atomic": True, "max_attempts": 1, "shutdown_timeout": 0.5},
     "plain": {"atomic": False},
 }
 """The timer sets that have a handler, and its options.  The handler executes the timer's data."""
+WITH_CALLBACK = "ending"
+"""This timer set has an ``on_give_up`` callback."""
 EXPECTED = "expected"
 """This timer set should have a timer for each of the application's rows with this prefix."""
 SCHEDULE = "report"

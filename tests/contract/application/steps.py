@@ -38,6 +38,11 @@ class Steps(ABC):
         self.execute(self._item.data or [])
         self.wait_lost()
 
+    def call_back(self):
+        for step in self._run.data:
+            if step["name"] == "on_give_up":
+                self.execute(step["arguments"])
+
     # What each adapter provides
 
     @abstractmethod
@@ -138,6 +143,17 @@ class Steps(ABC):
 
     def on_attempts(self, attempts, *steps):
         if self._run.attempt in attempts:
+            self.execute(steps)
+
+    def on_give_up(self, *steps):
+        """The job skips these steps, and its callback executes them."""
+        return
+
+    def once(self, name, *steps):
+        """Execute ``steps`` only in the first process and attempt that gets here."""
+        marker = self._configuration.directory / f"once-{name}"
+        if not marker.exists():
+            marker.touch()
             self.execute(steps)
 
     def catch(self, name, *steps):

@@ -113,6 +113,10 @@ def run_worker():
     for name, options in configuration.HANDLERS.items():
         uring.timers(name).handler(**options)(job)
 
+    @uring.timers(configuration.WITH_CALLBACK).on_give_up
+    def call_back(run, error):
+        DjangoSteps(run).call_back()
+
     @uring.schedule(cron=configuration.NEVER, name=configuration.SCHEDULE, atomic=True)
     def report(run):
         DjangoSteps(run).write(f"{configuration.SCHEDULE}/{run.id}")

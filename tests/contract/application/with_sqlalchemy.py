@@ -189,6 +189,9 @@ def run_worker():
     def job(run, session=None):
         SqlalchemySteps(run, session).execute(run.data)
 
+    def call_back(run, error, session):
+        SqlalchemySteps(run, session).call_back()
+
     def report(run, session):
         SqlalchemySteps(run, session).write(f"{configuration.SCHEDULE}/{run.id}")
 
@@ -197,6 +200,7 @@ def run_worker():
 
     for name, options in configuration.HANDLERS.items():
         database.timers(name).handler(**options)(_as_handler(job))
+    database.timers(configuration.WITH_CALLBACK).on_give_up(_as_handler(call_back))
     database.schedule(configuration.NEVER, name=configuration.SCHEDULE)(_as_handler(report))
     items.handler(_as_handler(serve))
     _call(lambda: _wait(database.run()))

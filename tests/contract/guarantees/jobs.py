@@ -49,6 +49,32 @@ def a_job_whose_worker_dies_takes_effect_once(site, name):
 
 
 @guarantee()
+def a_callback_takes_effect_once_for_each_giving_up_and_blocks_no_retry(site, name):
+    job = f"{name}/job"
+    callback = f"{name}/callback"
+    on_give_up = do.on_give_up(do.write(callback), do.once(name, do.fail()))
+    site.start_job("ending", name, do.write(job), do.on_attempts([1, 2], do.fail()), on_give_up)
+    for count in (1, 2):
+        expect(len(site.finish_jobs("ending", name)), 1)
+        site.finish_calls("ending", name)
+        expect(site.effects(name), [callback] * count)
+        site.client.timers("ending").retry(name)
+    expect(site.finish_jobs("ending", name), [])
+    expect(site.effects(name), [callback, callback, job])
+
+
+@guarantee()
+def a_job_that_outlasts_the_shutdown_timeout_takes_effect_once(site, name):
+    site.start_job("ending", name, do.write(name), do.once(name, do.gate(name)))
+    site.reach_gate(name)
+    expect(site.worker.stop(), 0)
+    expect(site.effects(name), [])
+    site.worker.start()
+    expect(site.finish_jobs("ending", name), [])
+    expect(site.effects(name), [name])
+
+
+@guarantee()
 def a_job_starts_without_the_state_of_the_previous_one(site, name):
     for number in range(4):
         site.start_job("serial", f"{name}/{number}", do.note_state(name), do.leave_state())
