@@ -1,26 +1,28 @@
-"""Workers of 0.4.1, 0.5.1 and this checkout share a set of timers, and are killed in turn.
+"""Workers of 0.4.1, 0.5.1, 0.6.0 and this checkout share a set of timers, and are killed in turn.
 
-In the scenario ``keyed``, 0.5.1 sets, cancels and recovers timers that have concurrency keys.
+In the scenario ``keyed``, 0.5.1 sets, cancels and recovers timers that have concurrency keys.  In
+``give-up``, workers with ``on_give_up`` run beside 0.6.0, and the leader is killed too.
 """
 
-import random
 import sys
 import time
 from collections import defaultdict
 from datetime import UTC, datetime
-from itertools import cycle, pairwise
+from itertools import pairwise
 from pathlib import Path
 
 from tests.long.deployment import run_deployed
 from tests.long.runner import Parser, none_of
 from tests.long.upgrade import killed_worker
+from tests.long.upgrade.given_up_timers import give_up_timers
 from tests.long.upgrade.keyed_timers import change_keyed_timers
 from tests.long.upgrade.killed_worker import EVENTS, TIMERS
+from tests.long.upgrade.kills import kill_in_turn
 from tests.long.upgrade.programs import CURRENT, install_release
 from tests.support.programs import environment_for
 from tests.support.waiting import wait_until
 
-COMMITS = {"0.4.1": "79edd2db", "0.5.1": "436262e6"}
+COMMITS = {"0.4.1": "79edd2db", "0.5.1": "436262e6", "0.6.0": "6057621d"}
 RATE = 60
 """The one-time timers that are due each second."""
 RECURRING = 5
@@ -47,27 +49,6 @@ def set_timers(timers, seconds):
 
 def run_of(event):
     return event[4], round(float(event[5]), 1)
-
-
-def kill_in_turn(site, workers, seconds):
-    """Kill and restart the workers, preferably during a job.  Return the killed processes."""
-    killed = set()
-    end = time.monotonic() + seconds
-    for worker in cycle(workers):
-        time.sleep(random.uniform(0.5, 1))
-        while time.monotonic() < end and not is_busy(site, worker):
-            time.sleep(0.05)
-        if time.monotonic() >= end:
-            break
-        killed.add(worker.pid)
-        worker.kill()
-        worker.start()
-    return killed
-
-
-def is_busy(site, worker):
-    kinds = [each[0] for each in site.events(EVENTS, "began", "ended") if each[1] == worker.pid]
-    return kinds.count("began") > kinds.count("ended")
 
 
 def share_timers(site, pythons, seconds):
@@ -108,7 +89,7 @@ def check_repetitions(began, killed, labels):
 
 
 def main():
-    parser = Parser(__doc__, ["mixed-workers", "keyed"])
+    parser = Parser(__doc__, ["mixed-workers", "keyed", "give-up"])
     parser.add_argument("--seconds", type=int, default=25, help="the duration of the kills")
     parser.add_argument(
         "--environments",
@@ -124,6 +105,8 @@ def main():
     def checks(scenario, site):
         if scenario == "keyed":
             return change_keyed_timers(site, pythons["0.5.1"])
+        if scenario == "give-up":
+            return give_up_timers(site, pythons["0.6.0"], asked.seconds)
         return share_timers(site, pythons, asked.seconds)
 
     run_deployed(asked.scenarios, checks)
