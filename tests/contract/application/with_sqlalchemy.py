@@ -5,6 +5,7 @@ With asyncio, the steps run in a greenlet of the event loop, from which ``_wait`
 
 import asyncio
 import inspect
+import signal
 from contextlib import contextmanager
 from threading import Thread
 
@@ -203,4 +204,6 @@ def run_worker():
     database.timers(configuration.WITH_CALLBACK).on_give_up(_as_handler(call_back))
     database.schedule(configuration.NEVER, name=configuration.SCHEDULE)(_as_handler(report))
     items.handler(_as_handler(serve))
+    if IS_ASYNC:  # run() handles the signal only if the event loop is in the main thread
+        signal.signal(signal.SIGTERM, lambda *_: loop.call_soon_threadsafe(database.stop))
     _call(lambda: _wait(database.run()))
