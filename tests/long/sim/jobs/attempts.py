@@ -20,6 +20,8 @@ BEHAVIOURS = {
 }
 TROUBLED = BEHAVIOURS | {"succeed": 4, "hang": 2.5, "crash": 1.5}
 """For the runs that examine giving up and shutdowns."""
+OF_CALLBACKS = TROUBLED | {"give up": 4, "crash": 3}
+"""Few callbacks are called while the faults last."""
 
 
 class JobFailed(Exception):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from attrs import define, field
 
 from tests.long.sim.jobs.attempts import Attempt
@@ -72,6 +74,8 @@ class GiveUpCalls:
                 is_withdrawn = call.withdrawn_at is not None and not call.attempts
                 self._require(call.is_done or is_withdrawn, name, "the call is dropped")
                 self._workload.count("calls made" if call.is_done else "calls withdrawn")
+            else:
+                self._require(not json.loads(value).get("failed"), name, "the call stays forever")
 
     def _add(self, timer, run_id, added):
         name = next((each for each in added if each.startswith(f"{timer}/")), None)

@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 
 from tests.long.sim.jobs.atomic import AtomicWorkload
-from tests.long.sim.jobs.attempts import perform
+from tests.long.sim.jobs.attempts import OF_CALLBACKS, perform
 from tests.long.sim.jobs.database import in_thread, wait
 from tests.long.sim.jobs.timers import TimerWorkload
 from uring.integrations.sql.outbox import Outbox, sets_by_digest
@@ -38,7 +38,7 @@ class OutboxWorkload(AtomicWorkload, TimerWorkload):
             attempt.outcome = "fail"
             attempt.ended = self.world.now
             raise
-        self._perform(attempt, connection)
+        self._perform(attempt, connection, self.behaviours)
 
     async def _on_give_up(self, process, run, error):
         work = partial(self._call_back, error)
@@ -48,10 +48,10 @@ class OutboxWorkload(AtomicWorkload, TimerWorkload):
         end_preparation(run)
         attempt = self.calls.begin(process, run, error)
         connection.execute("INSERT INTO effects VALUES (:call)", call=run.key)
-        self._perform(attempt, connection)
+        self._perform(attempt, connection, OF_CALLBACKS)
 
-    def _perform(self, attempt, connection):
-        wait(perform(attempt, self.behaviours))
+    def _perform(self, attempt, connection, behaviours):
+        wait(perform(attempt, behaviours))
         # An atomic job has succeeded only once its transaction has committed.
         attempt.outcome = "uncommitted"
         connection.when_committed.append(partial(setattr, attempt, "outcome", "succeed"))

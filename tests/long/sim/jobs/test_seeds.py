@@ -19,9 +19,9 @@ from tests.selection import slow
 JOBS = Options(layer="jobs")
 QUICK_BUGS = {
     "a job ignores a cancellation in the outbox": 14,
-    "a relayed change is applied again": 61,
-    "a step in progress counts as a loss": 1,
-    "a timer starts early": 0,
+    "a relayed change is applied again": 44,
+    "a step in progress counts as a loss": 4,
+    "a timer starts early": 5,
 }
 """Planted bugs, and the first seeds to try."""
 

@@ -10,7 +10,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from tests.long.sim.jobs.attempts import BEHAVIOURS, TROUBLED, choose_options, perform
+from tests.long.sim.jobs.attempts import BEHAVIOURS, OF_CALLBACKS, TROUBLED, choose_options, perform
 from tests.long.sim.jobs.give_up_calls import GiveUpCalls
 from tests.long.sim.jobs.key_limits import KeyLimits
 from tests.long.sim.jobs.shared_limit import SharedLimit
@@ -122,7 +122,7 @@ class TimerWorkload(Workload):
         await self.shutdowns.watch(process, running)
 
     async def _on_give_up(self, process, run, error):
-        await perform(self.calls.begin(process, run, error))
+        await perform(self.calls.begin(process, run, error), OF_CALLBACKS)
 
     def stop(self, process):
         self.shutdowns.note_stop(process)
