@@ -1,8 +1,8 @@
-"""The stored traceback of a failed job."""
+"""The stored error and traceback of a failed job."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.jobs.error_text import TRACEBACK_LENGTH, describe_traceback
+from uring.client.jobs.error_text import TRACEBACK_LENGTH, describe_error, describe_traceback
 
 LIBRARY = {}
 SOURCE = "".join(f"def step_{number}(): step_{number + 1}()\n" for number in range(80))
@@ -31,3 +31,10 @@ class TracebackTests(SynchronousTestCase):
     def test_short_traceback_keeps_the_frames_of_libraries(self):
         error = self.assertRaises(ZeroDivisionError, eval, compile("1 / 0", "<frozen x>", "eval"))
         self.assertIn("<frozen x>", describe_traceback(error))
+
+
+class StorableTextTests(SynchronousTestCase):
+    def test_characters_that_a_database_refuses_are_replaced(self):
+        error = OSError("the body was \x00\udc80é")
+        self.assertEqual(describe_error(error), "OSError: the body was ??é")
+        self.assertEqual(describe_traceback(error), "OSError: the body was ??é\n")

@@ -81,4 +81,5 @@ def _is_own(frame: FrameType) -> bool:
 
 
 def _storable(text: str) -> str:
-    return text.encode(errors="replace").decode()  # replace lone surrogates, which JSON rejects
+    # JSON rejects lone surrogates.  PostgreSQL, where on_give_up may store the text, rejects NUL.
+    return text.encode(errors="replace").decode().replace("\0", "?")
