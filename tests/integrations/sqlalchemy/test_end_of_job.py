@@ -118,6 +118,12 @@ class WorkerTests(EndOfJobTestCase):
         self.database.stop()
         self.assertEqual(probe(port, "/readyz"), (503, ["the worker is shutting down"]))
 
+    def test_only_without_names_is_refused(self):
+        self.timers.handler(fail)
+        running = self.run_in_thread(self.database, only=[])
+        error = self.assertRaises(ValueError, running.result, WAIT_SECONDS)
+        self.assertIn("pass None", str(error))
+
     def test_only_the_named_sets_run_and_the_relay_serves_all(self):
         database = Database(self.client, self.sessions, Base.metadata, prefix="staging.")
         sets = {name: database.timers(name) for name in ("mails", "exports")}

@@ -83,6 +83,8 @@ class Worker:
         if isinstance(only, str):
             raise TypeError(f"only must be a list of names, such as [{only!r}]")
         names = frozenset(only)
+        if not names:
+            raise ValueError("only is empty, so no job would run; pass None to run all of them")
         known = sorted({job.name for job in self._application.registry.jobs})
         if unknown := names.difference(known):
             raise ValueError(
