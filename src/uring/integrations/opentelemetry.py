@@ -67,7 +67,7 @@ class _Tracer:
             links = [trace.Link(origin)] if origin.is_valid else []
             context = trace.set_span_in_context(trace.INVALID_SPAN, context)
         span = self._tracer.start_span(
-            attempt.name, context, trace.SpanKind.CONSUMER, attempt.attributes, links
+            attempt.span_name, context, trace.SpanKind.CONSUMER, attempt.attributes, links
         )
         return _Span(span, context, self._provider)
 

@@ -159,7 +159,7 @@ class _Span(_Scope):
         with self.activated():
             continue_trace({} if attempt.starts_trace else headers)
             self._span = sentry_sdk.start_span(
-                name=attempt.name, attributes=attributes, parent_span=None, links=links
+                name=attempt.span_name, attributes=attributes, parent_span=None, links=links
             )
 
     def check_in(self) -> None:

@@ -66,6 +66,20 @@ class FailureTests:
         parents = [span.parent.span_id for span in self.sdks.otel_spans("query")]
         self.assertEqual(parents, [span.context.span_id for span in spans])
 
+    def test_call_of_on_give_up_is_not_a_successful_attempt_of_the_job(self):
+        timers, origin = self.set_in_request()
+        timers.start(self.flavour.work(lambda run: 1 / 0), on_give_up=lambda run, error: None)
+        self.wait_until(
+            lambda: sum(it.name.startswith("hooks") for it in self.sdks.otel_spans()) == 2
+        )
+        self.flushLoggedErrors(ZeroDivisionError)
+        outcomes = [span.attributes["uring.outcome"] for span in self.sdks.otel_spans("hooks")]
+        self.assertEqual(outcomes, ["failed"])
+        [call] = self.sdks.otel_spans("hooks on_give_up")
+        self.assertEqual(call.parent.span_id, origin.otel.span_id)
+        self.assertEqual(call.attributes["uring.job"], "hooks")
+        self.wait_until(lambda: self.sdks.sentry_spans("hooks on_give_up"))
+
     def test_failure_is_an_event_with_the_default_settings(self):
         timers, origin = self.set_in_request(logs_events=False, traces_sample_rate=None)
         timers.start(self.flavour.work(lambda run: 1 / 0))

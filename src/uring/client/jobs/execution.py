@@ -118,7 +118,13 @@ class Execution:
         run = self.run
         if tracers := run._context.tracers:
             attempt = Attempt(
-                run.name, run.timer, run.id, run.attempt, run.concurrency_key, timetable
+                run.name,
+                run.timer,
+                run.id,
+                run.attempt,
+                run.concurrency_key,
+                timetable,
+                is_give_up_call=run._give_up_call is not None,
             )
             self.spans = Spans(tracers, attempt, stored)
 

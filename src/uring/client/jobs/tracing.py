@@ -49,6 +49,12 @@ class Attempt(NamedTuple):
     time_limit: float | None = None
     starts_trace: bool = False
     """Whether the span starts a new trace, which only links to the one in which it was set."""
+    is_give_up_call: bool = False
+
+    @property
+    def span_name(self) -> str:
+        """A call's own name keeps its outcome out of the statistics of the job."""
+        return f"{self.name} on_give_up" if self.is_give_up_call else self.name
 
     @property
     def is_recurring(self) -> bool:
