@@ -17,8 +17,8 @@ DATA.mkdir(parents=True, exist_ok=True)
 engine = create_async_engine(os.environ.get("DATABASE_URL", f"sqlite+aiosqlite:///{DATA}/trials"))
 Session = async_sessionmaker(engine)
 client = Client()  # URING_ENDPOINTS names the cluster
-# Jobs that still run 25 seconds into a shutdown move to another worker.
-database = AsyncDatabase(client, Session, Base.metadata, shutdown_timeout=25)
+# Jobs that still run 20 seconds into a shutdown move to another worker.
+database = AsyncDatabase(client, Session, Base.metadata, shutdown_timeout=20)
 subscribers = database.assignments("subscribers")  # adds its table to the metadata
 
 if "SENTRY_DSN" in os.environ:
