@@ -8,18 +8,26 @@ import shutil
 from pathlib import Path
 from runpy import run_path
 
+from docutils.nodes import Element
 from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
+from sphinx.environment import BuildEnvironment
+from sphinx.util.nodes import make_refnode
 
 import uring
 
 HERE = Path(__file__).parent
+CONSTRUCTED = (".Client", ".Database", ".EmbeddedNode", ".RingMember")
+"""Programs create instances of these classes, and get those of the others from uring."""
+
+with_ordered_members = run_path(str(HERE / "member_order.py"))["with_ordered_members"]
+candidates = run_path(str(HERE / "shared_entries.py"))["candidates"]
 
 project = "uring"
 version = release = uring.__version__
 copyright = "the authors of uring"  # noqa: A001  (Sphinx wants it so)
 
-extensions = ["myst_parser", "sphinx.ext.autodoc"]
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx_copybutton"]
 source_suffix = {".md": "markdown", ".rst": "restructuredtext"}
 exclude_patterns = ["pictures/*.py"]
 
@@ -27,7 +35,14 @@ myst_heading_anchors = 4
 smartquotes = False  # --advertise is an option, not a dash
 autodoc_typehints = "signature"
 autodoc_member_order = "bysource"
-autodoc_default_options = {"members": True, "undoc-members": False}
+python_maximum_signature_line_length = 88
+toc_object_entries_show_parents = "hide"
+
+# In a block with prompts, the button copies only the commands, with their continuation lines.
+# Three dots before a capital letter are no prompt: they abbreviate a line of a log.
+copybutton_prompt_text = r"\$ |>>> |\.\.\. (?![A-Z])"
+copybutton_prompt_is_regexp = True
+copybutton_line_continuation_character = "\\"
 
 html_theme = "furo"
 html_title = f"uring {release}"
@@ -38,20 +53,16 @@ linkcheck_timeout = 20
 linkcheck_ignore = [r"https?://(127\.0\.0\.1|localhost)[:/].*"]
 
 
-def qualify_classes(
+def tidy_signature(
     app: Sphinx, what: str, name: str, thing: object, options: object, arguments: str, result: str
 ) -> tuple[str, str] | None:
-    """Link the classes that the integrations use, whose names exist in several modules."""
-    if not name.startswith("uring.integrations."):
+    """Hide internal constructors, and link ``Client``, whose name exists in three modules."""
+    is_record = ":ivar" in (thing.__doc__ or "")
+    if what == "class" and arguments and not is_record and not name.endswith(CONSTRUCTED):
+        return "", ""
+    if not name.startswith("uring.integrations.") or not arguments:
         return None
-    module = "uring.client" if ".Async" in name else "uring.client.sync"
-    arguments = arguments and re.sub(
-        r"(?<![\w.])Client\b", "~uring.client.asyncio.Client", arguments
-    )
-    arguments = arguments and re.sub(
-        r"(?<![\w.])Assignments\b", rf"~{module}.Assignments", arguments
-    )
-    return arguments, result and re.sub(r"(?<![\w.])(Lock|Settings)\b", rf"~{module}.\1", result)
+    return re.sub(r"(?<![\w.])Client\b", "~uring.client.sync.Client", arguments), result
 
 
 def topics() -> dict[str, tuple[str, list[str]]]:
@@ -81,9 +92,22 @@ def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
 
 
 def order_members(app: Sphinx, name: str, source: list[str]) -> None:
-    if name == "reference/python-api":
-        module = run_path(str(Path(__file__).with_name("member_order.py")))
-        source[0] = module["with_ordered_members"](source[0])
+    if name.startswith("api/"):
+        source[0] = with_ordered_members(source[0])
+
+
+def link_shared_entry(
+    app: Sphinx, environment: BuildEnvironment, node: Element, text: Element
+) -> Element | None:
+    """Resolve a reference to a class or method that has no entry of its own."""
+    if node.get("refdomain") != "py":
+        return None
+    entries = environment.domains.python_domain.objects
+    for name in candidates(node["reftarget"], node.get("py:module"), node.get("py:class")):
+        if entry := entries.get(name):
+            page = node.get("refdoc", environment.docname)
+            return make_refnode(app.builder, page, entry.docname, entry.node_id, text, name)
+    return None
 
 
 def setup(app: Sphinx) -> None:
@@ -92,4 +116,5 @@ def setup(app: Sphinx) -> None:
     app.connect("builder-inited", write_topics)
     app.connect("source-read", add_navigation)
     app.connect("source-read", order_members)
-    app.connect("autodoc-process-signature", qualify_classes)
+    app.connect("autodoc-process-signature", tidy_signature)
+    app.connect("missing-reference", link_shared_entry)

@@ -1,37 +1,33 @@
-"""Orders the members of the clients in the reference, so that the everyday ones come first."""
+"""Keeps a class's members in the order in which its page lists them, everyday ones first."""
 
+import inspect
 import re
 from pkgutil import resolve_name
 
-from uring.client.base import BaseClient
-from uring.client.cluster_calls import ClusterCalls
-from uring.client.key_calls import KeyCalls
-
-ADMINISTRATIVE = ("backup", "address", "move_on", "witness", "connect_websocket")
-"""Besides those of ClusterCalls."""
-ALIASES = ("look", "store", "remove", "register")
+_CLASS = re.compile(r"autoclass:: (\S+)\n   :members: (\w+(?:,\s+\w+)*)\n")
 
 
-def ordered_members(client: type) -> list[str]:
-    """Return the public names: recipes, keys, administration, and finally the old aliases."""
-    last = [
-        *(name for name in vars(ClusterCalls) if name not in ALIASES),
-        *ADMINISTRATIVE,
-        *ALIASES,
-    ]
-    first = [name for name in (*vars(BaseClient), *vars(KeyCalls)) if name not in last]
-    return [name for name in first + last if name[0] != "_" and hasattr(client, name)]
+def listed_members(page: str) -> list[str]:
+    """Return the full name of each member that the page lists under a class."""
+    return [f"{cls}.{name}" for cls, names in _CLASS.findall(page) for name in _split(names)]
 
 
 def with_ordered_members(page: str) -> str:
-    """List the members of each client one by one, because autodoc sorts inherited ones by name."""
+    """Give each listed member its own directive, because autodoc would sort the list."""
 
     def list_members(found: re.Match[str]) -> str:
-        client = resolve_name(found[1])
-        lines = [f"autoclass:: {found[1]}", "   :no-members:", ""]
-        for name in ordered_members(client):
-            kind = "property" if isinstance(getattr(client, name), property) else "method"
-            lines.append(f"   .. auto{kind}:: {name}")
-        return "\n".join([*lines, "", ""])
+        cls = resolve_name(found[1])
+        lines = [f"   .. auto{_kind(getattr(cls, name))}:: {name}" for name in _split(found[2])]
+        return "\n".join([f"autoclass:: {found[1]}", "", *lines, "", ""])
 
-    return re.sub(r"autoclass:: (\S+\.Client)\n   :inherited-members:\n", list_members, page)
+    return _CLASS.sub(list_members, page)
+
+
+def _split(names: str) -> list[str]:
+    return re.findall(r"\w+", names)
+
+
+def _kind(member: object) -> str:
+    if isinstance(member, property):
+        return "property"
+    return "method" if inspect.isfunction(member) else "attribute"

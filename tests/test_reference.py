@@ -133,9 +133,14 @@ class HandWrittenTests(SynchronousTestCase):
 
     def test_python_api(self):
         """Modules can export the same object, which is then described once."""
-        text = read("python-api.md")
+        text = "".join(page.read_text("utf-8") for page in (REFERENCE.parent / "api").iterdir())
         named = re.findall(r"^\.\. (?:auto\w+|py:data):: (\S+)", text, re.M)
         described = {id(resolve_name(name)) for name in named}
+        described |= {  # the asynchronous classes share the entries of the blocking ones
+            id(getattr(import_module("uring.client"), name.removeprefix("uring.client.sync.")))
+            for name in named
+            if re.fullmatch(r"uring\.client\.sync\.\w+", name)
+        }
         public = {
             f"{module.__name__}.{name}": getattr(module, name)
             for module in map(import_module, MODULES)

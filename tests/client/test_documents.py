@@ -1,42 +1,59 @@
-"""The reference of the client leaves nothing out."""
+"""The reference of the client describes every member, and describes it once."""
 
 import inspect
 import re
+from collections import Counter
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-import uring.client.asyncio
+import uring.client
 import uring.client.sync
-from docs.member_order import ordered_members, with_ordered_members
+from docs.member_order import listed_members, with_ordered_members
+from docs.shared_entries import candidates
 from tests.client import generate_sync
-from uring.client import Client, Lock, WebSocketSession, public_errors
+from uring.integrations import django, sqlalchemy
 
-DOCS = Path(__file__).parents[2] / "docs"
-PAGES = ("python-client.md", "recipes.md", "schedules.md", "partitions.md", "assignments.md")
+API = Path(__file__).parents[2] / "docs" / "api"
+TEXT = "".join(page.read_text("utf-8") for page in API.iterdir())
+ENTRIES = [*re.findall(r"^\.\. auto\w+:: (\S+)", TEXT, re.MULTILINE), *listed_members(TEXT)]
+UNLISTED = {
+    *("JobLogFilter.filter", "Settings.get"),  # Python's documentation describes these
+    *(f"WebSocketSession.{name}" for name in ("connection_lost", "drop", "send", "text_received")),
+}
+
+
+def documented_members(cls):
+    """Yield the public methods and properties that have a docstring."""
+    for name, member in inspect.getmembers(cls):
+        is_own = inspect.isfunction(member) or isinstance(member, property)
+        text = inspect.getdoc(member)
+        if is_own and name[0] != "_" and text and ":meta private:" not in text:
+            yield name
 
 
 class CompletenessTests(SynchronousTestCase):
-    def test_everything_is_there(self):
-        """Every public class and function is named, and every call of a client, lock and socket."""
-        text = "".join((DOCS / "reference" / name).read_text("utf-8") for name in PAGES)
-        names = {*uring.client.asyncio.__all__, *uring.client.sync.__all__}
-        for kind in (Client, Lock, WebSocketSession):
-            names |= {name for name, _ in inspect.getmembers(kind) if not name.startswith("_")}
-        names -= {*vars(public_errors)}  # errors.md lists them by their codes
-        names -= {"drop", "send", "text_received", "connection_lost", "TimerArguments"}
-        self.assertEqual(
-            [name for name in sorted(names) if not re.search(rf"\b{name}\b", text)], []
-        )
+    def test_each_member_has_an_entry_of_its_own_or_shares_one(self):
+        missing = {
+            f"{name}.{member}"
+            for module in (uring.client, uring.client.sync, django, sqlalchemy)
+            for name in module.__all__
+            if inspect.isclass(cls := getattr(module, name)) and not issubclass(cls, Exception)
+            for member in documented_members(cls)
+            if set(candidates(member, module.__name__, name)).isdisjoint(ENTRIES)
+        }
+        self.assertEqual(sorted(missing - UNLISTED), [])
 
-    def test_administration_and_aliases_come_last_and_nothing_is_lost(self):
-        page = with_ordered_members((DOCS / "reference" / "python-api.md").read_text("utf-8"))
-        for kind in (Client, uring.client.sync.Client):
-            names = ordered_members(kind)
-            self.assertIn(" ".join(names), " ".join(re.findall(r"   \.\. auto\w+:: (\w+)", page)))
-            self.assertEqual(set(names), {it for it in dir(kind) if it[0] != "_"} - {"reactor"})
-            expected = ["timers", "put", "add_member", "backup", "store"]
-            self.assertEqual([name for name in names if name in expected], expected)
+    def test_no_member_is_described_for_two_clients(self):
+        names = Counter(name.replace(".sync.", ".") for name in ENTRIES)
+        twice = [name for name, count in names.items() if count > 1]
+        self.assertEqual(twice, ["uring.client.Client"])  # whose arguments differ in Twisted
+
+    def test_members_appear_in_the_order_of_their_list(self):
+        page = with_ordered_members((API / "timers.md").read_text("utf-8"))
+        members = re.findall(r"   \.\. auto(\w+):: (\w+)", page)
+        self.assertEqual(members[:3], [("method", "set"), ("method", "cancel"), ("method", "run")])
+        self.assertIn(("property", "is_stopping"), members)
 
     def test_the_internals_of_a_partition_are_left_out(self):
         for name in ("give_up", "was_offered", "next"):

@@ -19,6 +19,8 @@ import click
 import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
+from docs.member_order import listed_members
+
 MODULES = (
     "uring.client",
     "uring.client.asyncio",
@@ -70,11 +72,14 @@ def parameters(function):
 def python_names(modules, manual):
     """Yield what the modules export, and those attributes of classes that the manual names."""
     words = set(re.findall(r"[.`](\w+)", manual))
+    words |= {name.rpartition(".")[2] for name in listed_members(manual)}
     for module in map(import_module, modules):
         yield f"python {module.__name__}"
         own = [name for name in vars(module) if name in words and _is_own(module, name)]
         if module.__name__ == "uring.client.errors":  # which also offers those of lower layers
             own = [name for name, value in vars(module).items() if _is_error(value)]
+        if module.__name__ == "uring.errors":  # whose errors the manual describes all at once
+            own = {*own, *(each.__name__ for each in module.ERRORS.values())}
         for name in getattr(module, "__all__", own):
             value, title = getattr(module, name), f"python {module.__name__}:{name}"
             is_called = inspect.isfunction(value) or name in CONSTRUCTED
@@ -97,7 +102,8 @@ def _attributes(title, cls, words):
         yield from (f"{title} < {each.__name__}" for each in own[1:2])
         return
     names = {name for each in own for name in vars(each) if name[0] != "_"}
-    for name in names if cls.__name__ in COMPLETELY_PUBLIC else names & words:
+    named = words | set(re.findall(r":ivar (\w+):", cls.__doc__ or ""))
+    for name in names if cls.__name__ in COMPLETELY_PUBLIC else names & named:
         value = getattr(cls, name)
         yield f"{title}.{name}" + (parameters(value) if inspect.isfunction(value) else "")
 

@@ -16,6 +16,7 @@ from tests.compat import surface
 from uring.server.limit_options import AllLimits
 from uring.testing import start_node
 
+ROOT = Path(__file__).parents[2]
 RELEASES = sorted(Path(__file__).with_name("releases").glob("*.txt"))
 SUPPLEMENTS = sorted(Path(__file__).with_name("supplements").glob("*.txt"))
 """Modules that the record of a release has left out, listed later from the code of that release."""
@@ -101,10 +102,22 @@ class RecordTests(SynchronousTestCase):
 
 class CoverageTests(SynchronousTestCase):
     def test_each_module_of_the_reference_is_recorded_at_the_next_release(self):
-        reference = (Path(__file__).parents[2] / "docs/reference/python-api.md").read_text("utf-8")
+        reference = "".join(page.read_text("utf-8") for page in (ROOT / "docs/api").iterdir())
         modules = re.findall(r"auto(?:class|function|exception):: ([\w.]+)\.\w+", reference)
         self.assertIn("uring.client.errors", modules)
         self.assertEqual(set(modules) - set(surface.MODULES), set())
+
+    def test_the_manual_still_names_every_python_name_of_the_releases(self):
+        """A name that the manual has lost would be missing from the next release's record."""
+
+        def names(lines):
+            return {re.split(r"\(| < ", line)[0] for line in lines}
+
+        current = surface.python_names(surface.MODULES, surface.read_manual(ROOT))
+        lost = names(recorded("python")) - names(current)
+        lost.discard("python uring.server.embedded:EmbeddedNode.engine")  # an internal attribute
+        modules = tuple(f"python {module}:" for module in surface.MODULES)
+        self.assertEqual([name for name in sorted(lost) if name.startswith(modules)], [])
 
 
 class CheckerTests(SynchronousTestCase):

@@ -110,8 +110,9 @@ class BaseClient(KeyCalls, ClusterCalls):
     async def close(self) -> None:
         """Stop this client's background work, and close its watches and connections.
 
-        Partition workers, schedules and elections all stop.  The call waits until other workers can
-        take over the partitions, but no longer than the client's timeout.
+        Partition workers, schedules and elections all stop, and waits for locks and rate limits are
+        cancelled.  The call waits until other workers can take over the partitions, but no longer
+        than the client's timeout.
 
         Code that still holds a lock gets LockLost.  The lock becomes free when that code releases
         it, or when its lease expires.
@@ -197,11 +198,12 @@ class BaseClient(KeyCalls, ClusterCalls):
         To acquire the lock, write ``async with client.lock("jobs")``.  Waiters get the lock in
         order of arrival.  Raises ValueError or TypeError for an invalid argument.
 
-        :param ttl: If the holder dies, the lock is released within this many seconds.
+        :param ttl: If the holder dies, the lock is released within this many seconds.  The minimum
+            is 1.
         :param wait: How many seconds to wait for the lock before raising LockTimeout.  None waits
             forever.
-        :param value: Identifies the holder to other clients.  Defaults to the host name and process
-            ID.
+        :param value: Identifies the holder to other clients, and in ``uring locks``.  Defaults to
+            the host name and process ID.
         :param witness: If True, a small helper process releases the lock as soon as this process
             dies.  The helper also renews the lock while this process is blocked.
         :param limit: Makes the lock a semaphore that allows this many holders at a time.
@@ -229,13 +231,15 @@ class BaseClient(KeyCalls, ClusterCalls):
     ) -> Callable[[Callable[P, Coroutine[Any, Any, T]]], Callable[P, Coroutine[Any, Any, T]]]:
         """Return a decorator that holds a lock during each call to the decorated function.
 
-        ``name`` can contain format fields, as in "customer/{customer}", which are filled in from
-        the call's arguments.  The other options are the same as for :meth:`lock`.
+        ``name`` can contain format fields, as in "customer/{customer}", "{self.id}" or
+        "{order[id]}", which are filled in from the call's arguments and defaults.  The other
+        options are the same as for :meth:`lock`.
 
         Raises ValueError or TypeError for an invalid argument.  Applying the decorator raises
         ValueError if a field in ``name`` is not one of the function's parameters.  It raises
         TypeError for the wrong kind of function: the blocking client decorates plain functions, and
-        the other clients decorate ``async def`` functions.
+        the other clients decorate ``async def`` functions.  Generator functions are not accepted.
+        If you need the fencing token, use :meth:`lock` instead.
         """
         from uring.client.locks.decorator import decorator
 
@@ -280,11 +284,14 @@ class BaseClient(KeyCalls, ClusterCalls):
         resume, trigger or remove a schedule, you need only its ``name``.  Raises ValueError or
         TypeError for an invalid argument.
 
-        :param cron: A cron expression, such as ``"0 3 * * *"``.
-        :param every: The interval between runs, in seconds or as a timedelta.
-        :param zone: The time zone in which ``cron`` is evaluated.
-        :param missed: What to do about runs that were missed during downtime.  "all" executes each
-            of them, "last" executes only the most recent one, and "none" skips them.
+        :param cron: A cron expression with five fields, such as ``"0 3 * * *"``, or a name such as
+            ``"@daily"``.  With six fields, the first one specifies seconds.
+        :param every: The interval between runs, in seconds or as a timedelta.  Intervals are
+            counted from the Unix epoch.
+        :param zone: The time zone for ``cron`` and ``run.due``.
+        :param missed: What to do about runs that were missed during downtime or a slow job.  "all"
+            executes each of them in order, and "last" executes only the most recent one.  "none"
+            skips runs that are over a minute late, or that were due during the previous run.
         :param retries: How many times to retry a run whose job raises an exception.
         :param ttl: If a worker's machine fails, other workers retry its jobs after this many
             seconds.
@@ -317,7 +324,8 @@ class BaseClient(KeyCalls, ClusterCalls):
     ) -> Timers[Data]:
         """Return the set of :class:`Timers` called ``name``.
 
-        Any process can set, cancel or run the timers in the set.
+        Any process can set, cancel or run the timers in the set.  This method sends no request.
+        ``name`` cannot contain a slash.
 
         :param ttl: If a worker's machine fails, other workers retry its jobs after this many
             seconds.
@@ -334,9 +342,11 @@ class BaseClient(KeyCalls, ClusterCalls):
     async def run_schedules(self) -> None:
         """Wait until all workers that were started with ``start()`` have stopped.
 
-        This covers schedules, timers, assignments, partitions and elections.  Call it to keep the
-        process alive.  On SIGTERM, running jobs are allowed to finish.  If this call is cancelled
-        or you press Ctrl-C, the jobs are interrupted instead, and other processes retry them.
+        This covers schedules, timers, assignments, partitions and elections, including those
+        started after this call.  Call it to keep the process alive.  An error in one worker, such
+        as Forbidden, stops them all.  On SIGTERM, running jobs are allowed to finish.  If this call
+        is cancelled or you press Ctrl-C, the jobs are interrupted instead, and other processes
+        retry them.
         """
         from uring.client.jobs.lifecycle import run_all
 
@@ -348,6 +358,10 @@ class BaseClient(KeyCalls, ClusterCalls):
         ``hook(run)`` must return a context manager, which is entered for each attempt in the job's
         own thread or task.  The context manager sees any exception from the job, but cannot
         suppress it.  The first hook registered is the outermost.
+
+        In asyncio and Twisted, the context manager can be asynchronous.  If a hook raises an
+        exception before the job starts, the attempt fails.  A later exception is only logged.  A
+        job's failure is logged before the hooks exit.
 
         Returns ``hook``, so you can use this method as a decorator.
         """
@@ -376,8 +390,8 @@ class BaseClient(KeyCalls, ClusterCalls):
         """Return the :class:`RateLimit` called ``name``, which all processes share.
 
         The limit allows ``rate`` calls every ``per`` seconds.  After an idle period, up to
-        ``burst`` calls can proceed without waiting.  Use the same numbers in every process.  Raises
-        ValueError or TypeError for an invalid argument.
+        ``burst`` calls can proceed without waiting.  Use the same numbers in every process.  This
+        method sends no request.  Raises ValueError or TypeError for an invalid argument.
         """
         from uring.client.rate_limits.rate_limit import RateLimit
 
@@ -394,8 +408,8 @@ class BaseClient(KeyCalls, ClusterCalls):
             function raises an exception, the setting keeps its previous value.
         :param lazy: If True, the blocking client loads the values on the first read, so you do not
             have to call ``start()``.  In asyncio and Twisted, you still call ``start()``, but it
-            succeeds even if the cluster is down.  Reading a setting raises Unavailable until the
-            values have been loaded.
+            waits at most one second, and succeeds even if the cluster is down.  Reading a setting
+            raises Unavailable until the values have been loaded.
         """
         from uring.client.live_settings import Settings
 
@@ -474,7 +488,8 @@ class BaseClient(KeyCalls, ClusterCalls):
         invalid argument.
 
         :param partitions: The name of the partition set.
-        :param count: The number of partitions.  It is used only if the set does not exist yet.
+        :param count: The number of partitions.  If the set exists already, its stored count
+            applies, and a worker that passes a different count logs a warning.
         :param worker: This worker's name.  A named worker keeps its partitions across a restart.
         :param name: An older alias for ``worker``.
         :param grace: How many seconds a named worker's partitions stay reserved after it stops
@@ -490,8 +505,8 @@ class BaseClient(KeyCalls, ClusterCalls):
             every write is protected by the partition's fencing token.
         :param silent_for: How many seconds the event loop may be blocked before this worker's lease
             stops being renewed.  By default, there is no limit.
-        :param on_stuck: Pass "kill" to kill this process if it is still working when its lease is
-            about to expire.
+        :param on_stuck: Pass "kill" to kill this process if a cancelled ``work`` call is still
+            running when another worker could take over.
         :param balance: "count" balances the number of partitions per worker.  "load" balances the
             load that workers report with :meth:`Partition.add_load`.
         """

@@ -24,7 +24,7 @@ never make the successful call that would clear the problem.
 
 
 class HealthProblem(str):
-    """A sentence that describes a problem.
+    """A string that describes a problem in one sentence.
 
     :ivar kind: What is at fault: ``"cluster"``, ``"database"``, ``"outbox"``, ``"worker"``,
         ``"clock"`` or ``"divergence"``.
@@ -53,8 +53,9 @@ class Health:
 
     :ivar problems: A :class:`HealthProblem` for each problem.  Plain text gets the kind
         ``"worker"``.
-    :ivar notices: A :class:`HealthProblem` for whatever somebody should see, although neither a
-        restart nor less traffic would help.  Notices do not affect ``ok``.
+    :ivar notices: A :class:`HealthProblem` for each fault that needs attention, but that neither a
+        restart nor less traffic would fix, such as an item whose work keeps raising exceptions.
+        Notices do not affect ``ok``.
     """
 
     problems: list[HealthProblem] = field(converter=_with_kinds)

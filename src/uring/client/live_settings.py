@@ -117,7 +117,10 @@ class Settings(Mapping[str, Decoded]):
 
     @property
     def is_current(self) -> bool:
-        """Whether all values are up to date and valid, and the watch is connected."""
+        """Whether all values are up to date and valid, and the watch is connected.
+
+        An unresponsive connection is detected within 5 seconds, or 15 on etcd.
+        """
         self._follow_again()
         return self._keys is not None and self._keys.is_current and not self._invalid
 

@@ -29,7 +29,9 @@ class Client(BaseClient):
 
     :param reactor: The reactor to use; defaults to the global one.  Tests can pass a ``Clock``.
     :param http: A treq client.  If given, all calls go through it to the REST API.
-    :param patience: Deprecated; use ``timeout`` and ``attempt_timeout`` instead.
+    :param patience: Deprecated; use ``timeout`` and ``attempt_timeout`` instead.  If you pass
+        ``patience`` or ``repeat``, ``timeout`` applies to each attempt, the client retries for
+        ``patience`` seconds, and writes are retried only with ``repeat=True``.
     :param repeat: Deprecated; use ``retry`` instead.
     """
 

@@ -110,7 +110,11 @@ class Assignments(Generic[Data]):
 
     @property
     def partitions(self) -> Partitions:
-        """The underlying :class:`Partitions`, which you can use to drain this worker or resize."""
+        """The underlying :class:`Partitions`, which you can use to drain this worker or resize.
+
+        Resizing restarts each item's work once.  Resize only to a power of two; otherwise, workers
+        receive needless updates about other workers' items.
+        """
         # A forked child inherits the parent's running state, so reset it.
         if self._is_running and self._context.runtime.has_ended(self._running_in):
             self._partitions = self._new_partitions()
@@ -124,8 +128,8 @@ class Assignments(Generic[Data]):
 
         Returns True if anything changed.  If the item already has the same data, its work keeps
         running and the result is False.  ``data`` can be any JSON-serializable value of up to 64
-        KiB, or a value of the set's ``data_type``.  Raises ValueError or TypeError for an invalid
-        argument.
+        KiB, or a value of the set's ``data_type``.  Dictionaries are stored with their keys sorted.
+        Raises ValueError or TypeError for an invalid argument.
         """
         key = self._keys.item(check_item_name(name))
         record = encode_item(self._data_type.to_json(data))
@@ -156,7 +160,7 @@ class Assignments(Generic[Data]):
         """Return an :class:`AssignmentInfo` for each item whose name starts with ``prefix``.
 
         The list is sorted by name.  With ``failing=True``, it includes only items that have an
-        error.
+        error.  This method downloads all items, and filters them in the client.
         """
         check_text("prefix", prefix)
         check_flag("failing", failing)

@@ -26,7 +26,7 @@ class JobLogFilter(logging.Filter):
 
     Install it with ``handler.addFilter(JobLogFilter())``.  Records then have the attributes
     ``uring_job``, ``uring_timer``, ``uring_run_id`` and ``uring_attempt``, which are None outside a
-    job.
+    job.  uring's own log records about attempts have these attributes even without the filter.
     """
 
     def filter(self, record: logging.LogRecord) -> bool:

@@ -19,10 +19,13 @@ class PastRun:
     :ivar process: The host name and ID of the process that ran the job or cancelled the timer.
     :ivar started: When the attempt started, or when the timer was cancelled.
     :ivar duration: The duration in seconds, or None if the job never returned or raised.
-    :ivar error: A description of the error, or None if there was no error.
-    :ivar traceback: The last part of the traceback, if the job raised an exception.
-    :ivar outcome: "succeeded", "failed", "interrupted", "cancelled" or "skipped".
-    :ivar data: The timer's data, unless it was too large to keep in the history.
+    :ivar error: Up to 500 characters that describe the error, or None if there was no error.
+    :ivar traceback: Up to 4,000 characters of the traceback, if the job raised an exception.  Local
+        variables are not included.  If the traceback is too long, the frames of libraries are
+        dropped first.
+    :ivar outcome: "succeeded", "failed", "interrupted", "cancelled" or "skipped".  A run is skipped
+        if the Django or SQLAlchemy integration finds that it is a duplicate, or was cancelled.
+    :ivar data: The timer's data, if it fits in 512 bytes.
     """
 
     due: datetime

@@ -82,9 +82,17 @@ class Run(FencedKey):
     name: str
     """The name of the schedule or timer set."""
     id: str
-    """The run's unique ID, shared by all its attempts.  Use it as an idempotency key."""
+    """The run's unique ID, shared by all its attempts.  Use it as an idempotency key.
+
+    The ID has up to 64 characters.  Each due time, and each call to ``trigger`` or ``set``,
+    produces a new ID.
+    """
     due: datetime
-    """The time the run was scheduled for, which is the same for all of its attempts."""
+    """The time the run was scheduled for, which is the same for all of its attempts.
+
+    It can be earlier than the previous run's, because a missed run can execute after a manually
+    triggered one.
+    """
     attempt: int
     """The attempt number, starting at 1.  It increases after each failure or interruption."""
     token: int
@@ -109,7 +117,10 @@ class Run(FencedKey):
 
     @property
     def key(self) -> str:
-        """The key that marks this attempt as running."""
+        """The key that marks this attempt as running.
+
+        It identifies the schedule or timer, so you can use it with :attr:`token` for fencing.
+        """
         return self._key
 
     @property

@@ -98,7 +98,8 @@ class Lock(FencedKey):
     def is_held(self) -> bool:
         """Whether this process still holds the lock.
 
-        The value becomes False before any other process can acquire the lock.  You can read it from
+        The value becomes False if the lock's key or lease is deleted, or if no renewal has
+        succeeded for 90% of ``ttl``, which is before the lease can expire.  You can read it from
         any thread.
         """
         lease = self._lease

@@ -57,6 +57,9 @@ class Partitions:
     Most workers simply call :meth:`run`.  Alternatively, join the set using ``async with``, and
     iterate using ``async for`` to receive each :class:`Partition` assigned to this worker.
     Iteration continues until :meth:`stop` is called.
+
+    If you iterate in asyncio or Twisted, wrap your work in ``await partition.run(coroutine)``, so
+    that the partition moves only after the work has stopped.
     """
 
     _context: Context
@@ -155,6 +158,7 @@ class Partitions:
         """Return the number of the partition that ``key`` belongs to.
 
         In asyncio and Twisted, a process that is not a worker must call :meth:`read_count` first.
+        The blocking client calls it for you.
         """
         return partition_number(check_text("key", key), self.count)
 

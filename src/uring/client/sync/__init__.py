@@ -66,22 +66,25 @@ class Client(BaseClient):
     applied.  An invalid argument raises ValueError or TypeError.
 
     :param endpoints: The nodes' addresses, as separate arguments or one comma-separated string.
-        Each address is ``host:port``, or ``https://host:port`` for TLS.  Pass
-        ``etcd://host:port,host:port`` to use an etcd cluster instead of uring nodes.  Defaults to
-        ``URING_ENDPOINTS``, then the local ``uring up`` cluster, then 127.0.0.1:8080.
+        Each address is ``host:port``, or ``https://host:port`` for TLS.  A DNS name can resolve to
+        several nodes.  Pass ``etcd://host:port,host:port`` to use an etcd cluster instead of uring
+        nodes, which needs the full uring package.  Defaults to ``URING_ENDPOINTS``, then the local
+        ``uring up`` cluster, then 127.0.0.1:8080.
     :param timeout: The time limit for each call in seconds, including retries.  Defaults to
         ``URING_TIMEOUT``, or 10.
     :param attempt_timeout: How many seconds to wait for one node before trying another.  Defaults
-        to two thirds of ``timeout``.
-    :param retry: If False, each call tries each node at most once.
+        to two thirds of ``timeout``.  The client fails over sooner if the node stops answering
+        pings.
+    :param retry: If False, each call tries each node at most once, and never resends a write whose
+        outcome is unknown.
     :param wait_for_ready: If False, a call fails immediately when no node is reachable.
-    :param ca: The path of the CA file used to verify the nodes' certificates.  Defaults to
-        ``URING_CA``.
+    :param ca: The path of the CA file used to verify the nodes' certificates, if the system does
+        not trust them.  Defaults to ``URING_CA``.
     :param cert: The path of the client certificate, if the nodes require one.  Defaults to
         ``URING_CERT``.
     :param key: The path of the client certificate's private key.  Defaults to ``URING_KEY``.
     :param token: The access token.  Defaults to the contents of ``URING_TOKEN_FILE``, then to
-        ``URING_TOKEN``.
+        ``URING_TOKEN``.  The file is read again when a node rejects the token.
     """
 
     _can_fork = True

@@ -127,7 +127,8 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
     def is_held(self) -> bool:
         """Whether this process still holds the lock.
 
-        The value becomes False before any other process can acquire the lock.  You can read it from
+        The value becomes False if the lock's key or lease is deleted, or if no renewal has
+        succeeded for 90% of ``ttl``, which is before the lease can expire.  You can read it from
         any thread.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
@@ -496,6 +497,9 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
     Most workers simply call :meth:`run`.  Alternatively, join the set using ``with``, and
     iterate using ``for`` to receive each :class:`Partition` assigned to this worker.
     Iteration continues until :meth:`stop` is called.
+
+    If you iterate in asyncio or Twisted, wrap your work in ``partition.run(coroutine)``, so
+    that the partition moves only after the work has stopped.
     """
 
     _core: CorePartitions
@@ -544,6 +548,7 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         """Return the number of the partition that ``key`` belongs to.
 
         In asyncio and Twisted, a process that is not a worker must call :meth:`read_count` first.
+        The blocking client calls it for you.
         """
         self._load()
         return self._call(self._core.number, key)
@@ -747,7 +752,11 @@ class Assignments(Facade, Generic[Data], core="uring.client.assignments.assignme
 
     @property
     def partitions(self) -> Partitions:
-        """The underlying :class:`Partitions`, which you can use to drain this worker or resize."""
+        """The underlying :class:`Partitions`, which you can use to drain this worker or resize.
+
+        Resizing restarts each item's work once.  Resize only to a power of two; otherwise, workers
+        receive needless updates about other workers' items.
+        """
         return self._get(lambda: self._core.partitions)
 
     def add(self, name: str, data: Data | None = None) -> bool:
@@ -755,8 +764,8 @@ class Assignments(Facade, Generic[Data], core="uring.client.assignments.assignme
 
         Returns True if anything changed.  If the item already has the same data, its work keeps
         running and the result is False.  ``data`` can be any JSON-serializable value of up to 64
-        KiB, or a value of the set's ``data_type``.  Raises ValueError or TypeError for an invalid
-        argument.
+        KiB, or a value of the set's ``data_type``.  Dictionaries are stored with their keys sorted.
+        Raises ValueError or TypeError for an invalid argument.
         """
         return self._wait(self._core.add, name, data)
 
@@ -776,7 +785,7 @@ class Assignments(Facade, Generic[Data], core="uring.client.assignments.assignme
         """Return an :class:`AssignmentInfo` for each item whose name starts with ``prefix``.
 
         The list is sorted by name.  With ``failing=True``, it includes only items that have an
-        error.
+        error.  This method downloads all items, and filters them in the client.
         """
         return self._wait(self._core.list, prefix, failing=failing)
 
@@ -916,7 +925,10 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def key(self) -> str:
-        """The key that marks this attempt as running."""
+        """The key that marks this attempt as running.
+
+        It identifies the schedule or timer, so you can use it with :attr:`token` for fencing.
+        """
         return self._get(lambda: self._core.key)
 
     @property
@@ -975,12 +987,20 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def id(self) -> str:
-        """The run's unique ID, shared by all its attempts.  Use it as an idempotency key."""
+        """The run's unique ID, shared by all its attempts.  Use it as an idempotency key.
+
+        The ID has up to 64 characters.  Each due time, and each call to ``trigger`` or ``set``,
+        produces a new ID.
+        """
         return self._core.id
 
     @property
     def due(self) -> datetime:
-        """The time the run was scheduled for, which is the same for all of its attempts."""
+        """The time the run was scheduled for, which is the same for all of its attempts.
+
+        It can be earlier than the previous run's, because a missed run can execute after a manually
+        triggered one.
+        """
         return self._core.due
 
     @property
@@ -1182,9 +1202,10 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
             "all" executes each of them, and "last" executes only the most recent one.
         :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
             If the set has a ``data_type``, the value must be of that type.
-        :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting",
-            a timer that is waiting, also for a retry, is returned unchanged, but one that is
-            running or has failed for good is replaced.  A run then always starts after this call.
+        :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting", a
+            timer that is waiting for its due time or for a retry is returned unchanged, but one
+            that is running or has exhausted its retries is replaced.  Either way, a run starts
+            after this call, which is useful to debounce events.
         :param concurrency_key: A string of up to 200 bytes that groups timers, such as those of one
             tenant.  Keys take turns, and ``per_key`` of :meth:`run` limits the runs of each.
         """
@@ -1241,9 +1262,11 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
 
         Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
 
-        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
-        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
-            whose due time has passed, also if they are running or retrying.
+        :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
+            timers without a key.
+        :param state: "given_up" selects the one-off timers that have exhausted their retries.
+            "due" selects the other one-off timers whose due time has passed, even if they are
+            running, retrying or snoozed.
         """
         concurrency_key = warn_of_none_key(prefix, concurrency_key, state)
         return self._wait(
@@ -1255,14 +1278,17 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
 
         A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
         due is left unchanged.  If it is running, the trigger takes effect when that attempt ends.
+
+        Workers of uring 0.6 and earlier ignore a trigger that arrives during a run.
         """
         return self._wait(self._core.trigger, name)
 
     def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.
 
-        Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
-        0.6 ignore the pause; if there are any, a warning is logged.
+        Once this method returns, no worker claims another run.  Running jobs finish, and timers can
+        still be set and cancelled.  Workers older than uring 0.6 ignore the pause; if there are
+        any, a warning is logged.
         """
         self._wait(self._core.pause)
 
@@ -1278,7 +1304,7 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         """Retry the timer ``name`` now if it has failed, and return whether it was retried.
 
         The run keeps its ``due`` and ``id``.  If the run had used up its retries, its retry count
-        is reset.
+        is reset.  For a recurring timer, the last run is retried.
         """
         return self._wait(self._core.retry, name)
 
@@ -1308,9 +1334,11 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
     ) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
-        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
-        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
-            whose due time has passed, also if they are running or retrying.
+        :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
+            timers without a key.
+        :param state: "given_up" selects the one-off timers that have exhausted their retries.
+            "due" selects the other one-off timers whose due time has passed, even if they are
+            running, retrying or snoozed.
         """
         return self._wait(
             self._core.list, prefix, limit=limit, concurrency_key=concurrency_key, state=state
@@ -1518,7 +1546,10 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
 
     @property
     def is_current(self) -> bool:
-        """Whether all values are up to date and valid, and the watch is connected."""
+        """Whether all values are up to date and valid, and the watch is connected.
+
+        An unresponsive connection is detected within 5 seconds, or 15 on etcd.
+        """
         return self._get_held(lambda: self._core.is_current, in_child=False)
 
     @property
@@ -1984,8 +2015,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def close(self) -> None:
         """Stop this client's background work, and close its watches and connections.
 
-        Partition workers, schedules and elections all stop.  The call waits until other workers can
-        take over the partitions, but no longer than the client's timeout.
+        Partition workers, schedules and elections all stop, and waits for locks and rate limits are
+        cancelled.  The call waits until other workers can take over the partitions, but no longer
+        than the client's timeout.
 
         Code that still holds a lock gets LockLost.  The lock becomes free when that code releases
         it, or when its lease expires.
@@ -2051,11 +2083,12 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         To acquire the lock, write ``with client.lock("jobs")``.  Waiters get the lock in
         order of arrival.  Raises ValueError or TypeError for an invalid argument.
 
-        :param ttl: If the holder dies, the lock is released within this many seconds.
+        :param ttl: If the holder dies, the lock is released within this many seconds.  The minimum
+            is 1.
         :param wait: How many seconds to wait for the lock before raising LockTimeout.  None waits
             forever.
-        :param value: Identifies the holder to other clients.  Defaults to the host name and process
-            ID.
+        :param value: Identifies the holder to other clients, and in ``uring locks``.  Defaults to
+            the host name and process ID.
         :param witness: If True, a small helper process releases the lock as soon as this process
             dies.  The helper also renews the lock while this process is blocked.
         :param limit: Makes the lock a semaphore that allows this many holders at a time.
@@ -2086,13 +2119,15 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     ) -> Callable[[Callable[P, T]], Callable[P, T]]:
         """Return a decorator that holds a lock during each call to the decorated function.
 
-        ``name`` can contain format fields, as in "customer/{customer}", which are filled in from
-        the call's arguments.  The other options are the same as for :meth:`lock`.
+        ``name`` can contain format fields, as in "customer/{customer}", "{self.id}" or
+        "{order[id]}", which are filled in from the call's arguments and defaults.  The other
+        options are the same as for :meth:`lock`.
 
         Raises ValueError or TypeError for an invalid argument.  Applying the decorator raises
         ValueError if a field in ``name`` is not one of the function's parameters.  It raises
         TypeError for the wrong kind of function: the blocking client decorates plain functions, and
-        the other clients decorate ``async def`` functions.
+        the other clients decorate ``async def`` functions.  Generator functions are not accepted.
+        If you need the fencing token, use :meth:`lock` instead.
         """
         from uring.client.locks.decorator import decorator
 
@@ -2143,11 +2178,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         resume, trigger or remove a schedule, you need only its ``name``.  Raises ValueError or
         TypeError for an invalid argument.
 
-        :param cron: A cron expression, such as ``"0 3 * * *"``.
-        :param every: The interval between runs, in seconds or as a timedelta.
-        :param zone: The time zone in which ``cron`` is evaluated.
-        :param missed: What to do about runs that were missed during downtime.  "all" executes each
-            of them, "last" executes only the most recent one, and "none" skips them.
+        :param cron: A cron expression with five fields, such as ``"0 3 * * *"``, or a name such as
+            ``"@daily"``.  With six fields, the first one specifies seconds.
+        :param every: The interval between runs, in seconds or as a timedelta.  Intervals are
+            counted from the Unix epoch.
+        :param zone: The time zone for ``cron`` and ``run.due``.
+        :param missed: What to do about runs that were missed during downtime or a slow job.  "all"
+            executes each of them in order, and "last" executes only the most recent one.  "none"
+            skips runs that are over a minute late, or that were due during the previous run.
         :param retries: How many times to retry a run whose job raises an exception.
         :param ttl: If a worker's machine fails, other workers retry its jobs after this many
             seconds.
@@ -2188,7 +2226,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     ) -> Timers[Data]:
         """Return the set of :class:`Timers` called ``name``.
 
-        Any process can set, cancel or run the timers in the set.
+        Any process can set, cancel or run the timers in the set.  This method sends no request.
+        ``name`` cannot contain a slash.
 
         :param ttl: If a worker's machine fails, other workers retry its jobs after this many
             seconds.
@@ -2203,9 +2242,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def run_schedules(self) -> None:
         """Wait until all workers that were started with ``start()`` have stopped.
 
-        This covers schedules, timers, assignments, partitions and elections.  Call it to keep the
-        process alive.  On SIGTERM, running jobs are allowed to finish.  If this call is cancelled
-        or you press Ctrl-C, the jobs are interrupted instead, and other processes retry them.
+        This covers schedules, timers, assignments, partitions and elections, including those
+        started after this call.  Call it to keep the process alive.  An error in one worker, such
+        as Forbidden, stops them all.  On SIGTERM, running jobs are allowed to finish.  If this call
+        is cancelled or you press Ctrl-C, the jobs are interrupted instead, and other processes
+        retry them.
         """
         self._wait(self._core.run_schedules)
 
@@ -2215,6 +2256,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         ``hook(run)`` must return a context manager, which is entered for each attempt in the job's
         own thread or task.  The context manager sees any exception from the job, but cannot
         suppress it.  The first hook registered is the outermost.
+
+        In asyncio and Twisted, the context manager can be asynchronous.  If a hook raises an
+        exception before the job starts, the attempt fails.  A later exception is only logged.  A
+        job's failure is logged before the hooks exit.
 
         Returns ``hook``, so you can use this method as a decorator.
         """
@@ -2233,8 +2278,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Return the :class:`RateLimit` called ``name``, which all processes share.
 
         The limit allows ``rate`` calls every ``per`` seconds.  After an idle period, up to
-        ``burst`` calls can proceed without waiting.  Use the same numbers in every process.  Raises
-        ValueError or TypeError for an invalid argument.
+        ``burst`` calls can proceed without waiting.  Use the same numbers in every process.  This
+        method sends no request.  Raises ValueError or TypeError for an invalid argument.
         """
         return self._call(self._core.rate_limit, name, rate, per, burst=burst)
 
@@ -2249,8 +2294,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             function raises an exception, the setting keeps its previous value.
         :param lazy: If True, the blocking client loads the values on the first read, so you do not
             have to call ``start()``.  In asyncio and Twisted, you still call ``start()``, but it
-            succeeds even if the cluster is down.  Reading a setting raises Unavailable until the
-            values have been loaded.
+            waits at most one second, and succeeds even if the cluster is down.  Reading a setting
+            raises Unavailable until the values have been loaded.
         """
         return self._call(self._core.settings, prefix, decode=decode, lazy=lazy)
 
@@ -2334,7 +2379,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         invalid argument.
 
         :param partitions: The name of the partition set.
-        :param count: The number of partitions.  It is used only if the set does not exist yet.
+        :param count: The number of partitions.  If the set exists already, its stored count
+            applies, and a worker that passes a different count logs a warning.
         :param worker: This worker's name.  A named worker keeps its partitions across a restart.
         :param name: An older alias for ``worker``.
         :param grace: How many seconds a named worker's partitions stay reserved after it stops
@@ -2350,8 +2396,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             every write is protected by the partition's fencing token.
         :param silent_for: How many seconds the event loop may be blocked before this worker's lease
             stops being renewed.  By default, there is no limit.
-        :param on_stuck: Pass "kill" to kill this process if it is still working when its lease is
-            about to expire.
+        :param on_stuck: Pass "kill" to kill this process if a cancelled ``work`` call is still
+            running when another worker could take over.
         :param balance: "count" balances the number of partitions per worker.  "load" balances the
             load that workers report with :meth:`Partition.add_load`.
         """

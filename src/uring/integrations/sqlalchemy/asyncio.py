@@ -381,9 +381,11 @@ class AsyncTimerSet(Generic[Data]):
         takes effect immediately, and includes committed timers that are still in the outbox.
         Timers that the caller's open transaction has set are cancelled in that transaction.
 
-        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
-        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
-            whose due time has passed, also if they are running or retrying.
+        :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
+            timers without a key.
+        :param state: "given_up" selects the one-off timers that have exhausted their retries.
+            "due" selects the other one-off timers whose due time has passed, even if they are
+            running, retrying or snoozed.
         """
         concurrency_key = warn_of_none_key(prefix, concurrency_key, state)
         return await greenlet_spawn(

@@ -122,9 +122,10 @@ class Timers(TimerService, Generic[Data]):
             "all" executes each of them, and "last" executes only the most recent one.
         :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
             If the set has a ``data_type``, the value must be of that type.
-        :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting",
-            a timer that is waiting, also for a retry, is returned unchanged, but one that is
-            running or has failed for good is replaced.  A run then always starts after this call.
+        :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting", a
+            timer that is waiting for its due time or for a retry is returned unchanged, but one
+            that is running or has exhausted its retries is replaced.  Either way, a run starts
+            after this call, which is useful to debounce events.
         :param concurrency_key: A string of up to 200 bytes that groups timers, such as those of one
             tenant.  Keys take turns, and ``per_key`` of :meth:`run` limits the runs of each.
         """
@@ -185,9 +186,11 @@ class Timers(TimerService, Generic[Data]):
 
         Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
 
-        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
-        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
-            whose due time has passed, also if they are running or retrying.
+        :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
+            timers without a key.
+        :param state: "given_up" selects the one-off timers that have exhausted their retries.
+            "due" selects the other one-off timers whose due time has passed, even if they are
+            running, retrying or snoozed.
         """
         key = warn_of_none_key(prefix, concurrency_key, state)
         wanted = self._filter(prefix, key, state)
@@ -225,6 +228,8 @@ class Timers(TimerService, Generic[Data]):
 
         A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
         due is left unchanged.  If it is running, the trigger takes effect when that attempt ends.
+
+        Workers of uring 0.6 and earlier ignore a trigger that arrives during a run.
         """
         change = TimerTrigger(_check_name(name), None, now=now_ms(self._context))
         return (await self._change(change)).stored is not None
@@ -232,8 +237,9 @@ class Timers(TimerService, Generic[Data]):
     async def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.
 
-        Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
-        0.6 ignore the pause; if there are any, a warning is logged.
+        Once this method returns, no worker claims another run.  Running jobs finish, and timers can
+        still be set and cancelled.  Workers older than uring 0.6 ignore the pause; if there are
+        any, a warning is logged.
         """
         await pause_set(self._context, self.name)
 
@@ -249,7 +255,7 @@ class Timers(TimerService, Generic[Data]):
         """Retry the timer ``name`` now if it has failed, and return whether it was retried.
 
         The run keeps its ``due`` and ``id``.  If the run had used up its retries, its retry count
-        is reset.
+        is reset.  For a recurring timer, the last run is retried.
         """
         return await self._retry([_check_name(name)]) > 0
 
@@ -303,9 +309,11 @@ class Timers(TimerService, Generic[Data]):
     ) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
-        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
-        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
-            whose due time has passed, also if they are running or retrying.
+        :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
+            timers without a key.
+        :param state: "given_up" selects the one-off timers that have exhausted their retries.
+            "due" selects the other one-off timers whose due time has passed, even if they are
+            running, retrying or snoozed.
         """
         most = None if limit is None else check_number("limit", limit, 1)
         search = TimerSearch(self._store, self._keys, self._filter(prefix, concurrency_key, state))
