@@ -84,8 +84,8 @@ class Run(FencedKey):
     id: str
     """The run's unique ID, shared by all its attempts.  Use it as an idempotency key.
 
-    The ID has up to 64 characters.  Each due time, and each call to ``trigger`` or ``set``,
-    produces a new ID.
+    The ID has up to 64 characters.  Each due time, each trigger, and each call to ``set`` that
+    creates or replaces the timer produces a new ID.
     """
     due: datetime
     """The time the run was scheduled for, which is the same for all of its attempts.

@@ -989,8 +989,8 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
     def id(self) -> str:
         """The run's unique ID, shared by all its attempts.  Use it as an idempotency key.
 
-        The ID has up to 64 characters.  Each due time, and each call to ``trigger`` or ``set``,
-        produces a new ID.
+        The ID has up to 64 characters.  Each due time, each trigger, and each call to ``set`` that
+        creates or replaces the timer produces a new ID.
         """
         return self._core.id
 
