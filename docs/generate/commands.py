@@ -14,10 +14,14 @@ from uring.cli.main import COMMANDS, main
 _EXAMPLE = "For example"
 _COMMAND_LEVEL = 3
 """The heading level of top-level commands.  Subcommands are one level deeper."""
+_SHORT_MEANING = 60
+"""Up to this many characters, repeating an option's meaning is easier to read than a link."""
+_Option = tuple[str, str]
+"""An option's spellings and its meaning."""
 
 
 def common_options() -> str:
-    return _options(main)
+    return _options(main, "uring", {})
 
 
 def all_commands() -> str:
@@ -26,15 +30,18 @@ def all_commands() -> str:
         for title, section in COMMANDS.items()
     ]
     parts = [table(("topic", "commands"), index)]
+    described: dict[_Option, str] = {}
     for title, section in COMMANDS.items():
         parts.append(f"## {title}")
         for name in section:
             command = main.get_command(click.Context(main), name)
-            parts += _command(command, f"uring {name}", _COMMAND_LEVEL)
+            parts += _command(command, f"uring {name}", _COMMAND_LEVEL, described)
     return "\n\n".join(filter(None, parts))
 
 
-def _command(command: click.Command, title: str, level: int) -> Iterator[str]:
+def _command(
+    command: click.Command, title: str, level: int, described: dict[_Option, str]
+) -> Iterator[str]:
     usage = " ".join([title, *_usage(command)])
     if level > _COMMAND_LEVEL:
         yield f"{'#' * level} `{usage}`"
@@ -43,10 +50,10 @@ def _command(command: click.Command, title: str, level: int) -> Iterator[str]:
         if usage != title:
             yield f"`{usage}`"
     yield from map(_paragraph, inspect.cleandoc(command.help).split("\n\n"))
-    yield _options(command)
+    yield _options(command, title, described)
     for name, each in sorted(getattr(command, "commands", {}).items()):
         if not each.hidden:
-            yield from _command(each, f"{title} {name}", level + 1)
+            yield from _command(each, f"{title} {name}", level + 1, described)
 
 
 def _usage(command: click.Command) -> Iterator[str]:
@@ -67,12 +74,23 @@ def _paragraph(text: str) -> str:
     return prose(text)
 
 
-def _options(command: click.Command) -> str:
-    shown = [each for each in command.params if isinstance(each, click.Option) and not each.hidden]
-    return table(("option", "meaning"), map(_option, shown)) if shown else ""
+def _options(command: click.Command, title: str, described: dict[_Option, str]) -> str:
+    """Return a list of options.  ``described`` maps each option to the first command that has it.
+
+    A later command with the same option refers to that one.
+    """
+    lines = []
+    for each in command.params:
+        if isinstance(each, click.Option) and not each.hidden:
+            words, meaning = _option(each)
+            first = described.setdefault((words, meaning), title)
+            if first != title and len(meaning) > _SHORT_MEANING:
+                meaning = f"As in [`{first}`](#uring-{first.split()[1]})."
+            lines.append(f"- {words}: {meaning}")
+    return "\n".join(lines)
 
 
-def _option(option: click.Option) -> tuple[str, str]:
+def _option(option: click.Option) -> _Option:
     if not option.help:
         raise LookupError(f"add a help text to the option {option.opts[-1]}")
     words = [*sorted(option.opts, key=len), *option.secondary_opts]
