@@ -16,9 +16,11 @@ import { accepted, ask, Refused, rights, SignInNeeded, token, Unreachable } from
 import { ringChanged } from "./ring.js";
 import { drawTimeline, span } from "./timeline.js";
 
+// How often the status is refreshed, in a visible and in a background tab.
 const EVERY_MS = 1000;
 const HIDDEN_MS = 5000;
 const TICK_MS = 250;
+// A node that does not respond for this long makes the panels out of date.
 const SILENT_MS = 4000;
 const CHANGES_MAX = 50;
 let socket = null;
