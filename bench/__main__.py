@@ -5,6 +5,7 @@
     bench/run clients                                  all measurements of the Python clients
     bench/run timers                                   all measurements of timers
     bench/run jobs --baseline DIR --no-procrastinate   the short ones among them
+    bench/run timers-queue                             queues on single and replicated PostgreSQL
     bench/run tenants                                  those of concurrency keys and rate limits
     bench/run monitoring --rounds 1                    metrics, dashboard and doctor with 5,000 sets
 
@@ -22,7 +23,6 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, closing
-from functools import partial
 from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
@@ -35,9 +35,17 @@ from bench.fleet import FLEET_WORKLOADS
 from bench.go_workloads import GO_WORKLOADS, has_go
 from bench.report import Results, number, report
 from bench.timers.monitoring import MONITORING_WORKLOADS
-from bench.timers.queues import QUEUE_PEERS, QUEUE_WORKLOADS, Queue, store_and_run
+from bench.timers.queues import (
+    QUEUE_PEERS,
+    QUEUE_WORKLOADS,
+    REPLICATED,
+    Queue,
+    on_postgres,
+    replicated_postgres,
+    store_and_run,
+)
 from bench.timers.scenarios import SCENARIOS
-from bench.timers.stores import Store, UringStore, postgres_cpu_seconds
+from bench.timers.stores import Store, UringStore
 from bench.timers.tenants import TENANT_WORKLOADS
 from bench.timers.workloads import TIMER_WORKLOADS, prepare
 from bench.uring import Uring
@@ -250,11 +258,12 @@ def measure_queues(
             Queue(it.name, "uring", ",".join(it.endpoints), it.cpu_seconds, it.environment())
             for it in (*own, one)
         ]
-        server = stack.enter_context(running_postgres("fsync=on"))
-        cpu_seconds = partial(postgres_cpu_seconds, server)
+        single = stack.enter_context(running_postgres("fsync=on"))
+        replicated = stack.enter_context(replicated_postgres())
         for peer in options.queue_peers:
-            note(f"{peer} {version(peer)} with PostgreSQL {server.psql('SHOW server_version')}")
-            queues.append(Queue(peer, peer, server.url, cpu_seconds, os.environ))
+            note(f"{peer} {version(peer)} with PostgreSQL {single.psql('SHOW server_version')}")
+        queues += [on_postgres(REPLICATED + peer, peer, replicated) for peer in options.queue_peers]
+        queues += [on_postgres(peer, peer, [single]) for peer in options.queue_peers]
 
         def measure(workload: str, ordered: Sequence[Queue], seed: int) -> Iterable[Figures]:
             concurrency = QUEUE_WORKLOADS[workload]
@@ -281,7 +290,7 @@ def measure_scenarios(own: list[Uring], options: argparse.Namespace, results: Re
 
 
 def report_queues(results: Results) -> str:
-    """Return the tables that compare three nodes with all others, and one node with the peers."""
+    """Return the tables that compare three nodes with all others, and one node with one server."""
     if not results:
         return ""
     peers = {name: rounds for name, rounds in results.items() if name in QUEUE_PEERS}

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 from bench.cluster import ClusterFailed
+from bench.timers.stores import postgres_cpu_seconds
 from bench.workloads import Figures
 from contrib import ROOT
+from tests.support.postgres import Postgres, running_postgres, running_standby
+from tests.support.waiting import wait_until
 
 QUEUE_WORKLOADS = {"timers-queue": 8, "timers-queue-50": 50}
 """The concurrency of each workload."""
 QUEUE_PEERS = ("pgqueuer", "procrastinate")
+REPLICATED = "replicated "
+"""Precedes the name of a peer whose server has standbys."""
 JOBS_MAX = 5000
 WAIT_SECONDS = 600
 
@@ -27,6 +34,30 @@ class Queue(NamedTuple):
     cpu_seconds: Callable[[], float]
     """Returns the CPU time that the servers have used."""
     environment: Mapping[str, str]
+
+
+@contextmanager
+def replicated_postgres() -> Iterator[list[Postgres]]:
+    """Run a primary and two standbys.  A commit is on two of three disks, as with three nodes."""
+    with (
+        running_postgres("fsync=on") as primary,
+        running_standby(primary) as first,
+        running_standby(primary) as second,
+    ):
+        primary.rows("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'")
+        primary.rows("SELECT pg_reload_conf()")
+        synchronous = "pg_stat_replication WHERE sync_state = 'quorum'"
+        wait_until(lambda: primary.count(synchronous) == 2)
+        yield [primary, first, second]
+
+
+def on_postgres(name: str, library: str, servers: Sequence[Postgres]) -> Queue:
+    """Return a queue on the first server.  Its CPU time includes that of the standbys."""
+
+    def cpu_seconds() -> float:
+        return sum(map(postgres_cpu_seconds, servers))
+
+    return Queue(name, library, servers[0].url, cpu_seconds, os.environ)
 
 
 def run_program(name: str, environment: Mapping[str, str], module: str, *arguments: object) -> Any:

@@ -85,8 +85,14 @@ class RunTests(TestCase):
             raise SkipTest("the extra bench or PostgreSQL is not installed")
         output, errors, code = await self.bench("timers-queue", "--rounds=1", "--keys=500")
         self.assertEqual(code, 0, errors)
-        for cluster in ("uring", "one node"):
-            self.assertIn(f"| {cluster} / pgqueuer | {cluster} / procrastinate |", output)
+        self.assertIn(
+            "| uring / replicated pgqueuer | uring / replicated procrastinate "
+            "| uring / pgqueuer | uring / procrastinate |",
+            output,
+        )
+        self.assertRegex(output, r"\| timers-queue( \| [0-9.,]+){9} \|\n")
+        self.assertIn("| one node / pgqueuer | one node / procrastinate |", output)
+        self.assertNotIn("one node / replicated", output)
 
     @slow
     async def test_jobs_are_compared_with_a_baseline(self) -> None:
@@ -99,7 +105,7 @@ class RunTests(TestCase):
             "jobs", f"--baseline={baseline}", "--no-procrastinate", *sizes
         )
         self.assertEqual(code, 0, errors)
-        self.assertIn("| uring / baseline | uring / pgqueuer |", output)
+        self.assertIn("| uring / baseline | uring / replicated pgqueuer |", output)
         for workload in ("queue", "queue-50", "cpu", "full", "workers", "outbox"):
             self.assertRegex(output, rf"\| timers-{workload}( \| [0-9.,]+){{2}} \|")
 
