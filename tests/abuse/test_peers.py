@@ -1,4 +1,4 @@
-"""Abuse of the port between nodes: the names (P1 ...) are those of docs/internals/testing.md.
+"""Abuse of the port between nodes: invalid frames, false identities and forged messages.
 
 P5 and P7 to P9 are in tests/raft_node/peers, too, where there are secrets and certificates.
 """

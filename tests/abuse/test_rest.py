@@ -1,6 +1,7 @@
 """HTTP abuse over raw sockets: each case has its answer, changes nothing, and others are served.
 
-The names (R1 ...) are those of docs/internals/testing.md.
+R1 to R8 and R31 are wrong Host headers and cross-origin requests.  R9 to R19 are invalid bodies.
+R20 to R24 are slow or idle clients.  The rest are unusual headers, methods, paths, values and JSON.
 """
 
 from __future__ import annotations

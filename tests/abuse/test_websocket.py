@@ -1,4 +1,4 @@
-"""WebSocket abuse over raw sockets: the names (W1 ...) are those of docs/internals/testing.md."""
+"""WebSocket abuse over raw sockets: invalid handshakes, forbidden frames and floods."""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """The faults that a statement can meet.
 
-Each is a context manager.  The statement waits in the proxy while the fault is entered, and
+The database's proxy first records the statements of a scenario, such as one atomic job.  The
+scenario then runs again for each statement, with a fault just before it.
+
+Each fault is a context manager.  The statement waits in the proxy while the fault is entered, and
 continues afterwards.  Leaving the block waits for the end of the fault.
 """
 
@@ -46,18 +49,21 @@ def fault(*needs):
 
 @fault()
 def killed(target):
+    """Close the connection before the server receives the statement."""
     target.link.kill()
     yield
 
 
 @fault()
 def answer_lost(target):
+    """Close the connection after the server has executed the statement."""
     target.link.loses_answer = True
     yield
 
 
 @fault()
 def frozen(target):
+    """Leave the connection open but silent.  uring must abandon its own statements."""
     link = target.link
     link.freeze()
     yield
@@ -88,6 +94,7 @@ def exhausted_pool(target):
 
 @fault()
 def promoted_standby(target):
+    """Replace the primary with a standby that has all commits."""
     target.site.database.promote_standby()
     yield
 

@@ -20,6 +20,11 @@ When the faults have stopped, the run may block the workers once more, and check
 it.  Then all work must finish, and only the documented permanent keys and rows may remain.
 Some runs end with ``replacement.py``, where programs outlive an empty restart or a restore.
 
+Seeds that end in 8 run ``recovery.py``; ``--without rewind`` turns its rewinds off.  If more than
+one step of the counters is lost, every worker must name the right store within 30 s after the
+faults.  Rewinds cover timers but not items, and a run that rewinds the cluster has no other faults
+of nodes.
+
 The models see the calls and the jobs from outside.  They look at the cluster's changes only to
 learn when a concurrent or unanswered call took effect, and use none of the product's rules.
 """
