@@ -108,6 +108,11 @@ class Operator:
         return results[0]
 
     def _back_up(self):
+        def is_ready():
+            leader = self.world.leader()
+            return leader is not None and leader.node.serving.refusal() is None
+
+        self._until(is_ready, "no leader can make a backup")  # a new one has to catch up first
         leader, file = self.world.leader(), io.BytesIO()
         backup = self._call(leader, lambda done: done(leader.node.engine.begin_backup()))
         while piece := self._call(leader, backup.next):
