@@ -54,7 +54,6 @@ class Rewind(Operator):
         if self.store == "database":
             snapshot = self._database.snapshot()
         elif self.way == "restored cluster":
-            self._ask(lambda client: client.get("ready"))
             self._back_up()
         world.run_until(second)
         if self.way is None:
