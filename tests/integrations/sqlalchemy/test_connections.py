@@ -203,7 +203,10 @@ class PostgresTests(OpenTransactionTests):
         engine = self.use_pool_of_one()
         detached = []
         event.listen(engine, "detach", lambda *given: detached.append(given))
-        with self.assertRaises(ZeroDivisionError), self.database._core.backend.connect() as own:
+        with (
+            self.assertRaises(ZeroDivisionError),
+            self.database._application.backend.connect() as own,
+        ):
             [(server,)] = own.execute(SERVER.text)
             self.sql(f"SELECT pg_terminate_backend({server}, 60000)")
             raise ZeroDivisionError

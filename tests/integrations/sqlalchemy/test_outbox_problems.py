@@ -11,6 +11,7 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.core.recipes.problems import PREFIX
 from uring.errors import Unavailable
 from uring.integrations.sql import outbox_problems, outbox_sweeper
+from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import OutboxTable
 
 
@@ -51,7 +52,7 @@ class SqliteTests(OutboxTestCase):
     def test_old_rows_are_not_reported_while_another_process_relays_them(self):
         self.leave_behind(self.timers.set_many, {name: {"after": 60} for name in "abc"})
         self.sql("UPDATE uring_outbox SET created = created - 60000")
-        problems = outbox_problems.OutboxProblems(self.database._core.outbox.table)
+        problems = outbox_problems.OutboxProblems(Outbox(self.database._application.backend).table)
         self.addCleanup(problems.close)
         problems.check_backlog()
         self.assertFalse(self.client.health())
