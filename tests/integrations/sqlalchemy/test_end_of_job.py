@@ -85,7 +85,7 @@ class WorkerTests(EndOfJobTestCase):
         """Return a queue that gets an entry when a timer's job or an item's handler hangs."""
         begun = SimpleQueue()
         is_released = threading.Event()
-        self.addCleanup(is_released.set)
+        self.release = is_released.set
 
         def hang(held):
             begun.put(held)
@@ -101,8 +101,9 @@ class WorkerTests(EndOfJobTestCase):
 
     def test_run_returns_at_the_timeout_although_jobs_and_items_hang(self):
         database = Database(self.client, self.sessions, Base.metadata, shutdown_timeout=0.1)
-        running = self.run_in_thread(database)
         begun = self.hanging_jobs(database)
+        running = self.run_in_thread(database)
+        self.addCleanup(self.release)
         held = [begun.get(timeout=WAIT_SECONDS) for _ in range(2)]
         database.stop()
         running.result(WAIT_SECONDS)
@@ -112,8 +113,10 @@ class WorkerTests(EndOfJobTestCase):
 
     def test_draining_worker_is_not_ready(self):
         [port] = free_ports(1)
+        begun = self.hanging_jobs(self.database)
         self.run_in_thread(self.database, health_port=port)
-        self.hanging_jobs(self.database).get(timeout=WAIT_SECONDS)
+        self.addCleanup(self.release)  # before the worker is awaited
+        begun.get(timeout=WAIT_SECONDS)
         wait_until(lambda: probe(port, "/readyz") == (200, []))
         self.database.stop()
         self.assertEqual(probe(port, "/readyz"), (503, ["the worker is shutting down"]))
