@@ -1,25 +1,75 @@
 # Sourced by bin/start and bin/test: makes .venv in the checkout, once for each pyproject.toml.
 # shellcheck shell=bash
 
+is_usable() { # python
+    # The candidate is run, since a name on the PATH may be an empty shim.
+    "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1
+}
+
+has_wheels() { # python
+    # Elsewhere, pip must compile LevelDB's binding.  See leveldb_binding.py.
+    "$1" -c '
+import platform, sys, sysconfig
+oldest = (3, 11) if platform.machine() == "x86_64" else (3, 12)
+is_standard = sys.implementation.name == "cpython" and not sysconfig.get_config_var("Py_GIL_DISABLED")
+sys.exit(not (is_standard and oldest <= sys.version_info[:2] <= (3, 14)))' >/dev/null 2>&1
+}
+
 find_python() {
-    # Each candidate is run, since a name on the PATH may be an empty shim.
-    local candidate
-    for candidate in "${PYTHON:-}" python3 python3.14 python3.13 python3.12 python3.11; do
-        [ -n "$candidate" ] || continue
-        if "$candidate" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' \
-            >/dev/null 2>&1; then
+    local candidate fallback=
+    if [ -n "${PYTHON:-}" ] && is_usable "$PYTHON"; then
+        echo "$PYTHON"
+        return 0
+    fi
+    for candidate in python3 python3.{14..11} python3.{15..19}; do
+        is_usable "$candidate" || continue
+        if has_wheels "$candidate"; then
             echo "$candidate"
             return 0
         fi
+        fallback=${fallback:-$candidate}
     done
+    if [ -n "$fallback" ]; then
+        echo "$fallback"
+        return 0
+    fi
     echo "uring needs Python 3.11 or newer with its venv module (Debian: apt install python3-venv);" >&2
     echo "none was found on the PATH.  Set PYTHON to one that is elsewhere." >&2
     return 1
 }
 
+missing_build_tools() { # python; prints a line for each one that compiling plyvel needs
+    local compiler headers
+    compiler=${CXX:-$("$1" -c 'import sysconfig; print(sysconfig.get_config_var("CXX") or "c++")')}
+    compiler=${compiler%% *}
+    headers=$("$1" -c 'import sysconfig; print(sysconfig.get_path("include"))')
+    if ! command -v -- "$compiler" >/dev/null; then
+        echo "a C++ compiler (Debian: apt install g++; Fedora: dnf install gcc-c++)"
+        [ -e /usr/include/leveldb/db.h ]
+    else
+        # shellcheck disable=SC2086
+        "$compiler" ${CPPFLAGS:-} ${CXXFLAGS:-} -E -x c++ - <<<'#include <leveldb/db.h>' >/dev/null 2>&1
+    fi || echo "LevelDB's headers (Debian: apt install libleveldb-dev; Fedora: dnf install leveldb-devel)"
+    if [ ! -e "$headers/Python.h" ]; then
+        echo "Python's headers (Debian: apt install python3-dev; Fedora: dnf install python3-devel)"
+    fi
+}
+
+explain_failure() { # python
+    local missing=
+    has_wheels "$1" || missing=$(missing_build_tools "$1")
+    if [ -z "$missing" ]; then
+        echo "The installation failed.  pip has printed the reason above."
+        return
+    fi
+    echo "The installation failed.  $("$1" --version) has no wheel of plyvel, and compiling it needs:"
+    echo "  - ${missing//$'\n'/$'\n'  - }"
+    echo "Install what is listed, or CPython 3.12 to 3.14, which needs none of it.  Then try again."
+}
+
 set_up() { # checkout extras-or-empty
     local root=$1 extras=$2 venv=$1/.venv python wanted stamp
-    wanted=$(cat "$root/pyproject.toml" "$root/src/uring/__init__.py" | cksum)
+    wanted=$(cat "$root"/{pyproject.toml,bin/setup.sh,src/uring/__init__.py} | cksum)
     stamp=$venv/.uring-${extras:-runtime}
     # The path is part of the stamp: a checkout that was moved has an environment that was not.
     if [ -x "$venv/bin/python" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$wanted $root" ]; then
@@ -33,10 +83,12 @@ set_up() { # checkout extras-or-empty
     fi
     if ! "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile \
         --no-cache-dir --editable "$root${extras:+[$extras]}"; then
-        echo "The installation failed.  If plyvel could not be compiled: use CPython 3.12 to 3.14, for" >&2
-        echo "which wheels exist (set PYTHON to it), or install a C++ compiler and LevelDB's headers" >&2
-        echo "(Debian: apt install g++ python3-dev libleveldb-dev)." >&2
+        explain_failure "$venv/bin/python" >&2
         return 1
+    fi
+    # trial does not look for tests in the current directory.
+    if [[ ,$extras, == *,test,* ]]; then
+        echo "$root" >"$("$venv/bin/python" -c 'import site; print(site.getsitepackages()[0])')/uring-tests.pth"
     fi
     # Otherwise each command compiles them again where PYTHONDONTWRITEBYTECODE is set.  bin/test unsets
     # it, and imports only a small part of its extras.

@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
@@ -29,5 +29,5 @@ jobs:
       - name: Install the programs without which tests are skipped
         run: |
           sudo apt-get update -qq
-          sudo apt-get install -qq --no-install-recommends haproxy nginx postgresql redis-server
+          sudo apt-get install -qq --no-install-recommends haproxy libleveldb-dev nginx postgresql redis-server
       - run: bin/test

@@ -1,0 +1,81 @@
+"""How bin/setup.sh chooses a Python, and what it says if plyvel cannot be compiled."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+SCRIPT = Path(__file__).resolve().parent.parent / "bin" / "setup.sh"
+PRETEND = """\
+import platform, sys
+platform.machine = lambda: {machine!r}
+sys.version_info = {version!r}
+if sys.argv[1] == "--version":
+    print("Python", platform.python_version())
+else:
+    exec(sys.argv[2])
+"""
+
+
+class SetupScriptTests(SynchronousTestCase):
+    def setUp(self):
+        self.programs = Path(self.mktemp()).absolute()
+        self.programs.mkdir()
+
+    def add_program(self, name, command):
+        path = self.programs / name
+        path.write_text(f"#!/bin/sh\n{command}\n")
+        path.chmod(0o755)
+
+    def add_python(self, name, minor, machine="x86_64"):
+        source = PRETEND.format(machine=machine, version=(3, minor, 0))
+        self.add_program(name, f'exec {shlex.join([sys.executable, "-c", source])} "$@"')
+
+    def call(self, command, **variables):
+        return subprocess.run(
+            [shutil.which("bash"), "-c", f". {shlex.quote(str(SCRIPT))}; {command}"],
+            env={"PATH": str(self.programs), **variables},
+            capture_output=True,
+            text=True,
+            check=False,
+        ).stdout
+
+    def test_a_python_with_wheels_is_preferred_to_the_default(self):
+        self.add_python("python3", 15)
+        self.add_python("python3.13", 13)
+        self.assertEqual(self.call("find_python"), "python3.13\n")
+
+    def test_on_arm_3_12_is_preferred_to_3_11(self):
+        self.add_python("python3", 11, "aarch64")
+        self.add_python("python3.12", 12, "aarch64")
+        self.assertEqual(self.call("find_python"), "python3.12\n")
+
+    def test_a_python_without_wheels_is_used_if_there_is_no_other(self):
+        self.add_python("python3", 10)
+        self.add_python("python3.15", 15)
+        self.assertEqual(self.call("find_python"), "python3.15\n")
+
+    def test_the_variable_python_overrides_the_preference(self):
+        self.add_python("python3", 13)
+        self.add_python("chosen", 15)
+        self.assertEqual(self.call("find_python", PYTHON="chosen"), "chosen\n")
+
+    def test_a_missing_compiler_is_named(self):
+        self.add_python("python3", 15)
+        self.assertIn("  - a C++ compiler", self.call("explain_failure python3", CXX="c++"))
+
+    def test_missing_headers_are_named_without_blaming_the_compiler(self):
+        self.add_python("python3", 15)
+        self.add_program("c++", "exit 1")
+        message = self.call("explain_failure python3", CXX="c++")
+        self.assertIn("  - LevelDB's headers", message)
+        self.assertNotIn("compiler", message)
+
+    def test_no_build_tools_are_demanded_for_a_python_with_wheels(self):
+        self.add_python("python3", 13)
+        self.assertNotIn("compil", self.call("explain_failure python3", CXX="c++"))
