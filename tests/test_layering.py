@@ -84,8 +84,8 @@ CLIENT_INTERFACE = (
     "uring.client.twisted",
 )
 
-NAMESAKES = {"_check", "_fields", "_replace", "_stored"}
-"""The client's private names that also exist on psycopg's pool, named tuples and beat's rows."""
+NAMESAKES = {"_fields", "_replace", "_stored"}
+"""The client's private names that also exist on named tuples and beat's rows."""
 
 
 FILES = ("uring.service",)

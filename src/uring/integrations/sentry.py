@@ -26,6 +26,7 @@ except ImportError as error:
 
 from uring.client.internal import Attempt, Attributes, Headers, SpanOutcome, check_flag
 from uring.integrations.instrumentation import add_tracer, checked_context
+from uring.integrations.private_parts import HANDLED_BY_SENTRY
 
 if TYPE_CHECKING:
     from sentry_sdk._types import MonitorConfig, SpanLink
@@ -132,7 +133,8 @@ class _Scope:
         # Sentry marks the exceptions that it has captured, and ignores them afterwards.  Clear the
         # mark, so that an exception object that is raised again in a later attempt is reported
         # again.
-        vars(error).pop("_handled_by_sentry", None)
+        HANDLED_BY_SENTRY.check()
+        vars(error).pop(HANDLED_BY_SENTRY.name, None)
         with self.activated():
             event, hint = event_from_exception(error, mechanism={"type": "uring", "handled": False})
             sentry_sdk.capture_event(event, hint=hint)

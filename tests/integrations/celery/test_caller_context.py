@@ -134,6 +134,28 @@ class ContextTests(BeatTestCase):
         self.assertEqual(self.sent(), [("remind", "acme")])
         self.assertIn("override of apply_async", *self.warnings())
 
+    def test_docstring_that_mentions_headers_causes_no_dry_run(self):
+        calls = []
+
+        class Once(Task):
+            def apply_async(self, *arguments, **options):
+                """Adds no header."""
+                calls.append(self.name)
+                return super().apply_async(*arguments, **options)
+
+        self.set_for("acme", self.task(base=Once).s())
+        self.assertEqual(calls, [])
+        self.assertIn("override of apply_async", *self.warnings())
+
+    def test_header_that_is_only_named_as_a_keyword_is_kept(self):
+        class ByKeyword(Task):
+            def apply_async(self, args=None, kwargs=None, task_id=None, **_):
+                """Send the task for the current tenant."""
+                added = {"tenant": tenant.get()}
+                return super().apply_async(args, kwargs, task_id=task_id, headers=added)
+
+        self.assert_each_tenant_is_kept(self.task(base=ByKeyword))
+
     def test_context_in_the_arguments_causes_a_warning(self):
         class InArguments(Task):
             def apply_async(self, args, kwargs, headers=None, **options):

@@ -7,6 +7,9 @@ from traceback import walk_tb
 from typing import Any
 
 from celery.beat import SchedulingError
+from kombu import Producer
+
+from uring.integrations.private_parts import PRODUCER_PREPARE
 
 _OUTAGES = {"OperationalError", "InterfaceError", "ConnectionError", "TimeoutError"}
 """The names of exception classes that indicate an outage.
@@ -22,7 +25,7 @@ _PREPARATION = {
     ("celery.app.routes", "route"),
     ("celery.app.amqp", "as_task_v1"),
     ("celery.app.amqp", "as_task_v2"),
-    ("kombu.messaging", "_prepare"),
+    ("kombu.messaging", PRODUCER_PREPARE.name),
 }
 """The (module, function) pairs that route, build and encode a message before it is sent."""
 _BACKENDS = ("celery.backends.", "django_celery_results.")
@@ -82,6 +85,7 @@ def _arose_in_publishing(error: BaseException) -> bool:
         return not isinstance(error, NotImplementedError)
     if all(function != "send_task" for _, function in places):
         return False
+    PRODUCER_PREPARE.find(Producer)  # warns if no traceback can contain it
     if _PREPARATION.intersection(places):
         return False
     is_invalid_option = isinstance(error, TypeError | ValueError | LookupError)

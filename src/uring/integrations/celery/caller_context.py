@@ -7,16 +7,20 @@ in a ``before_task_publish`` receiver.  Beat calls all three without the caller'
 
 from __future__ import annotations
 
+import dis
 import inspect
 import logging
 from collections.abc import Iterator
 from copy import deepcopy
 from functools import cache
+from types import CodeType
 from typing import Any, TypeAlias
 
 from celery import Celery, Task
 from celery.signals import before_task_publish
 from kombu.utils.json import dumps
+
+from uring.integrations.private_parts import LIVE_RECEIVERS
 
 Headers: TypeAlias = dict[str, Any]
 
@@ -150,7 +154,20 @@ def _passes_headers_on(override: Any) -> bool:
     code = getattr(inspect.unwrap(override), "__code__", None)
     if code is None or "super" not in code.co_names:
         return False
-    return "header" in repr((code.co_names, code.co_varnames, code.co_consts))
+    return "header" in repr((code.co_names, code.co_varnames, _literals(code)))
+
+
+def _literals(code: CodeType) -> list[object]:
+    """Return the constants that a function uses, which include the names of keyword arguments.
+
+    ``co_consts`` also holds the docstring, and nested functions, whose repr shows the file's path.
+    """
+    used = [
+        code.co_consts[each.arg]
+        for each in dis.get_instructions(code)
+        if each.opcode in dis.hasconst and each.arg is not None
+    ]
+    return [each for each in used if not isinstance(each, CodeType)]
 
 
 @cache
@@ -161,10 +178,12 @@ def _with_recorder(kind: type, recorder: type) -> type:
 
 def _call_receivers(app: Any, name: str, call: _Call) -> Headers:
     """Return the headers that the receivers of ``before_task_publish`` add or change."""
-    signal: Any = before_task_publish
+    live_receivers = LIVE_RECEIVERS.find(before_task_publish)
+    if live_receivers is None:
+        return {}
     receivers = [
         each
-        for each in signal._live_receivers(name)
+        for each in live_receivers(name)
         if not (getattr(each, "__module__", None) or "").startswith(_TRACERS)
     ]
     if not receivers:
@@ -177,7 +196,7 @@ def _call_receivers(app: Any, name: str, call: _Call) -> Headers:
         # Like Celery, go on with the other receivers if one fails.
         try:
             receiver(
-                signal=signal,
+                signal=before_task_publish,
                 sender=name,
                 body=message.body,
                 exchange=options.get("exchange") or "",

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from celery import Celery
@@ -26,6 +26,7 @@ from uring.integrations.celery.configuration import (
 )
 from uring.integrations.celery.django_project import django_settings
 from uring.integrations.celery.signatures import encode
+from uring.integrations.private_parts import CELERY_APPLICATION
 
 if TYPE_CHECKING:
     from uring.integrations.django import TimerSet
@@ -107,8 +108,8 @@ def _unwrapped(app: Any) -> Celery[Any]:
 
     The proxy can point to a different app later, so it cannot be stored or used as a cache key.
     """
-    unwrapped: Celery[Any] = app._get_current_object() if isinstance(app, Proxy) else app
-    return unwrapped
+    unwrapped = CELERY_APPLICATION.get(app)() if isinstance(app, Proxy) else app
+    return cast("Celery[Any]", unwrapped)
 
 
 def _runs_immediately(app: Celery[Any]) -> bool:

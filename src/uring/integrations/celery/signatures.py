@@ -13,6 +13,7 @@ from kombu.utils.json import dumps, loads
 from uring.client import InvalidType, InvalidValue
 from uring.client.internal import json_text
 from uring.integrations.celery.caller_context import Headers, add_headers, stored_headers
+from uring.integrations.private_parts import TASK_HEADER
 
 log = logging.getLogger("uring.celery")
 
@@ -52,13 +53,14 @@ def check_arguments(signature: Signature[Any]) -> None:
 
     Tasks that later receive extra arguments, such as a previous task's result, are not checked.
     """
+    TASK_HEADER.check()
     for each in _tasks(signature, only_first=True):
         task: Any = signature.app.tasks.get(each["task"])
-        if task is None or not task.typing or not hasattr(task, "__header__"):
+        if task is None or not task.typing or not hasattr(task, TASK_HEADER.name):
             continue
         # Skip tasks that override apply_async, because it may add arguments.
         if task.__class__.apply_async is Task.apply_async:
-            task.__header__(*each.args, **each.kwargs)
+            getattr(task, TASK_HEADER.name)(*each.args, **each.kwargs)
 
 
 def _check_complete(signature: Any) -> None:

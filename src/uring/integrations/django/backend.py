@@ -17,8 +17,15 @@ from django.db.transaction import TransactionManagementError
 from uring.client.internal import without_root_spans
 from uring.integrations.django.configuration import keep_days, name_prefix
 from uring.integrations.django.databases import bypass_pool, outbox_databases, relayed_sets
-from uring.integrations.django.job_connections import release
+from uring.integrations.django.job_connections import pool_of, release
 from uring.integrations.django.lazy_client import context
+from uring.integrations.private_parts import (
+    IN_ATOMIC_BLOCK,
+    POOL_CHECK,
+    POOL_DRAIN,
+    RUN_ON_COMMIT,
+    Pool,
+)
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.deadlines import deadline
 from uring.integrations.sql.forks import delaying_forks
@@ -54,7 +61,7 @@ class DjangoConnection(Connection):
         self._connection = connections[using]
         # Inside an outer atomic block, such as a TestCase's, the job's own block is only a
         # savepoint.  It does not commit, so the job's on_commit hooks do not run.
-        self._commits = not self._connection.in_atomic_block
+        self._commits = not IN_ATOMIC_BLOCK.get(self._connection)
         self.vendor = self._connection.vendor
         self.sequence_advice = (
             f"run the output of manage.py sqlsequencereset uring --database {using}"
@@ -76,7 +83,7 @@ class DjangoConnection(Connection):
     @contextmanager
     def atomic(self) -> Iterator[None]:
         driver = self.driver()
-        is_outermost = not self._connection.in_atomic_block
+        is_outermost = not IN_ATOMIC_BLOCK.get(self._connection)
         with ExitStack() as ending, ExitStack() as block:
             with self.own_statement(driver):
                 block.enter_context(transaction.atomic(self._using))
@@ -102,8 +109,8 @@ class DjangoConnection(Connection):
                 release(self._connection)
 
     def retire(self) -> None:
-        _drain(getattr(self._connection, "pool", None))
-        if not self._connection.in_atomic_block:
+        _drain(pool_of(self._connection))
+        if not IN_ATOMIC_BLOCK.get(self._connection):
             self.discard()
 
     def on_commit(self, hook: Callable[[], object]) -> None:
@@ -127,10 +134,10 @@ class DjangoConnection(Connection):
         if self.vendor == "sqlite":
             self._connection.ensure_connection()
             return
-        pool: Any = getattr(self._connection, "pool", None)
-        check = getattr(pool, "_check", None)
+        pool = pool_of(self._connection)
+        check = None if pool is None else POOL_CHECK.find(pool)
         if check is not None and not isinstance(check, BoundedCheck):
-            pool._check = BoundedCheck(check, on_failure=partial(_drain, pool))
+            POOL_CHECK.set(pool, BoundedCheck(check, on_failure=partial(_drain, pool)))
         driver = _ComingDriver(self._connection)
         seconds = self.statement_seconds
         with (
@@ -146,7 +153,8 @@ class DjangoConnection(Connection):
         self._connection.close()
 
     def has_required_hooks(self) -> bool:
-        return self._commits and not all(robust for _, _, robust in self._connection.run_on_commit)
+        hooks = RUN_ON_COMMIT.get(self._connection)
+        return self._commits and not all(robust for _, _, robust in hooks)
 
 
 @frozen
@@ -159,13 +167,13 @@ class _ComingDriver:
         return int(self._connection.connection.fileno())
 
 
-def _drain(pool: Any) -> None:
+def _drain(pool: Pool | None) -> None:
     """Replace a pool's connections, because the others have probably met the same fate as one.
 
-    Finding that out one by one could take a deadline for each.  This needs psycopg-pool 3.3.
+    Finding that out one by one could take a deadline for each.
     """
-    if hasattr(pool, "drain"):
-        pool.drain()
+    if pool is not None and (drain := POOL_DRAIN.find(pool)):
+        drain()
 
 
 @frozen
@@ -213,6 +221,6 @@ class DjangoBackend(Backend):
 
     def release_connection(self, *, close: bool) -> None:
         reset_queries()
-        if close or getattr(connections[self.using], "pool", None):
+        if close or pool_of(connections[self.using]):
             with delaying_forks():
                 connections[self.using].close()

@@ -9,6 +9,14 @@ from typing import TYPE_CHECKING
 from attrs import define, field
 from django.db import DEFAULT_DB_ALIAS, connections
 
+from uring.integrations.private_parts import (
+    ATOMIC_BLOCKS,
+    AUTOCOMMIT,
+    FROM_TESTCASE,
+    IN_ATOMIC_BLOCK,
+    RUN_ON_COMMIT,
+    SAVEPOINT_IDS,
+)
 from uring.integrations.sql.outbox import Outbox
 
 if TYPE_CHECKING:
@@ -42,7 +50,7 @@ class RelayHook(Hook):
     def __call__(self) -> None:
         # If the transaction is still open, nothing has committed, and the caller is a test helper
         # such as captureOnCommitCallbacks().
-        if connections[self.using].in_atomic_block:
+        if IN_ATOMIC_BLOCK.get(connections[self.using]):
             self.apply()
         elif self.of_transaction:
             sets = self.of_transaction.copy()
@@ -82,7 +90,7 @@ def open_transactions() -> list[BaseDatabaseWrapper]:
     connection is returned, preferably the default database's.
     """
     found = [each for each in connections.all(initialized_only=True) if _is_in_transaction(each)]
-    own = [each for each in found if not each.atomic_blocks or not _is_in_test_case(each, -1)]
+    own = [each for each in found if not _is_in_test_case(each, -1)]
     return own or sorted(found, key=lambda each: each.alias != DEFAULT_DB_ALIAS)[:1]
 
 
@@ -93,18 +101,18 @@ def is_in_real_transaction(connection: BaseDatabaseWrapper) -> bool:
 
 def _is_in_transaction(connection: BaseDatabaseWrapper) -> bool:
     is_connected = connection.connection is not None
-    return connection.in_atomic_block or (is_connected and not connection.autocommit)
+    return IN_ATOMIC_BLOCK.get(connection) or (is_connected and not AUTOCOMMIT.get(connection))
 
 
 def _is_in_test_case(connection: BaseDatabaseWrapper, depth: int) -> bool:
-    blocks = connection.atomic_blocks
-    return bool(blocks) and getattr(blocks[depth], "_from_testcase", False)
+    blocks = ATOMIC_BLOCKS.get(connection)
+    return bool(blocks and FROM_TESTCASE.find(blocks[depth]))
 
 
 def relay_on_commit(
     connection: BaseDatabaseWrapper, outbox: Outbox, sets: Mapping[str, str]
 ) -> None:
-    earlier = (hook for _, hook, _ in reversed(connection.run_on_commit))
+    earlier = (hook for _, hook, _ in reversed(RUN_ON_COMMIT.get(connection)))
     alike = (each for each in earlier if isinstance(each, RelayHook) and each.outbox == outbox)
     shared = next((each.of_transaction for each in alike), {})
     hook = RelayHook(connection.alias, outbox, list(sets), shared)
@@ -121,14 +129,12 @@ def uncommitted_digests(connection: BaseDatabaseWrapper, outbox: Outbox) -> froz
     In a TestCase, that means the outermost atomic block of the code under test.  Whatever was
     written outside such a block counts as committed.
     """
-    hooks = connection.run_on_commit
+    hooks = RUN_ON_COMMIT.get(connection)
     if _is_in_test_case(connection, 0):
-        blocks = zip(
-            reversed(connection.atomic_blocks), reversed(connection.savepoint_ids), strict=False
-        )
-        own = {
-            savepoint for block, savepoint in blocks if not getattr(block, "_from_testcase", False)
-        }
+        blocks = reversed(ATOMIC_BLOCKS.get(connection))
+        savepoints = reversed(SAVEPOINT_IDS.get(connection))
+        pairs = zip(blocks, savepoints, strict=False)
+        own = {savepoint for block, savepoint in pairs if not FROM_TESTCASE.find(block)}
         hooks = [each for each in hooks if own & each[0]]
     relays = [hook for _, hook, _ in hooks if isinstance(hook, RelayHook) and hook.outbox == outbox]
     return frozenset(digest for hook in relays for digest in hook.digests)
@@ -143,7 +149,9 @@ def change_on_commit(waiting: Sequence[BaseDatabaseWrapper], change: Callable[[]
 def waiting_hooks() -> list[Hook]:
     """Return this thread's pending commit hooks in order, except those dropped by a rollback."""
     callbacks: list[object] = [
-        hook for each in connections.all(initialized_only=True) for _, hook, _ in each.run_on_commit
+        hook
+        for each in connections.all(initialized_only=True)
+        for _, hook, _ in RUN_ON_COMMIT.get(each)
     ]
     hooks = [each for each in callbacks if isinstance(each, Hook)]
     whole = {

@@ -15,6 +15,7 @@ from django.dispatch import receiver
 
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.registry import registry
+from uring.integrations.private_parts import ROUTERS
 from uring.integrations.sql.backend import STATEMENT_SECONDS, VENDORS
 from uring.integrations.sql.item_backend import outbox_name
 
@@ -58,7 +59,7 @@ def is_routed(alias: str, model_name: str) -> bool:
     have no tenant, so ask in a new thread.
     """
     model = apps.get_model("uring", model_name)
-    if not router.routers:
+    if not ROUTERS.get(router):
         return True
     with ThreadPoolExecutor(1) as thread:
         return bool(thread.submit(router.allow_migrate_model, alias, model).result())

@@ -15,6 +15,13 @@ from django.db.backends.signals import connection_created
 from django.dispatch import receiver
 
 from uring.client.internal import check_timeout
+from uring.integrations.private_parts import (
+    AUTOCOMMIT,
+    EXECUTE_WRAPPERS,
+    IN_ATOMIC_BLOCK,
+    POOL,
+    Pool,
+)
 from uring.integrations.sql.session_state import changes_session
 from uring.utils.runtime.base import Holder
 from uring.utils.runtime.threaded import ThreadedRuntime
@@ -49,9 +56,15 @@ def call_and_clean_up(function: Callable[..., T], *arguments: object) -> T:
         caches.close_all()
 
 
+def pool_of(connection: BaseDatabaseWrapper) -> Pool | None:
+    # Backends that cannot have a pool lack the attribute, which is no reason for a warning.
+    is_configured = connection.settings_dict["OPTIONS"].get("pool")
+    return POOL.find(connection) if is_configured or hasattr(connection, POOL.name) else None
+
+
 def release(connection: BaseDatabaseWrapper) -> None:
     """Close the connection, or return it to its pool unless a job has left state in it."""
-    for each in connection.execute_wrappers:
+    for each in EXECUTE_WRAPPERS.get(connection):
         if isinstance(each, _StateDetector) and each.changed is not None:
             each.changed.close()
             each.changed = None
@@ -76,9 +89,9 @@ class _StateDetector:
 
 @receiver(connection_created)
 def _detect_state(connection: BaseDatabaseWrapper, **arguments: Any) -> None:
-    wrappers = connection.execute_wrappers
+    wrappers = EXECUTE_WRAPPERS.get(connection)
     is_installed = any(isinstance(each, _StateDetector) for each in wrappers)
-    if _in_job.get() and not is_installed and getattr(connection, "pool", None):
+    if _in_job.get() and not is_installed and pool_of(connection):
         wrappers.insert(0, _StateDetector())  # execute_wrapper() removes the last one
 
 
@@ -91,6 +104,6 @@ def _wait_lost(holder: Any, timeout: float | timedelta | None = None) -> Any:
     if check_timeout("timeout", timeout) != 0:
         reset_queries()
         for each in connections.all(initialized_only=True):
-            if each.autocommit and not each.in_atomic_block:
+            if AUTOCOMMIT.get(each) and not IN_ATOMIC_BLOCK.get(each):
                 release(each)
     return type(holder).wait_lost(holder, timeout)

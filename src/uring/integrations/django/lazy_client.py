@@ -24,6 +24,7 @@ from uring.client.internal import (
 from uring.client.sync import Client
 from uring.integrations.django.configuration import client_configuration
 from uring.integrations.django.job_connections import DjangoRuntime
+from uring.integrations.private_parts import SAVED_DATA, TEST_STATE
 
 
 class _Context(Context):
@@ -45,7 +46,7 @@ class _Context(Context):
 
     def new_state(self, loop: Hashable) -> LoopState:
         self.read_settings()
-        if _runs_tests() and not (os.environ.get(TESTING_VARIABLE) or self.overrides):
+        if not (os.environ.get(TESTING_VARIABLE) or self.overrides) and _runs_tests():
             raise ImproperlyConfigured(
                 "a test must not use the real cluster; give it a node with the fixture uring_node "
                 "or with uring.integrations.django.testing.UringMixin, or name a cluster with "
@@ -89,6 +90,9 @@ def _follow_override(setting: str, enter: bool, **arguments: Any) -> None:
 
 def _runs_tests() -> bool:
     """Return whether ``manage.py test`` or pytest-django has set up the test environment."""
-    state = getattr(sys.modules.get("django.test.utils"), "_TestState", None)
+    utils = sys.modules.get("django.test.utils")
     has_runner = "django.test.runner" in sys.modules or "pytest" in sys.modules
-    return has_runner and hasattr(state, "saved_data")
+    if utils is None or not has_runner:
+        return False
+    SAVED_DATA.require()
+    return hasattr(TEST_STATE.get(utils), SAVED_DATA.name)

@@ -19,7 +19,8 @@ from django.db import Error, connections
 
 from uring.integrations.django.commit_hooks import is_in_real_transaction
 from uring.integrations.django.databases import bypass_pool, unpooled
-from uring.integrations.django.job_connections import call_and_clean_up
+from uring.integrations.django.job_connections import call_and_clean_up, pool_of
+from uring.integrations.private_parts import DEC_THREAD_SHARING, INC_THREAD_SHARING
 from uring.integrations.sql.bounded_calls import LateCall
 
 T = TypeVar("T")
@@ -114,7 +115,7 @@ class _Loan(Generic[T]):
         self._using = using
         self._function = function
         self._connection = connections[using]
-        pool = getattr(self._connection, "pool", None)
+        pool = pool_of(self._connection)
         is_pooled = pool is not None and self._connection.connection is None
         self._is_own = is_pooled and (avoids_pool or getattr(pool, "closed", False))
         if self._is_own:
@@ -127,11 +128,11 @@ class _Loan(Generic[T]):
         if sys.is_finalizing():
             return False
         thread = threading.Thread(target=copy_context().run, args=(self._run,), daemon=True)
-        self._connection.inc_thread_sharing()
+        INC_THREAD_SHARING.get(self._connection)()
         try:
             thread.start()
         except RuntimeError:
-            self._connection.dec_thread_sharing()
+            DEC_THREAD_SHARING.get(self._connection)()
             return False
         return True
 
@@ -148,7 +149,7 @@ class _Loan(Generic[T]):
         if self._is_abandoned:
             del connections[self._using]
             return False
-        self._connection.dec_thread_sharing()
+        DEC_THREAD_SHARING.get(self._connection)()
         return True
 
     def _run(self) -> None:

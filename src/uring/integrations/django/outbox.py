@@ -31,6 +31,7 @@ from uring.integrations.django.lent_connections import (
     outside_transaction,
     with_reconnect,
 )
+from uring.integrations.private_parts import IN_ATOMIC_BLOCK
 from uring.integrations.sql.item_backend import item_set_name
 from uring.integrations.sql.outbox import (
     OpenTransaction,
@@ -78,11 +79,11 @@ def change_set(
     chosen = waiting[0] if using is None else connections[using]
     outbox = _outbox_of(set_name, chosen.alias)
     connection = DjangoConnection(chosen.alias)
-    if not all(each.in_atomic_block for each in waiting):
+    if not all(IN_ATOMIC_BLOCK.get(each) for each in waiting):
         raise TransactionManagementError("without autocommit, make changes in an atomic block")
     if using is None and len(waiting) > 1:
         reason = "several databases have open transactions; choose one with using="
-    elif not chosen.in_atomic_block:
+    elif not IN_ATOMIC_BLOCK.get(chosen):
         reason = f"the database {using!r} has no open transaction, but another one has"
     elif not is_supported(chosen):
         reason = "the outbox needs PostgreSQL, or SQLite 3.35 or later"

@@ -9,6 +9,8 @@ from typing import Any
 
 from django.db import router
 
+from uring.integrations.private_parts import ROUTERS
+
 _is_active: ContextVar[bool] = ContextVar("reads_from_primary", default=False)
 
 
@@ -21,9 +23,9 @@ class _PrimaryRouter:
 
 @contextmanager
 def reads_from_primary() -> Iterator[None]:
-    routers = router.routers
+    routers = ROUTERS.get(router)
     if routers and not any(isinstance(each, _PrimaryRouter) for each in routers):
-        router.routers = [_PrimaryRouter(), *routers]
+        ROUTERS.set(router, [_PrimaryRouter(), *routers])
     previous = _is_active.set(True)
     try:
         yield

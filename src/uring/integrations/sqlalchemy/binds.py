@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, cast
 
 from sqlalchemy import Connection, Engine, Table, table, update
 from sqlalchemy.exc import InvalidRequestError, UnboundExecutionError
 from sqlalchemy.orm import Session
 from sqlalchemy.sql.util import find_tables
 
+from uring.integrations.private_parts import BINDS, FLUSHING, SESSION_GET_BIND
 from uring.integrations.sqlalchemy.tables import OUTBOX
 
 _WRITE = update(table(OUTBOX))
@@ -21,8 +22,7 @@ def bind_of(session: Session) -> Engine | Connection:
     try:
         return _bind_for_writes(session)
     except UnboundExecutionError:
-        # Session.binds is private before SQLAlchemy 2.1.
-        binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", None)
+        binds = cast("Mapping[object, Engine | Connection]", BINDS.get(session))
         if not binds:
             raise
     of_table = {bind for key, bind in binds.items() if getattr(key, "name", None) == OUTBOX}
@@ -51,7 +51,7 @@ def read_from_primary(session: Session) -> None:
         with _as_in_flush(session):
             return get_bind(mapper, **arguments)
 
-    vars(session)["get_bind"] = get_bind_for_writes
+    SESSION_GET_BIND.set(session, get_bind_for_writes)
 
 
 def _bind_for_writes(session: Session) -> Engine | Connection:
@@ -62,12 +62,12 @@ def _bind_for_writes(session: Session) -> Engine | Connection:
 @contextmanager
 def _as_in_flush(session: Session) -> Iterator[None]:
     """Routing sessions recognize a write by its statement, or by this flag."""
-    was_flushing = session._flushing
-    session._flushing = True
+    was_flushing = FLUSHING.get(session)
+    FLUSHING.set(session, True)
     try:
         yield
     finally:
-        session._flushing = was_flushing
+        FLUSHING.set(session, was_flushing)
 
 
 def _shares_metadata(key: Any) -> bool:

@@ -8,8 +8,10 @@ from contextlib import contextmanager
 from typing import Any
 from weakref import WeakSet
 
-from sqlalchemy import Connection, Engine, QueuePool, SingletonThreadPool, StaticPool, event
+from sqlalchemy import Connection, Engine, event
+from sqlalchemy.pool import QueuePool, SingletonThreadPool, StaticPool
 
+from uring.integrations.private_parts import DO_PING, PRE_PING
 from uring.integrations.sql.pool_checks import BoundedCheck
 from uring.integrations.sql.session_state import changes_session
 
@@ -33,10 +35,12 @@ if hasattr(os, "register_at_fork"):
 
 def bound_pings(engine: Engine) -> None:
     """Give a deadline to ``pool_pre_ping`` when uring asks for a connection."""
-    dialect: Any = engine.dialect
-    is_pinged = dialect.name == "postgresql" and getattr(engine.pool, "_pre_ping", False)
-    if is_pinged and not isinstance(dialect.do_ping, BoundedCheck):
-        dialect.do_ping = BoundedCheck(dialect.do_ping, dialect.get_driver_connection)
+    dialect = engine.dialect
+    if dialect.name != "postgresql" or not PRE_PING.find(engine.pool):
+        return
+    ping = DO_PING.find(dialect)
+    if ping is not None and not isinstance(ping, BoundedCheck):
+        DO_PING.set(dialect, BoundedCheck(ping, dialect.get_driver_connection))
 
 
 def has_one_connection(engine: Engine) -> bool:

@@ -12,6 +12,7 @@ from sqlalchemy import Connection, event
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session
 
+from uring.integrations.private_parts import FLASK_APPLICATION, SESSION_CLOSE, SESSION_COMMIT
 from uring.integrations.sqlalchemy.binds import connection_of
 
 _IS_OF_JOB = "uring_job"
@@ -32,7 +33,7 @@ class FlaskApplication:
         flask = sys.modules.get("flask")
         if flask is None or not flask.has_app_context():
             return False
-        self._application = flask.current_app._get_current_object()
+        self._application = FLASK_APPLICATION.get(flask.current_app)()
         return True
 
     def context(self) -> AbstractContextManager[object]:
@@ -94,18 +95,18 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
     registry.set(given)
     # Code that is shared with request handlers may call commit().  Turn that into a flush, because
     # the transaction must commit only when the job returns.
-    vars(session)["commit"] = session.flush
+    SESSION_COMMIT.set(session, session.flush)
     # Turn close() into a flush too, because it would roll back the job's transaction.  The scoped
     # session's remove() also calls close(), and then discards the session.  _refuse_lost_work()
     # below raises if the job then uses a new session.
-    vars(session)["close"] = session.flush
+    SESSION_CLOSE.set(session, session.flush)
     try:
         with _also_in_nested_contexts(registry, given):
             yield
         _refuse_lost_work(registry() if registry.has() else given, given)
     finally:
-        del vars(session)["commit"]
-        del vars(session)["close"]
+        delattr(session, SESSION_COMMIT.name)
+        delattr(session, SESSION_CLOSE.name)
         if registry.has() and (current := registry()) is not given:
             getattr(current, "sync_session", current).close()
         if previous is None:
@@ -142,7 +143,7 @@ def _also_in_nested_contexts(registry: Any, given: Any) -> AbstractContextManage
     if flask is None or not flask.has_app_context() or not isinstance(given, Session):
         return nullcontext()
     thread = threading.get_ident()
-    application = flask.current_app._get_current_object()
+    application = FLASK_APPLICATION.get(flask.current_app)()
 
     def share_session(sender: object, **_: object) -> None:
         if threading.get_ident() == thread:

@@ -15,6 +15,7 @@ from django_celery_beat.schedulers import ModelEntry
 
 from uring.core.recipes.stored_json import Stored
 from uring.integrations.celery.configuration import read_ttl
+from uring.integrations.private_parts import NO_CHANGES
 
 LOCK_WAIT_MS = 20
 """How long a write waits for a database lock.  Beat cannot send tasks while it waits."""
@@ -86,7 +87,8 @@ class RowEntry(ModelEntry):
             # no_changes stops django-celery-beat from updating its global "last changed" row.  That
             # update would make this beat reload all rows for nothing, and would block on any open
             # transaction that has saved a periodic task.
-            self.model.no_changes = True
+            if NO_CHANGES.find(self.model) is not None:
+                NO_CHANGES.set(self.model, True)
             type(self.model).save(self.model, update_fields=self.unsaved_fields)
         self.unsaved_fields = set()
 

@@ -11,6 +11,7 @@ import logging
 import math
 import time
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any, cast
 
 from celery import Celery
@@ -25,6 +26,7 @@ from uring.integrations.celery.database.installer import Installer
 from uring.integrations.celery.database.recorder import Recorder
 from uring.integrations.celery.database.rows import OutdatedEntry, RowEntry
 from uring.integrations.celery.entry_problems import EntryProblems
+from uring.integrations.private_parts import ALL_AS_SCHEDULE, DEFAULT_NOW, SCHEDULE_CHANGED
 
 CONNECTION_SECONDS = 5.0
 """The minimum time to keep a database connection open, because reconnecting delays tasks."""
@@ -51,7 +53,10 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
     max_interval: int
 
     def __init__(self, app: Celery[Any], *args: Any, **options: Any) -> None:
+        for overridden in ALL_AS_SCHEDULE, SCHEDULE_CHANGED:
+            overridden.get(schedulers.DatabaseScheduler)  # raises if it is missing
         self._candidate: Candidate | None = None
+        self._last_change: datetime | None = None
         self._is_set_up = False
         self._is_stale = False
         self._loaded: dict[str, RowEntry] | None = None
@@ -118,11 +123,11 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
 
         Unlike the base class, this method lets database errors propagate.
         """
-        last = self._last_timestamp  # type: ignore[has-type]
-        self._last_timestamp = self.Changes.last_change()
+        last = self._last_change
+        self._last_change = self.Changes.last_change()
         is_stale = self._is_stale
         self._is_stale = False
-        return is_stale or last != self._last_timestamp
+        return is_stale or last != self._last_change
 
     def _load(self) -> dict[str, RowEntry]:
         """Return the entries, which are reloaded if necessary."""
@@ -148,7 +153,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         try:
             last_change = self.Changes.last_change()
             if not self._is_set_up:
-                self._last_timestamp = last_change
+                self._last_change = last_change
                 self._load()
                 self.setup_schedule()
                 self._is_set_up = True
@@ -257,7 +262,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         """
         entry = entries[name]
         task_id = entry.options["task_id"] = entry.task_id(self._configuration.prefix)
-        now = entry._default_now()
+        now = DEFAULT_NOW.get(entry)()
         self._connect()
         entry.check_current()
         if self._recorder.was_sent(task_id):

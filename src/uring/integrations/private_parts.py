@@ -1,0 +1,264 @@
+"""The private and undocumented attributes of other libraries that the integrations rely on.
+
+Any release of a library can drop one of them, so every use goes through this list.  If a part is
+missing, uring raises an error where it cannot go on safely, and otherwise logs one warning.
+
+This module imports none of the libraries.  Functions that are imported by name are not listed,
+because a missing one already stops the program with an ImportError.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime
+from functools import cache
+from importlib import import_module
+from importlib.metadata import PackageNotFoundError, version
+from types import CodeType
+from typing import Generic, Protocol, TypeVar, cast
+
+from attrs import field, frozen
+
+T = TypeVar("T")
+
+log = logging.getLogger("uring.integrations")
+
+
+@frozen
+class Part:
+    library: str
+    """The name under which the library is installed."""
+    owner: str
+    """The class or module that has the attribute."""
+    name: str
+    purpose: str
+    """What uring cannot do without the part."""
+    advice: str = field(
+        default="upgrade uring, or install an earlier version of that library", kw_only=True
+    )
+
+    def describe_absence(self) -> str:
+        return (
+            f"uring cannot {self.purpose}, because {self.library} {_version_of(self.library)} "
+            f"has no {self.owner}.{self.name}; {self.advice}"
+        )
+
+
+@frozen
+class Attribute(Part, Generic[T]):
+    """An attribute that its owner always has."""
+
+    old_name: str | None = field(default=None, kw_only=True)
+    """The attribute's name in older versions of the library."""
+
+    def get(self, owner: object) -> T:
+        """Return the attribute, or raise RuntimeError if it is missing."""
+        try:
+            return cast("T", getattr(owner, self._name_in(owner)))
+        except AttributeError as error:
+            raise RuntimeError(self.describe_absence()) from error
+
+    def find(self, owner: object) -> T | None:
+        """Return the attribute, or warn and return None if it is missing."""
+        try:
+            return cast("T", getattr(owner, self._name_in(owner)))
+        except AttributeError:
+            _warn_once(self)
+            return None
+
+    def set(self, owner: object, value: T) -> None:
+        """Replace the attribute.  Raises RuntimeError if it is missing, as nobody would read it."""
+        self.get(owner)
+        setattr(owner, self._name_in(owner), value)
+
+    def _name_in(self, owner: object) -> str:
+        return self.old_name if self.old_name and hasattr(owner, self.old_name) else self.name
+
+
+@frozen
+class Marker(Part):
+    """An attribute that the library sets only on some objects, or only at some times.
+
+    An object without it proves nothing, so the marker counts as missing if the module that sets it
+    no longer contains its name.
+    """
+
+    module: str = field(kw_only=True)
+
+    def require(self) -> None:
+        """Raise RuntimeError if the library no longer sets the marker."""
+        if not _mentions(self.module, self.name):
+            raise RuntimeError(self.describe_absence())
+
+    def check(self) -> None:
+        """Warn if the library no longer sets the marker."""
+        if not _mentions(self.module, self.name):
+            _warn_once(self)
+
+
+@cache
+def _warn_once(part: Part) -> None:
+    log.warning("%s", part.describe_absence())
+
+
+def _version_of(library: str) -> str:
+    try:
+        return version(library)
+    except PackageNotFoundError:
+        return "(unknown version)"
+
+
+@cache
+def _mentions(module: str, name: str) -> bool:
+    """Return whether a module's code contains ``name``.
+
+    The code comes from the module's loader, so monkey patches make no difference.
+    """
+    try:
+        loader = import_module(module).__loader__
+    except ImportError:
+        return False
+    # Some import hooks do not reveal the code, which is no reason to refuse the library.
+    code = loader.get_code(module) if loader and hasattr(loader, "get_code") else None
+    return code is None or name in _names_in(code)
+
+
+def _names_in(code: CodeType) -> Iterator[object]:
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names_in(constant)
+        elif isinstance(constant, tuple):
+            yield from constant
+        else:
+            yield constant
+
+
+class Pool(Protocol):
+    """The documented part of psycopg's connection pool that uring uses."""
+
+    @property
+    def closed(self) -> bool: ...
+
+
+# -- Django --------------------------------------------------------------------------------------
+
+_CONNECTION = "BaseDatabaseWrapper"
+_TRANSACTIONS = "tie changes to the open transaction"
+_TESTS = "keep tests away from the real cluster"
+_PRIMARY = "tell the primary database from a replica"
+_LENDING = "put a time limit on a query"
+
+TEST_STATE = Attribute[object]("Django", "django.test.utils", "_TestState", _TESTS)
+SAVED_DATA = Marker("Django", "_TestState", "saved_data", _TESTS, module="django.test.utils")
+ROUTERS = Attribute[Sequence[object]]("Django", "ConnectionRouter", "routers", _PRIMARY)
+IN_ATOMIC_BLOCK = Attribute[bool]("Django", _CONNECTION, "in_atomic_block", _TRANSACTIONS)
+AUTOCOMMIT = Attribute[bool]("Django", _CONNECTION, "autocommit", _TRANSACTIONS)
+ATOMIC_BLOCKS = Attribute[Sequence[object]]("Django", _CONNECTION, "atomic_blocks", _TRANSACTIONS)
+SAVEPOINT_IDS = Attribute[Sequence[str | None]](
+    "Django", _CONNECTION, "savepoint_ids", _TRANSACTIONS
+)
+RUN_ON_COMMIT = Attribute[Sequence[tuple[set[str | None], object, bool]]](
+    "Django", _CONNECTION, "run_on_commit", _TRANSACTIONS
+)
+"""The commit hooks, each with its enclosing savepoints and whether it is robust."""
+FROM_TESTCASE = Attribute[bool](
+    "Django", "Atomic", "_from_testcase", "tell a TestCase's transaction from the program's own"
+)
+EXECUTE_WRAPPERS = Attribute[list[object]](
+    "Django", _CONNECTION, "execute_wrappers", "keep a job's session state from the next job"
+)
+INC_THREAD_SHARING = Attribute[Callable[[], None]](
+    "Django", _CONNECTION, "inc_thread_sharing", _LENDING
+)
+DEC_THREAD_SHARING = Attribute[Callable[[], None]](
+    "Django", _CONNECTION, "dec_thread_sharing", _LENDING
+)
+POOL = Attribute[Pool | None](
+    "Django", "DatabaseWrapper", "pool", "keep jobs from exhausting or polluting the pool"
+)
+
+# -- psycopg -------------------------------------------------------------------------------------
+
+_POOL_CHECKS = "put a time limit on the pool's check of a connection"
+
+POOL_CHECK = Attribute[Callable[[object], object] | None](
+    "psycopg-pool", "ConnectionPool", "_check", _POOL_CHECKS
+)
+POOL_DRAIN = Attribute[Callable[[], None]](
+    "psycopg-pool",
+    "ConnectionPool",
+    "drain",
+    "replace all of the pool's connections after one has failed",
+    advice="install psycopg-pool 3.3 or later",
+)
+"""This method is public, but older versions that Django accepts do not have it."""
+
+# -- SQLAlchemy and Flask ------------------------------------------------------------------------
+
+_JOB_SESSION = "keep a job from ending its own transaction"
+
+PRE_PING = Attribute[bool]("SQLAlchemy", "Pool", "_pre_ping", _POOL_CHECKS)
+FLUSHING = Attribute[bool]("SQLAlchemy", "Session", "_flushing", _PRIMARY)
+BINDS = Attribute[Mapping[object, object]](
+    "SQLAlchemy", "Session", "binds", "find the database of its tables", old_name="_Session__binds"
+)
+"""This attribute is private before SQLAlchemy 2.1."""
+
+# These methods are public, but SQLAlchemy does not promise that an instance can replace them.
+DO_PING = Attribute[Callable[[object], object]]("SQLAlchemy", "Dialect", "do_ping", _POOL_CHECKS)
+SESSION_GET_BIND = Attribute[object]("SQLAlchemy", "Session", "get_bind", _PRIMARY)
+SESSION_COMMIT = Attribute[object]("SQLAlchemy", "Session", "commit", _JOB_SESSION)
+SESSION_CLOSE = Attribute[object]("SQLAlchemy", "Session", "close", _JOB_SESSION)
+
+FLASK_APPLICATION = Attribute[Callable[[], object]](
+    "Flask", "current_app", "_get_current_object", "give jobs an application context"
+)
+
+# -- Celery --------------------------------------------------------------------------------------
+
+CELERY_APPLICATION = Attribute[Callable[[], object]](
+    "celery", "Proxy", "_get_current_object", "find the app behind current_app"
+)
+LIVE_RECEIVERS = Attribute[Callable[[str], Sequence[Callable[..., object]]]](
+    "celery",
+    "Signal",
+    "_live_receivers",
+    "keep the headers that before_task_publish adds for the caller of send_later, such as a tenant",
+)
+TASK_HEADER = Marker(
+    "celery",
+    "Task",
+    "__header__",
+    "check the arguments of a delayed task when it is set",
+    module="celery.app.base",
+)
+PRODUCER_PREPARE = Attribute[object](
+    "kombu", "Producer", "_prepare", "tell a task that cannot be encoded from a broker's outage"
+)
+
+# -- django-celery-beat --------------------------------------------------------------------------
+
+_BEAT = "django-celery-beat"
+_LOADING = "load the periodic tasks safely"
+
+DEFAULT_NOW = Attribute[Callable[[], datetime]](
+    _BEAT, "ModelEntry", "_default_now", "record when a periodic task was sent"
+)
+NO_CHANGES = Attribute[bool](
+    _BEAT, "PeriodicTask", "no_changes", "disable a periodic task without waiting for locks"
+)
+# uring overrides these methods, which would have no effect if they were renamed.
+ALL_AS_SCHEDULE = Attribute[object](_BEAT, "DatabaseScheduler", "all_as_schedule", _LOADING)
+SCHEDULE_CHANGED = Attribute[object](_BEAT, "DatabaseScheduler", "schedule_changed", _LOADING)
+
+# -- Sentry --------------------------------------------------------------------------------------
+
+HANDLED_BY_SENTRY = Marker(
+    "sentry-sdk",
+    "BaseException",
+    "_handled_by_sentry",
+    "report an exception object again that a later attempt raises",
+    module="sentry_sdk.integrations.dedupe",
+)
