@@ -164,6 +164,14 @@ class ReserveTests(NodeTestCase):
         for command in refused:
             self.assertIsInstance(self.answer(harness, command), DiskFull)
 
+    def test_rate_limits_can_use_the_whole_headroom(self) -> None:
+        space = self.watched().node.space
+        reservation = put("rate-limits/mails", "{}")
+        space.reported(2, True, 0.9)
+        self.assertIsNone(space.refusal(reservation, leader=2))
+        space.reported(2, True, 1.0)
+        self.assertIsInstance(space.refusal(reservation, leader=2), DiskFull)
+
     def test_results_stop_before_locks_do(self) -> None:
         space = self.watched().node.space
         commands = put("timers/a/history/b", ""), put("timers/a/failed/b", ""), Grant(1000)

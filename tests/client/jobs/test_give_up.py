@@ -7,9 +7,11 @@ from twisted.logger import formatEvent, globalLogPublisher
 from tests.client.jobs.test_bad_jobs import CRASH, HANG, SLEEP
 from tests.client.jobs.test_retries import RetriesTestCase
 from uring.client import GiveUp, Run
+from uring.client.internal import limit_shutdown
 from uring.client.jobs.timers.claim import Claim
 from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, TIMED_OUT
+from uring.core.recipes.timers import Keys
 
 CALLS = calls_keys("set")
 
@@ -196,6 +198,13 @@ class WithdrawalTests(GiveUpTestCase):
             plain.kill()
             self.clock.run_for(5)
 
+    def test_unreadable_timer_keeps_its_call(self):
+        self.give_up_without_call(["a"], after=0)
+        self.put(Keys("set").timer + "a", "written by a later release")
+        self.start(self.process())
+        self.clock.run_for(3)
+        self.assertEqual(self.called(), ["a"])
+
     def test_run_that_is_given_up_again_calls_back_again(self):
         self.behaviour["a"] = OSError()
         self.start(self.process())
@@ -250,6 +259,35 @@ class ShutdownTests(GiveUpTestCase):
         self.assertEqual(([it.run.attempt for it in self.starts], self.calls), ([1, 1, 2, 2], []))
         self.behaviour.clear()
         self.clock.run_for(1)
+
+    def test_stuck_job_is_handed_over_before_its_process_is_killed(self):
+        self.behaviour["a"] = HANG
+        process = self.process()
+        timers = self.start(process, shutdown_timeout=2, max_attempts=1, on_stuck="kill")
+        self.set("a", after=0)
+        self.clock.run_for(1)
+        timers.stop()
+        self.clock.run_for(4)
+        self.assertTrue(process.is_dead)
+        self.behaviour.clear()
+        # Without the handover, the attempt would count as a crash, and the run would be given up.
+        self.start(self.process(), max_attempts=1)
+        self.clock.run_for(10)
+        self.assertEqual(([it.run.attempt for it in self.starts], self.calls), ([1, 2], []))
+
+    def test_shorter_of_two_timeouts_applies(self):
+        for name, first, second in ("a", 2, 50), ("b", 50, 2):
+            self.behaviour = {name: SLEEP}
+            timers = self.start(self.process(), shutdown_timeout=first)
+            limit_shutdown(timers, second)
+            self.set(name, after=0)
+            self.clock.run_for(1)
+            [run] = self.runs(name)
+            timers.stop()
+            self.clock.run_for(1.9)
+            self.assertTrue(run.is_held)
+            self.clock.run_for(0.2)
+            self.assertFalse(run.is_held)
 
     def test_job_can_finish_before_the_timeout(self):
         returns = self.stop_during_jobs(SLEEP, shutdown_timeout=2000)

@@ -22,6 +22,7 @@ from uring.core.recipes.divergence import ALARMS, Counter
 from uring.core.recipes.problems import ProcessProblems
 from uring.errors import Forbidden
 from uring.integrations.sql.divergence import detector
+from uring.integrations.sql.divergence.rows import CounterRows
 from uring.integrations.sqlalchemy import AsyncDatabase, Database
 
 LATER = {"after": 3600}
@@ -137,6 +138,21 @@ class DetectionTests(DivergenceTestCase):
         self.commit(self.timers.set, "b", **LATER)
         wait_until(lambda: self.counts() == ([2], [2, 2]))
         self.assertEqual(self.alarms(self.program()), [])
+
+    def test_steps_between_reading_the_row_and_its_key_raise_no_alarm(self):
+        self.change()
+        self.client.close()
+        read = CounterRows.read
+
+        def read_before_a_change(rows, names=None):
+            once.restore()
+            found = read(rows, names)
+            self.change("b")
+            return found
+
+        once = self.patch(CounterRows, "read", read_before_a_change)
+        self.assertEqual(self.alarms(self.program()), [])
+        self.assertEqual(self.counts(), ([4], [4]))
 
     @slow
     def test_racing_processes_raise_no_alarm(self):
