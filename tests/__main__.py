@@ -1,9 +1,14 @@
-"""Runs a part of the tests with trial: ``python -m tests quick|slow|all [TRIAL'S OPTIONS]``."""
+"""Runs tests with trial: ``python -m tests quick|slow|all|named [TRIAL'S ARGUMENTS]``.
 
+``named`` runs only the tests in the arguments, which may include Django's cases.
+"""
+
+import os
 import sys
 
 from twisted.scripts import trial
 
+from tests.integrations.django import cases
 from tests.selection import all_tests, is_slow
 
 PARTS = {"quick": {False}, "slow": {True}, "all": {False, True}}
@@ -11,10 +16,13 @@ PARTS = {"quick": {False}, "slow": {True}, "all": {False, True}}
 
 
 def main() -> None:
-    if len(sys.argv) < 2 or sys.argv[1] not in PARTS:
-        sys.exit(f"Usage: python -m tests {'|'.join(PARTS)} [TRIAL'S OPTIONS]")
-    wanted = PARTS[sys.argv.pop(1)]
-    sys.argv += [test.id() for test in all_tests() if is_slow(test) in wanted]
+    if len(sys.argv) < 2 or sys.argv[1] not in (*PARTS, "named"):
+        sys.exit(f"Usage: python -m tests {'|'.join(PARTS)}|named [TRIAL'S ARGUMENTS]")
+    part = sys.argv.pop(1)
+    sys.argv[1:], requested = cases.translate(sys.argv[1:])
+    os.environ[cases.VARIABLE] = " ".join(requested)
+    if part in PARTS:
+        sys.argv += [test.id() for test in all_tests() if is_slow(test) in PARTS[part]]
     trial.run()
 
 

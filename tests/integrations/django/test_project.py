@@ -2,8 +2,9 @@
 
 from importlib.util import find_spec
 from pathlib import Path
-from unittest import skipUnless
+from unittest import SkipTest
 
+from tests.integrations.django import cases
 from tests.integrations.django.manage import PROJECT, ProjectTestCase
 from tests.manual.pages import ROOT, blocks
 from tests.selection import slow
@@ -14,50 +15,56 @@ from uring.testing.node import fresh_node
 (README_TIMER,) = (it.text for it in blocks((ROOT / "README.md").read_text("utf-8")) if it.test)
 """cases_testing.py runs this."""
 
-CASES = (
-    "locks",
-    "jobs",
-    "outbox",
-    "relay",
-    "settings",
-    "delayed",
-    "limits",
-    "items",
-    "steering",
-    "health",
-    "reconcile",
-)
+BEAT_TOPICS = {"beat", "database_beat", "locked_rows"}
 
 
-@slow
-class ProjectTests(ProjectTestCase):
-    def run_cases(self):
-        for cases in CASES:
-            self.manage("test", f"{PROJECT}.cases_{cases}")
+class CasesTestCase(ProjectTestCase):
+    def run_cases(self, topic):
+        if topic in BEAT_TOPICS:
+            self.install_beat()
+        if topic == "tracing":
+            self.settings["URING"]["INSTRUMENT"] = ["sentry", "opentelemetry"]
+        self.manage("test", *cases.requested(topic))
 
-    def test_cases_pass_on_sqlite(self):
-        self.run_cases()
-
-    def test_cases_pass_on_postgresql(self):
-        self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
-        self.run_cases()
-
-    def run_beat_cases(self, *cases):
+    def install_beat(self):
+        if not find_spec("django_celery_beat"):
+            raise SkipTest("needs django-celery-beat")
         apps = ["uring.integrations.django", PROJECT, "django_celery_beat"]
         self.settings["INSTALLED_APPS"] = apps
         # django-celery-beat reads before it writes, which fails at once if SQLite is busy.
         self.environment["TRANSACTION_MODE"] = "IMMEDIATE"
-        self.manage("test", *(f"{PROJECT}.cases_{each}" for each in cases))
 
-    @skipUnless(find_spec("django_celery_beat"), "needs django-celery-beat")
-    def test_beat_uses_the_database(self):
-        self.run_beat_cases("beat", "database_beat", "locked_rows")
 
-    @skipUnless(find_spec("django_celery_beat"), "needs django-celery-beat")
-    def test_beat_waits_for_no_lock_on_postgresql(self):
+@slow
+class SqliteTests(CasesTestCase):
+    """Gets a test for each module of cases below."""
+
+
+@slow
+class PostgresTests(CasesTestCase):
+    """Gets a test for each module of cases below."""
+
+    def setUp(self):
+        super().setUp()
         self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
-        self.run_beat_cases("locked_rows")
 
+
+def _add_tests(topic):
+    def test(self):
+        self.run_cases(topic)
+
+    name = f"test_{topic}_cases_pass"
+    setattr(SqliteTests, name, test)
+    if topic not in cases.SQLITE_ONLY:
+        setattr(PostgresTests, name, test)
+
+
+for each in cases.TOPICS:
+    _add_tests(each)
+
+
+@slow
+class ProjectTests(ProjectTestCase):
     def test_real_cluster_is_untouched(self):
         node = self.enterContext(fresh_node())
         self.settings["URING"] = {"ENDPOINTS": [node.endpoint]}
