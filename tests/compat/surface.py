@@ -1,10 +1,4 @@
-"""Lists the public surface of the installed uring.  To record a release:
-
-python -m tests.compat.surface > tests/compat/releases/VERSION.txt
-
-Then remove the lines of internal attributes that have the name of a word in the manual.
-Finally, append the record's checksum to releases.sha256.
-"""
+"""Lists the public surface of the installed uring.  ``bin/release`` records the output."""
 
 import inspect
 import json

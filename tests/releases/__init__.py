@@ -1,1 +1,1 @@
-"""Data that earlier releases have written, and tests that the present program opens it whole."""
+"""The list of releases, the data that they have written, and tests that this checkout opens it."""

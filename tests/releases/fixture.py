@@ -1,19 +1,14 @@
-"""Unpacks what make_fixtures.py has stored."""
+"""Unpacks the samples that samples.py describes."""
 
 import hashlib
 import json
 import tarfile
-from pathlib import Path
-
-FIXTURES = Path(__file__).with_name("fixtures")
-FORMAT_1, FORMAT_2 = "ef72481", "7958a1a"
-RELEASE_0_3_3, RELEASE_0_4_1, RELEASE_0_5_0 = "e46cad5", "79edd2db", "d5c3699d"
 
 
-def unpack(commit, name, path):
-    """Create ``path`` as a copy of the directory or file ``name`` of a release; return it."""
+def unpack(sample, name, path):
+    """Create ``path`` as a copy of the directory or file ``name`` in a sample; return it."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    with tarfile.open(FIXTURES / f"{commit}.tar.xz") as archive:
+    with tarfile.open(sample) as archive:
         for member in archive:
             top, *rest = member.name.split("/")
             if top == name and member.isfile():
@@ -23,9 +18,9 @@ def unpack(commit, name, path):
     return path
 
 
-def recorded(commit, name="single"):
+def recorded(sample, name="single"):
     """Return what the release has shown to clients, its tokens, and the leases of its workers."""
-    with tarfile.open(FIXTURES / f"{commit}.tar.xz") as archive:
+    with tarfile.open(sample) as archive:
         return json.load(archive.extractfile(f"{name}.json"))
 
 

@@ -11,29 +11,21 @@ from websockets.sync.client import connect
 
 from contrib.cluster import free_ports
 from tests.end_to_end.base import CommandTestCase
-from tests.releases import jobs
+from tests.releases import application, jobs
+from tests.releases.catalog import FORMAT_1, FORMAT_2, RELEASES
 from tests.releases.contents import TIMEOUT_SECONDS, call, contents, request
-from tests.releases.fixture import (
-    FORMAT_1,
-    FORMAT_2,
-    RELEASE_0_3_3,
-    RELEASE_0_4_1,
-    RELEASE_0_5_0,
-    files,
-    recorded,
-    unpack,
-)
+from tests.releases.fixture import files, recorded, unpack
 from tests.selection import slow
 from uring.cli import exit_codes
 
 
 class DataTestCase(CommandTestCase):
-    def unpack(self, commit, name, node_id=1):
-        return unpack(commit, name, self.directory / f"raft-leveldb-{node_id}")
+    def unpack(self, release, name, node_id=1):
+        return unpack(release.cluster_sample, name, self.directory / f"raft-leveldb-{node_id}")
 
-    async def serve(self, commit, name="single", node_id=1, port=None):
+    async def serve(self, release, name="single", node_id=1, port=None):
         """Start a node, and return it when it serves."""
-        self.recorded = recorded(commit, name)
+        self.recorded = recorded(release.cluster_sample, name)
         server = self.server(node_id, port or free_ports(1)[0], [])
         server.start()
         self.address = server.address
@@ -100,60 +92,149 @@ class DataTestCase(CommandTestCase):
         socket.send(json.dumps(message))
         return lambda: json.loads(socket.recv(TIMEOUT_SECONDS))
 
-
-class DirectoryTests(DataTestCase):
-    async def check(self, commit, name):
-        self.unpack(commit, name)
-        server = await self.serve(commit)
+    async def check_directory(self, release, name):
+        self.unpack(release, name)
+        server = await self.serve(release)
         self.assertWhole()
         await server.die()
-        await self.serve(commit)
+        await self.serve(release)
         self.assertWhole()
         self.assertUsable()
 
-    @slow
-    async def test_format_1_after_power_cut(self):
-        await self.check(FORMAT_1, "power-cut")
+    async def restore(self, backup, port=1, code=0):
+        words = ("--id", "1", "--advertise", f"127.0.0.1:{port}")
+        warns = "" if code else "access tokens"
+        await self.uring("restore", str(backup), *words, code=code, warns=warns)
 
-    @slow
-    async def test_format_1_stopped(self):
-        await self.check(FORMAT_1, "stopped")
 
-    @slow
-    async def test_format_1_killed(self):
-        await self.check(FORMAT_1, "killed")
+class SingleNodeChecks:
+    """The tests for every release."""
 
-    @slow
-    async def test_format_2_stopped(self):
-        await self.check(FORMAT_2, "stopped")
+    async def test_a_stopped_node_opens_whole(self):
+        await self.check_directory(self.release, "stopped")
 
-    @slow
-    async def test_format_2_killed(self):
-        await self.check(FORMAT_2, "killed")
+    async def test_a_killed_node_opens_whole(self):
+        await self.check_directory(self.release, "killed")
 
-    @slow
-    async def test_0_3_3_stopped(self):
-        await self.check(RELEASE_0_3_3, "stopped")
+    async def test_a_backup_is_restored_whole(self):
+        backup = unpack(self.release.cluster_sample, "backup", self.directory / "backup")
+        (port,) = free_ports(1)
+        self.assertIn("complete", await self.uring("restore", "--check", str(backup)))
+        await self.restore(backup, port)
+        self.assertEqual((self.directory / "raft-leveldb-1").stat().st_mode & 0o777, 0o700)
+        await self.serve(self.release, port=port)
+        # A restore recreates the keys of locks, workers and runs, so no old holder gets them back.
+        found, old = self.assertWhole(apart_from=["keys", "leases"]), self.recorded["contents"]
+        self.assertEqual([k["key"] for k in found["keys"]], [k["key"] for k in old["keys"]])
+        for item, before in zip(found["keys"], old["keys"], strict=True):
+            has_token = "/run/" in before["key"] or "/worker/" in before["key"]
+            if before["value"] == "holder" or has_token:
+                self.assertEqual(item["value"], before["value"])
+                self.assertGreater(item["created"], old["revision"])
+            else:
+                self.assertEqual(item, before)
+        (session,) = (each for each in old["leases"] if each["keys"] == ["session"])
+        self.assertIn(session, found["leases"])
+        self.assertUsable()
 
-    @slow
-    async def test_0_3_3_killed(self):
-        await self.check(RELEASE_0_3_3, "killed")
 
-    @slow
-    async def test_0_4_1_stopped(self):
-        await self.check(RELEASE_0_4_1, "stopped")
+class ClusterChecks:
+    """The tests for releases whose clusters need no conversion."""
 
-    @slow
-    async def test_0_4_1_killed(self):
-        await self.check(RELEASE_0_4_1, "killed")
+    async def test_members_find_each_other_at_new_addresses_and_have_everything(self):
+        self.recorded = recorded(self.release.cluster_sample, "cluster")
+        ports = free_ports(3)
+        addresses = [f"127.0.0.1:{port}" for port in ports]
+        for node_id, port in enumerate(ports, 1):
+            self.unpack(self.release, f"member-{node_id}", node_id)
+            peers = [each for each in addresses if each != addresses[node_id - 1]]
+            self.server(node_id, port, peers).start()
+        for address in addresses:
+            await self.ready(address)
+            self.assertWhole(address)
+        self.address = addresses[-1]
+        self.assertHandoffFinishes()
+        self.assertJobsContinue()
 
-    @slow
-    async def test_0_5_0_stopped(self):
-        await self.check(RELEASE_0_5_0, "stopped")
+    def assertHandoffFinishes(self):
+        """A worker finishes a pending handoff with the lease that the release has granted."""
+        ring = self.send("GET", "/mring/handoff?count=1000")
+        alive = {each["node"] for each in ring["nodes"] if each["alive"]}
+        pending = next(it for it in ring["handoffs"] if {it["owner"], it["target"]} <= alive)
+        finish = {
+            "rid": 1,
+            "lease": self.recorded["workers"][pending["owner"]],
+            "vnode": pending["vnode"],
+            "joined": pending["joined"],
+        }
+        reply = self.websocket({"As": {"protocol": "MRing", "cmd": {"FinishHandoff": finish}}})()
+        self.assertEqual((reply["code"], reply["data"]["owner"]), (200, pending["target"]))
 
+
+class ApplicationChecks:
+    """The tests for releases that have an outbox."""
+
+    async def test_the_outbox_is_relayed_and_a_committed_job_does_not_run_again(self):
+        sample = self.release.application_sample
+        unpack(sample, "node", self.directory / "raft-leveldb-1")
+        database = unpack(sample, "database", self.directory / "database")
+        server = self.server(1, free_ports(1)[0], [])
+        server.start()
+        await self.until(partial(is_ready, server.address))
+        report = application.run(sys.executable, "resume", database, server.address)
+
+        left = recorded(sample, "application")
+        self.assertEqual(report["before"], left)
+        self.assertIn("interrupted", left["timers"])
+        self.assertEqual(left["effects"], ["finished", "interrupted"])
+        after = report["after"]
+        # The yearly timer is overdue too, but the program does not wait for its run.
+        effects = [name for name in after["effects"] if name != "yearly"]
+        self.assertEqual(effects, ["finished", "interrupted", "locked", "overdue"])
+        self.assertTimersRelayed(after["timers"])
+        if self.release.has_item_outbox:
+            self.assertEqual(after["items"], {"untouched": "old", "added": "new"})
+        else:
+            self.assertEqual(after["items"], left["items"])
+
+    def assertTimersRelayed(self, timers):
+        self.assertEqual(
+            {name: timer["data"] for name, timer in timers.items()},
+            {"untouched": "old", "kept": "old", "replaced": "new", "yearly": "new", "added": "Zoë"},
+        )
+        self.assertEqual(timers["added"]["due"], timers["untouched"]["due"])
+        key = "ada" if self.release.is_at_least("0.6.0") else None
+        self.assertEqual(timers["added"]["concurrency_key"], key)
+        yearly = timers["yearly"]
+        self.assertEqual((yearly["cron"], yearly["zone"]), ("0 8 1 1 *", "Asia/Tokyo"))
+
+
+def is_ready(address):
+    try:
+        request(address, None, "GET", "/readyz")
+    except OSError:
+        return False
+    return True
+
+
+def class_for(release):
+    """Return the tests of one release, in a class such as ``Release_0_8_0_Tests``."""
+    checks = [SingleNodeChecks]
+    if release.storage_format > 1:
+        checks.append(ClusterChecks)
+    if release.has_outbox:
+        checks.append(ApplicationChecks)
+    name = f"Release_{release.name.replace('.', '_')}_Tests"
+    return slow(type(name, (*checks, DataTestCase), {"release": release}))
+
+
+globals().update({each.__name__: each for each in map(class_for, RELEASES)})
+
+
+class Format1Tests(DataTestCase):
     @slow
-    async def test_0_5_0_killed(self):
-        await self.check(RELEASE_0_5_0, "killed")
+    async def test_a_directory_opens_whole_after_a_power_cut(self):
+        await self.check_directory(FORMAT_1, "power-cut")
 
     @slow
     async def test_clients_continue(self):
@@ -179,36 +260,6 @@ class DirectoryTests(DataTestCase):
         repeated = {"Idempotency-Key": "request-1"}
         self.assertEqual(self.refusal("PUT", "/kv/once", b"first", headers=repeated), 504)
         self.assertEqual(self.send("GET", "/kv/once")["value"], "second")
-
-    @slow
-    async def test_format_2_cluster(self):
-        await self.check_cluster(FORMAT_2)
-
-    @slow
-    async def test_0_3_3_cluster(self):
-        await self.check_cluster(RELEASE_0_3_3)
-
-    @slow
-    async def test_0_4_1_cluster(self):
-        await self.check_cluster(RELEASE_0_4_1)
-
-    @slow
-    async def test_0_5_0_cluster(self):
-        await self.check_cluster(RELEASE_0_5_0)
-
-    async def check_cluster(self, commit):
-        """The members have kept the addresses of make_fixtures.py, and find each other again."""
-        self.recorded, ports = recorded(commit, "cluster"), free_ports(3)
-        addresses = [f"127.0.0.1:{port}" for port in ports]
-        for node_id, port in enumerate(ports, 1):
-            self.unpack(commit, f"member-{node_id}", node_id)
-            peers = [each for each in addresses if each != addresses[node_id - 1]]
-            self.server(node_id, port, peers).start()
-        for address in addresses:
-            await self.ready(address)
-            self.assertWhole(address)
-        self.address = addresses[-1]
-        self.assertJobsContinue()
 
     @slow
     async def test_format_1_cluster(self):
@@ -237,56 +288,9 @@ class DirectoryTests(DataTestCase):
         self.assertGreater(found["revision"], 1 << 32)
         self.assertUsable()
 
-
-class BackupTests(DataTestCase):
-    async def restore(self, backup, port=1, code=0):
-        words = ("--id", "1", "--advertise", f"127.0.0.1:{port}")
-        warns = "" if code else "access tokens"
-        await self.uring("restore", str(backup), *words, code=code, warns=warns)
-
-    async def check(self, commit):
-        backup, (port,) = unpack(commit, "backup", self.directory / "backup"), free_ports(1)
-        self.assertIn("complete", await self.uring("restore", "--check", str(backup)))
-        await self.restore(backup, port)
-        self.assertEqual((self.directory / "raft-leveldb-1").stat().st_mode & 0o777, 0o700)
-        await self.serve(commit, port=port)
-        # A restore recreates the keys of locks, workers and runs, so no old holder gets them back.
-        found, old = self.assertWhole(apart_from=["keys", "leases"]), self.recorded["contents"]
-        self.assertEqual([k["key"] for k in found["keys"]], [k["key"] for k in old["keys"]])
-        for item, before in zip(found["keys"], old["keys"], strict=True):
-            has_token = "/run/" in before["key"] or "/worker/" in before["key"]
-            if before["value"] == "holder" or has_token:
-                self.assertEqual(item["value"], before["value"])
-                self.assertGreater(item["created"], old["revision"])
-            else:
-                self.assertEqual(item, before)
-        (session,) = (each for each in old["leases"] if each["keys"] == ["session"])
-        self.assertIn(session, found["leases"])
-        self.assertUsable()
-
-    @slow
-    async def test_a_format_1_backup_is_restored_whole(self):
-        await self.check(FORMAT_1)
-
-    @slow
-    async def test_a_format_2_backup_is_restored_whole(self):
-        await self.check(FORMAT_2)
-
-    @slow
-    async def test_0_3_3(self):
-        await self.check(RELEASE_0_3_3)
-
-    @slow
-    async def test_0_4_1(self):
-        await self.check(RELEASE_0_4_1)
-
-    @slow
-    async def test_0_5_0(self):
-        await self.check(RELEASE_0_5_0)
-
     @slow
     async def test_a_damaged_backup_is_rejected_and_leaves_no_files(self):
-        backup = unpack(FORMAT_1, "backup", self.directory / "backup")
+        backup = unpack(FORMAT_1.cluster_sample, "backup", self.directory / "backup")
         backup.write_bytes(backup.read_bytes().replace(b"swapped", b"swopped"))
         await self.restore(backup, code=exit_codes.FAILED)
         self.assertEqual(list(self.directory.iterdir()), [backup])

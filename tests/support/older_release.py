@@ -7,18 +7,18 @@ import tempfile
 from twisted.trial.unittest import SkipTest
 
 from contrib import ROOT
-
-COMMIT = "436262e6"
+from tests.releases.catalog import BY_NAME
 
 
 def older_source(test):
     """Return a directory for PYTHONPATH, which lasts as long as the test."""
     directory = test.enterContext(tempfile.TemporaryDirectory(prefix="uring-release-"))
-    return extract_source(COMMIT, directory)
+    return extract_source("0.5.1", directory)
 
 
-def extract_source(commit, directory):
-    """Put a commit's source into ``directory``, and return the path for PYTHONPATH."""
+def extract_source(version, directory):
+    """Put a release's source into ``directory``, and return the path for PYTHONPATH."""
+    commit = BY_NAME[version].commit
     archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True)
     if archive.returncode:
         raise SkipTest("the repository's history is not available")

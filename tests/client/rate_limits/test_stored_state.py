@@ -13,13 +13,13 @@ from unittest import SkipTest, mock
 from contrib import ROOT
 from tests.client.rate_limits.test_rate_limits import RateLimitTestCase
 from tests.client.rate_limits.test_waiting import abandon
+from tests.releases.catalog import BY_NAME
 from uring.cli.commands.export import Export
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
 from uring.client import RateLimited, delete_op
 from uring.core.recipes.rate_limits import PREFIX
 
-RELEASE_0_5_1 = "436262e6"
 MODULES = ("recipes.rate_limits", "client.rate_limits.storage", "client.rate_limits.rate_limit")
 MOVED = re.compile(rb"from uring\.(runtime|inputs|batching|recipes(?!\.rate_limits))")
 """The release's imports of modules that are now in another package."""
@@ -46,7 +46,7 @@ def rate_limit_of_release(commit):
 
 class OlderReleaseTests(RateLimitTestCase):
     def old_limit(self, rate, burst):
-        return rate_limit_of_release(RELEASE_0_5_1)(
+        return rate_limit_of_release(BY_NAME["0.5.1"].commit)(
             self.process().client._context, "api", rate, 1, burst
         )
 

@@ -12,8 +12,7 @@ from tests.support.postgres import running_standby
 from tests.support.programs import killed, paused
 from tests.support.waiting import wait_until
 
-RELEASE = "6057621d"
-"""0.6.0"""
+RELEASE = "0.6.0"
 OUTAGE_SECONDS = 6
 QUIET_SECONDS = 12
 """Longer than the interval at which a worker compares the stores."""

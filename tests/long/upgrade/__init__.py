@@ -1,8 +1,8 @@
 """A rolling upgrade and downgrade of three real nodes under load: ``tox -e upgrade``.
 
-The test starts from each of these releases: the second release of 0.1.0, 0.3.3, 0.4.0, 0.4.1,
-0.5.0 and 0.5.1. Clients must not lose any writes, locks or watch events. For 0.4.0 and later, old
-and new workers must also take over each other's jobs and run each attempt exactly once.
+The test starts from each release in ``tests/releases/releases.toml`` that can be upgraded node by
+node. Clients must not lose any writes, locks or watch events. For 0.4.0 and later, old and new
+workers must also take over each other's jobs and run each attempt exactly once.
 
 ``scenario.py`` contains the steps, ``participant.py`` the clients, and ``checks.py`` the checks.
 ``job_worker.py`` and ``job_checks.py`` contain the workers and checks for timers and schedules.

@@ -1,10 +1,9 @@
-"""Workers of 0.4.1, 0.5.1, 0.6.0 and this checkout share a set of timers, and are killed in turn.
+"""Workers of several releases and of this checkout share a set of timers, and are killed in turn.
 
 In the scenario ``keyed``, 0.5.1 sets, cancels and recovers timers that have concurrency keys.  In
 ``give-up``, workers with ``on_give_up`` run beside 0.6.0, and the leader is killed too.
 """
 
-import sys
 import time
 from collections import defaultdict
 from datetime import UTC, datetime
@@ -18,11 +17,13 @@ from tests.long.upgrade.given_up_timers import give_up_timers
 from tests.long.upgrade.keyed_timers import change_keyed_timers
 from tests.long.upgrade.killed_worker import EVENTS, TIMERS
 from tests.long.upgrade.kills import kill_in_turn
-from tests.long.upgrade.programs import CURRENT, install_release
+from tests.long.upgrade.programs import CURRENT
+from tests.releases.catalog import BY_NAME, RELEASES
+from tests.releases.installation import ENVIRONMENTS, install_release
 from tests.support.programs import environment_for
 from tests.support.waiting import wait_until
 
-COMMITS = {"0.4.1": "79edd2db", "0.5.1": "436262e6", "0.6.0": "6057621d"}
+OLDER = [BY_NAME["0.4.1"], BY_NAME["0.5.1"], BY_NAME["0.6.0"], RELEASES[-1]]
 RATE = 60
 """The one-time timers that are due each second."""
 RECURRING = 5
@@ -94,13 +95,13 @@ def main():
     parser.add_argument(
         "--environments",
         type=Path,
-        default=Path(sys.prefix) / "releases",
+        default=ENVIRONMENTS,
         help="the folder in which the releases are installed; default: within this environment",
     )
     asked = parser.parse_args()
     pythons = {"new": CURRENT}
-    for label, commit in COMMITS.items():
-        pythons[label] = install_release(commit, asked.environments.absolute() / commit)
+    for release in OLDER:
+        pythons[release.version] = install_release(release, asked.environments)
 
     def checks(scenario, site):
         if scenario == "keyed":

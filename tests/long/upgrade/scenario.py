@@ -12,7 +12,7 @@ from twisted.internet.threads import deferToThread
 
 from tests.long.upgrade import checks, job_checks, job_worker, participant
 from tests.long.upgrade.participant import END, PARTITIONS, PREFIX, SHARED_LOCK
-from tests.long.upgrade.programs import CURRENT, TIMERS_VERSION, MixedCluster
+from tests.long.upgrade.programs import CURRENT, MixedCluster
 from tests.releases import jobs
 from tests.support.nodes import form
 from tests.support.programs import Program, environment_for
@@ -40,21 +40,23 @@ def digest_of(node):
 
 
 class Upgrade:
-    def __init__(self, reactor, directory, release, release_version, options):
-        self.reactor, self.directory, self.release = reactor, directory, release
-        self.release_version = release_version
+    def __init__(self, reactor, directory, release, python, options):
+        self.reactor = reactor
+        self.directory = directory
+        self.release = release
         self.cluster = MixedCluster.on_free_ports(3, directory, options=options, reactor=reactor)
         self.nodes = {node.node_id: node for node in self.cluster.servers}
         self.endpoints = [node.address for node in self.cluster.servers]
         self.client = Client(*self.endpoints, reactor=reactor, timeout=30)
         self.programs, self.notes = {}, []
         self.ended_nodes = []
-        self.pythons = {"old": release, "new": CURRENT}
+        self.pythons = {"old": python, "new": CURRENT}
         self.job_notes, self.left_jobs, self.job_holders = [], {}, ExitStack()
 
     async def run(self):
         """Return figures, and what is wrong."""
-        old, new = self.release, CURRENT
+        old = self.pythons["old"]
+        new = self.pythons["new"]
         try:
             await self.start()
             await self.replace(1, new)
@@ -64,7 +66,7 @@ class Upgrade:
             await self.replace(2, new, "KILL")  # and the other way round
             await self.replace(1, new)
             await self.replace(3, new, version=VERSION)
-            if self.release_version < VERSION:
+            if self.release.cluster_version < VERSION:
                 await self.refuse_release(2)
             wrong = await self.finish()
         except (Stuck, TimedOut) as problem:
@@ -77,12 +79,12 @@ class Upgrade:
 
     async def start(self):
         for node in self.nodes.values():
-            node.python = self.release
+            node.python = self.pythons["old"]
             node.on_exit = lambda node, code: self.ended_nodes.append(node)
         await form(self.cluster)
         for name, python in self.pythons.items():
             self.notes.append(self.start_program(participant, name, python))
-            if self.release_version >= TIMERS_VERSION:
+            if self.release.has_timers:
                 await self.leave_jobs(name, python)
                 self.job_notes.append(self.start_program(job_worker, f"{name}-worker", python))
         await self.progress()
@@ -124,7 +126,8 @@ class Upgrade:
 
     async def replace(self, node_id, python, signal_name="TERM", version=None):
         """Restart a node with another program when it has missed writes, and let it lead."""
-        node, version = self.nodes[node_id], version or self.release_version
+        node = self.nodes[node_id]
+        version = version or self.release.cluster_version
         program = "this checkout" if python == CURRENT else "the release"
         print(f"node {node_id}: SIG{signal_name}, then {program}", flush=True)
         await node.stop(PATIENCE_SECONDS, signal_name=signal_name)
@@ -147,7 +150,8 @@ class Upgrade:
         """After the cluster version was raised, the release must neither start nor do harm."""
         node, on_exit = self.nodes[node_id], self.nodes[node_id].on_exit
         await node.stop(PATIENCE_SECONDS)
-        node.python, node.on_exit = self.release, None
+        node.python = self.pythons["old"]
+        node.on_exit = None
         node.start()
 
         await self.until("the release runs with the new cluster version", lambda: not node.running)

@@ -9,7 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.long.upgrade import job_checks
 from tests.long.upgrade.job_worker import SCHEDULES
 from tests.releases import jobs
-from tests.releases.fixture import RELEASE_0_4_1, recorded
+from tests.releases.catalog import BY_NAME
+from tests.releases.fixture import recorded
 from tests.releases.jobs_program import DATA, ONCE, SCHEDULE, STATES, jobs_to_resume
 
 
@@ -62,7 +63,7 @@ class SharedJobTests(SynchronousTestCase):
 
 class ResumedJobTests(SynchronousTestCase):
     def setUp(self):
-        self.left = recorded(RELEASE_0_4_1)["jobs"]
+        self.left = recorded(BY_NAME["0.4.1"].cluster_sample)["jobs"]
         stored = self.left["after"]
         self.resumed = {"before": deepcopy(stored), "after": deepcopy(stored), "runs": {}}
         for state in STATES:

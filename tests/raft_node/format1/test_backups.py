@@ -3,7 +3,8 @@
 from pathlib import Path
 
 from tests.raft_node.format1.test_directories import ConversionTestCase, convert, records
-from tests.releases.fixture import FORMAT_1, FORMAT_2, unpack
+from tests.releases.catalog import FORMAT_1, FORMAT_2
+from tests.releases.fixture import unpack
 from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader
 from uring.raft_node.backup.contents import read_contents
 from uring.raft_node.format1 import backups
@@ -20,9 +21,9 @@ class BackupTests(ConversionTestCase):
             backups.unpack(BackupReader(file), self.target, 5, b"c" * 16, lambda size: None)
 
     def test_the_reader_recognizes_format_1(self):
-        for commit in (FORMAT_1, FORMAT_2):
-            with unpack(commit, "backup", Path(self.mktemp())).open("rb") as file:
-                self.assertEqual(BackupReader(file).has_format_1, commit == FORMAT_1)
+        for release in (FORMAT_1, FORMAT_2):
+            with unpack(release.cluster_sample, "backup", Path(self.mktemp())).open("rb") as file:
+                self.assertEqual(BackupReader(file).has_format_1, release == FORMAT_1)
 
     def test_keys_of_clients_are_counted(self):
         self.restore()

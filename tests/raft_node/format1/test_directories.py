@@ -11,7 +11,8 @@ from unittest.mock import DEFAULT, patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.releases.fixture import FORMAT_1, files, recorded, unpack
+from tests.releases.catalog import FORMAT_1
+from tests.releases.fixture import files, recorded, unpack
 from tests.selection import slow
 from tests.support.disk import copy_live
 from uring.core.keyspace.records import KeyValue
@@ -40,7 +41,7 @@ def entry_key(index):
 
 class ConversionTestCase(SynchronousTestCase):
     def unpack(self, name):
-        return unpack(FORMAT_1, name, Path(self.mktemp()).absolute())
+        return unpack(FORMAT_1.cluster_sample, name, Path(self.mktemp()).absolute())
 
     def database(self, path):
         return closing(plyvel.DB(str(path), compression=None))
@@ -56,7 +57,7 @@ class ConversionTestCase(SynchronousTestCase):
             for name, record in records(path).items()
             if name[:1] == b"k" and (item := KeyValue(name, record))
         }
-        keys = recorded(FORMAT_1)["contents"]["keys"]
+        keys = recorded(FORMAT_1.cluster_sample)["contents"]["keys"]
         self.assertEqual(found, {k["key"]: (k["created"], k["revision"], k["lease"]) for k in keys})
 
     def assertOriginalKept(self, path, before):
@@ -221,7 +222,7 @@ class RefusalTests(ConversionTestCase):
 
     def test_files_of_an_earlier_conversion(self):
         path = self.unpack("stopped")
-        unpack(FORMAT_1, "killed", path / "format-1")
+        unpack(FORMAT_1.cluster_sample, "killed", path / "format-1")
         self.assertRefused(path, "move format-1")
 
     def test_a_full_disk_stops_the_conversion(self):

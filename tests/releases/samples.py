@@ -1,9 +1,6 @@
-"""Lets a release write data directories and a backup, and stores them as a fixture.
+"""Lets a release's own code write the samples of its stored data.
 
-    python -m tests.releases.make_fixtures COMMIT TWISTD
-
-TWISTD is the ``twistd`` of an environment in which that commit is installed.  The archive
-``fixtures/COMMIT.tar.xz`` contains:
+The cluster sample, ``fixtures/COMMIT.tar.xz``, contains:
 
 - ``stopped``, ``killed``: the only member of a cluster, after SIGTERM and after SIGKILL
 - ``power-cut``: the same, without anything that was not synced (format 1 only)
@@ -13,14 +10,20 @@ TWISTD is the ``twistd`` of an environment in which that commit is installed.  T
 - ``member-1`` to ``member-3``: the members of a cluster after SIGKILL.  2 and 3 began with a
   snapshot, and 3 lacks the later half of the log.
 - ``cluster.json``: what this cluster has shown
+
+The application sample, ``fixtures/COMMIT-application.tar.xz``, exists from 0.5.0 on:
+
+- ``database``: the SQLite database of ``application_program.py``, with outbox and fence rows
+- ``node``: the only member of the application's cluster
+- ``application.json``: what the release has read from both
 """
 
+import io
 import json
 import os
 import shutil
 import signal
 import subprocess
-import sys
 import tarfile
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -29,34 +32,38 @@ from tempfile import TemporaryDirectory
 
 from websockets.sync.client import connect
 
-from tests.releases import jobs
+from contrib.cluster import free_ports
+from tests.releases import application, jobs
 from tests.releases.contents import call, contents, request
-from tests.releases.fixture import FIXTURES
+from tests.support.programs import environment_for
 from tests.support.waiting import wait_until
 
-FIRST_PORT = 18181
 TTL_SECONDS = 3600
 DAYS_BEHIND = 3650
 """Jobs are left with a clock that is behind, so that they are overdue on every machine."""
 COMPACTING = ("--snapshot-entries=10", "--trailing-entries=2")
 
 
-class Release:
-    def __init__(self, twistd, folder):
-        self.twistd, self.folder = twistd, folder
-        usage = subprocess.run([twistd, "uring", "--help"], capture_output=True, check=True).stdout
-        self.has_format_1 = b"--journal-mb" not in usage
-        self.python = Path(twistd).with_name("python")
-        probe = [self.python, "-I", "-c", "from uring.client import Client; Client.timers"]
-        self.has_timers = subprocess.run(probe, capture_output=True).returncode == 0
+class Installation:
+    """An installed release, whose nodes keep their data in ``folder``."""
+
+    def __init__(self, release, python, folder):
+        self.python = python
+        self.folder = folder
+        self.ports = free_ports(3)
+        self.twistd = python.with_name("twistd")
+        self.has_format_1 = release.storage_format == 1
+        self.has_timers = release.has_timers
 
     @contextmanager
     def node(self, name, node_id, *options, end=signal.SIGKILL):
         """Run a node; yield its address."""
-        address = f"127.0.0.1:{FIRST_PORT + node_id - 1}"
+        address = f"127.0.0.1:{self.ports[node_id - 1]}"
         command = [self.twistd, "-n", "--pidfile=", "uring", "-e", address, "-i", str(node_id)]
         command += ["-d", name, *options, *([] if self.has_format_1 else ["--journal-mb=16"])]
-        process = subprocess.Popen(command, cwd=self.folder, stdout=subprocess.DEVNULL)
+        process = subprocess.Popen(
+            command, cwd=self.folder, env=environment_for(self.python), stdout=subprocess.DEVNULL
+        )
         try:
             wait_for(address, "/livez" if "--peer" in options else "/readyz")
             yield address
@@ -193,19 +200,30 @@ def write_cluster(release):
         writer.save(release.folder / "cluster.json")
 
 
+def write_cluster_sample(release):
+    write_single(release)
+    write_cluster(release)
+
+
+def write_application_sample(release):
+    database = release.folder / "database"
+    with release.node("node", 1, "--bootstrap", end=signal.SIGTERM) as address:
+        application.run(release.python, "crash", database, address, DAYS_BEHIND)
+        report = application.run(release.python, "leave", database, address, DAYS_BEHIND)
+    (release.folder / "application.json").write_text(json.dumps(report, indent=1))
+
+
 def anonymous(member):
     return member.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
 
 
-def main(commit, twistd):
+def archive(write, release, python):
+    """Return the compressed archive of the files that ``write`` creates with the release."""
+    content = io.BytesIO()
     with TemporaryDirectory() as name:
-        release = Release(twistd, Path(name))
-        write_single(release)
-        write_cluster(release)
-        with tarfile.open(FIXTURES / f"{commit}.tar.xz", "w:xz") as archive:
-            for path in sorted(release.folder.iterdir()):
-                archive.add(path, path.name, filter=anonymous)
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])
+        folder = Path(name)
+        write(Installation(release, python, folder))
+        with tarfile.open(fileobj=content, mode="w:xz") as tar:
+            for path in sorted(folder.iterdir()):
+                tar.add(path, path.name, filter=anonymous)
+    return content.getvalue()

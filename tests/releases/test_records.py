@@ -1,0 +1,119 @@
+"""Each release is recorded completely, and bin/release never changes a record."""
+
+import hashlib
+import re
+import subprocess
+import tarfile
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from contrib import ROOT
+from tests.releases import record
+from tests.releases.catalog import (
+    API_RECORDS,
+    BY_NAME,
+    LIST,
+    RELEASES,
+    read_releases,
+    version_key,
+)
+from tests.releases.fixture import recorded
+
+FIRST_COMPLETE = "0.5.0"
+COMPLETE = [release for release in RELEASES if release.is_at_least(FIRST_COMPLETE)]
+HINT = "run bin/release COMMIT"
+
+
+def require_history():
+    try:
+        record.git("cat-file", "-e", COMPLETE[0].commit)
+    except (OSError, subprocess.CalledProcessError):
+        raise SkipTest("the repository's history is not available") from None
+
+
+def names_in(sample):
+    with tarfile.open(sample) as archive:
+        return set(archive.getnames())
+
+
+class CompletenessTests(SynchronousTestCase):
+    def test_each_release_of_the_changelog_and_each_api_record_is_listed(self):
+        headings = re.findall(r"^## (\S+)", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.M)
+        # The newest section is exempt, because a release's commit cannot contain its own hash.
+        versions = {*headings[1:], *(path.stem for path in API_RECORDS.glob("*.*.*.txt"))}
+        required = {it for it in versions if version_key(it) >= version_key(FIRST_COMPLETE)}
+        self.assertIn(FIRST_COMPLETE, required)
+        self.assertEqual(required - BY_NAME.keys(), set(), HINT)
+
+    def test_each_entry_matches_the_source_of_its_commit(self):
+        require_history()
+        self.assertEqual([record.describe(release.commit) for release in COMPLETE], COMPLETE)
+
+    def test_each_release_has_an_api_record_and_samples(self):
+        paths = [release.api_record for release in RELEASES]
+        paths += [release.cluster_sample for release in RELEASES]
+        paths += [release.application_sample for release in COMPLETE]
+        self.assertEqual([path.name for path in paths if not path.exists()], [], HINT)
+
+    def test_each_cluster_sample_has_keys_jobs_and_a_ring_with_handoffs(self):
+        for release in COMPLETE:
+            sample = recorded(release.cluster_sample)
+            parts = sample["contents"] | {"jobs": sample["jobs"]}
+            empty = [name for name in ("keys", "jobs", "workers", "handoffs") if not parts[name]]
+            self.assertEqual(empty, [], release.version)
+            self.assertTrue(parts["ring"]["nodes"], release.version)
+
+    def test_each_application_sample_has_outbox_and_fence_rows(self):
+        for release in COMPLETE:
+            self.assertLessEqual({"node", "database"}, names_in(release.application_sample))
+            sample = recorded(release.application_sample, "application")
+            self.assertGreater(sample["backlog"], 0, release.version)
+            self.assertLessEqual({"lock", "run"}, set(sample["fences"]), release.version)
+
+
+class CommandTests(SynchronousTestCase):
+    def setUp(self):
+        self.directory = Path(self.enterContext(TemporaryDirectory()))
+        self.list = self.directory / "releases.toml"
+        self.list.write_text(LIST.read_text())
+
+    def test_a_new_release_is_appended_once(self):
+        require_history()
+        self.list.write_text(LIST.read_text().rpartition("\n[[release]]")[0])
+        self.assertEqual(read_releases(self.list), RELEASES[:-1])
+        for _ in range(2):
+            self.assertEqual(record.add_to_list(RELEASES[-1].commit, self.list), RELEASES[-1])
+            self.assertEqual(self.list.read_text(), LIST.read_text())
+
+    def test_another_commit_of_a_listed_version_is_refused(self):
+        require_history()
+        parent = f"{BY_NAME['0.8.0'].commit}^"
+        error = self.assertRaises(record.Refused, record.add_to_list, parent, self.list)
+        self.assertIn("a new release needs a version", str(error))
+        self.assertEqual(self.list.read_text(), LIST.read_text())
+
+    def test_an_unknown_commit_is_refused(self):
+        require_history()
+        error = self.assertRaises(record.Refused, record.add_to_list, "no-such-tag", self.list)
+        self.assertEqual(str(error), "no-such-tag is not a commit")
+
+    def test_an_existing_file_is_not_overwritten(self):
+        record.add_file(self.list, lambda: b"other")
+        self.assertEqual(self.list.read_text(), LIST.read_text())
+
+    def test_a_failed_step_leaves_no_file(self):
+        path = self.directory / "sample"
+        self.assertRaises(ZeroDivisionError, record.add_file, path, lambda: 1 / 0)
+        self.assertFalse(path.exists())
+
+    def test_a_checksum_is_added_once_and_never_updated(self):
+        api = self.directory / "1.0.0.txt"
+        checksums = self.directory / "releases.sha256"
+        checksums.touch()
+        for content in (b"first", b"edited"):
+            api.write_bytes(content)
+            record.add_checksum(api, checksums)
+        expected = f"{hashlib.sha256(b'first').hexdigest()}  1.0.0.txt\n"
+        self.assertEqual(checksums.read_text(), expected)
