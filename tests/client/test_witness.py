@@ -7,9 +7,11 @@ import os
 import socket
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from threading import Event, Timer
 from typing import Any, cast
+from unittest.mock import patch
 
 from twisted.internet.defer import Deferred
 from twisted.internet.ssl import DefaultOpenSSLContextFactory
@@ -105,10 +107,11 @@ class WatcherTests(TestCase):
         }
         self.channel, other = socket.socketpair()
         self.addCleanup(self.channel.close)
-        memory = os.memfd_create("test")
+        with tempfile.TemporaryFile() as file:  # conda's Python has no os.memfd_create
+            memory = os.dup(file.fileno())
         os.truncate(memory, MEMORY_BYTES)
         watcher = self.watcher = LeaseWatcher(
-            {**order, **options}, other.detach(), memory, os.pidfd_open(worker.pid)
+            {**order, **options}, other.detach(), memory, witness_program.open_pidfd(worker.pid)
         )
         watcher._times[BY_WORKER] = seconds() + 0.9 * watcher.ttl
         watcher.start()
@@ -266,16 +269,15 @@ class WorkerTests(TestCase):
         opened = {}
 
         def create(name: str) -> int:
-            descriptor = memfd_create(name)
+            with tempfile.TemporaryFile() as file:
+                descriptor = os.dup(file.fileno())
             opened[descriptor] = os.fstat(descriptor)
             return descriptor
 
         def forbid(pid: int) -> int:
             raise PermissionError
 
-        memfd_create = os.memfd_create
-        self.patch(os, "memfd_create", create)
-        self.patch(os, "pidfd_open", forbid)
+        self.enterContext(patch.multiple(os, create=True, memfd_create=create, pidfd_open=forbid))
         async with Client("127.0.0.1:1") as client:
             assert client.witness is not None
             self.assertIsNone(client.witness.watch(lambda: None, [0.0] * 3))
