@@ -40,7 +40,7 @@ def names_in(sample):
 
 class CompletenessTests(SynchronousTestCase):
     def test_each_release_of_the_changelog_and_each_api_record_is_listed(self):
-        headings = re.findall(r"^## (\S+)", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.M)
+        headings = re.findall(r"^## ([^\s,]+)", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.M)
         # The newest section is exempt, because a release's commit cannot contain its own hash.
         versions = {*headings[1:], *(path.stem for path in API_RECORDS.glob("*.*.*.txt"))}
         required = {it for it in versions if version_key(it) >= version_key(FIRST_COMPLETE)}
