@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -27,6 +28,7 @@ class StateView:
     """A function that writes to LevelDB the changes that were pending when the view was created.
     Whichever thread writes those changes then calls :meth:`hold`."""
     _source: Source | None = field(default=None, init=False)
+    _release: Callable[[], object] = field(default=lambda: None, init=False)
     _is_closed: bool = field(default=False, init=False)
     _in_use: threading.Lock = field(factory=threading.Lock, init=False)
     """The lock that keeps :meth:`close` from releasing the LevelDB snapshot during a read."""
@@ -35,6 +37,11 @@ class StateView:
         """Take this view's LevelDB snapshot.  The caller must hold ``Database.gate``."""
         if not self._is_closed:
             self._source = self._database.snapshot()
+            # The finalizer also keeps the snapshot away from the cycle collector.  plyvel reads
+            # invalid memory if that collector frees an open snapshot, which crashes Python 3.15.
+            release = weakref.finalize(self, self._source.db.close)
+            release.atexit = False
+            self._release = release
         # Drop the reference to the pending changes, so that their memory can be freed.
         self._write_pending = lambda: None
 
@@ -66,8 +73,6 @@ class StateView:
     def close(self) -> None:
         """Release the LevelDB snapshot, so that LevelDB can discard old values kept for it."""
         with self._in_use, self._database.gate:
-            source = self._source
             self._source = None
             self._is_closed = True
-            if source is not None:
-                source.db.close()
+            self._release()
