@@ -17,8 +17,8 @@ class SqliteDatabase:
         self.address = str(path)
 
     def query(self, statement):
-        with closing(sqlite3.connect(self.address, WAIT_SECONDS)) as connection, connection:
-            return connection.execute(statement).fetchall()
+        with closing(sqlite3.connect(self.address, timeout=WAIT_SECONDS)) as database, database:
+            return database.execute(statement).fetchall()
 
 
 class PostgresDatabase:
