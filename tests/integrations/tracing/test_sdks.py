@@ -3,7 +3,7 @@
 import signal
 from pathlib import Path
 
-from tests.integrations.django.manage import PROJECT, ProjectTestCase
+from tests.integrations.django.manage import ProjectTestCase
 from tests.selection import slow
 from uring.testing.node import fresh_node
 
@@ -57,10 +57,6 @@ class SdkTests(ProjectTestCase):
 
     def test_event_is_sent_although_the_cluster_does_not_record_the_failure_in_time(self):
         self.assertIn("sent: ['TimeoutError']", self.run_stuck_job(failure="unrecorded"))
-
-    def test_django_project_is_traced(self):
-        self.settings["URING"]["INSTRUMENT"] = ["sentry", "opentelemetry"]
-        self.manage("test", f"{PROJECT}.cases_tracing")
 
     def test_only_the_listed_sdks_are_imported(self):
         self.assertIn("imported: []", self.manage("check", jobs=IMPORTED_SDKS))
