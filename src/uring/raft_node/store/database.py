@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 import threading
+import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from itertools import chain, islice
 from time import monotonic, thread_time
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from attrs import define, field
 
@@ -91,6 +92,10 @@ class Database:
     """The known ranges of deleted keys, which iterators skip (see ``tombstones.py``)."""
     _thread: ThreadPoolExecutor = field(factory=lambda: ThreadPoolExecutor(1), init=False)
     _next_seek: float = field(default=0.0, init=False)
+    _releases: list[weakref.finalize[Any, object]] = field(factory=list, init=False)
+    """A function for each snapshot, which closes it.  plyvel reads invalid memory if the cycle
+    collector frees a snapshot that was not closed before its database.  That crashes Python 3.15.
+    """
 
     @property
     def files(self) -> Files:
@@ -102,9 +107,23 @@ class Database:
         with self.gate, self.health:
             yield Source(self.db, self.files, self.gaps)
 
-    def snapshot(self) -> Source:
-        """Take a LevelDB snapshot, which the caller must close.  Requires the ``gate`` lock."""
-        return Source(self.db.snapshot(), self.files, self.gaps)
+    def snapshot(self, owner: object) -> tuple[Source, Callable[[], object]]:
+        """Return a LevelDB snapshot and a function that closes it.  Requires the ``gate`` lock.
+
+        At the latest, the snapshot is closed with the database, or when ``owner`` is collected.
+        """
+        snapshot = self.db.snapshot()
+        release = weakref.finalize(owner, snapshot.close)
+        release.atexit = False
+        self._releases = [each for each in self._releases if each.alive]
+        self._releases.append(release)
+        return Source(snapshot, self.files, self.gaps), release
+
+    def close(self) -> None:
+        """Close LevelDB and its snapshots.  Requires both gates."""
+        for release in self._releases:
+            release()
+        self.db.close()
 
     def write(self, records: Mapping[bytes, bytes | None], covered: bytes | None = None) -> None:
         """Write records of the replicated state in one atomic batch.  A None value deletes its key.

@@ -147,7 +147,7 @@ class DatabaseWriter:
         with self._flushing:
             self._held.close()
             with self._writing, database.view_gate, database.gate:
-                database.db.close()
+                database.close()
                 yield
 
     def reopen(self, path: Path) -> None:

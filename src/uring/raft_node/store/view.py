@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -36,12 +35,7 @@ class StateView:
     def hold(self) -> None:
         """Take this view's LevelDB snapshot.  The caller must hold ``Database.gate``."""
         if not self._is_closed:
-            self._source = self._database.snapshot()
-            # The finalizer also keeps the snapshot away from the cycle collector.  plyvel reads
-            # invalid memory if that collector frees an open snapshot, which crashes Python 3.15.
-            release = weakref.finalize(self, self._source.db.close)
-            release.atexit = False
-            self._release = release
+            self._source, self._release = self._database.snapshot(self)
         # Drop the reference to the pending changes, so that their memory can be freed.
         self._write_pending = lambda: None
 
