@@ -123,6 +123,8 @@ class RaisingTests(UpgradeTestCase):
         self.pass_time(2)
         self.assertEqual(self.node.cluster_version.current, VERSION)
         self.assertEqual(self.node.engine.status()["cluster_version_waits_for"], [2])
+        self.assertTrue(self.node.engine.has_cluster_version(VERSION))
+        self.assertFalse(self.node.engine.has_cluster_version(NEWER))
 
     def test_raised_when_all_are_upgraded(self) -> None:
         """When the last member supports it, an entry of the log raises the cluster version."""

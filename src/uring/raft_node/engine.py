@@ -203,6 +203,9 @@ class NodeEngine:
             self.node.reads.add(queries, done, context.clock.seconds(), check)
             context.schedule_turn()
 
+    def has_cluster_version(self, version: int) -> bool:
+        return self.node.cluster_version.current >= version
+
     def stamp(self) -> int | None:
         has_stamps = self.node.cluster_version.current >= idempotency.STAMPS_VERSION
         return idempotency.stamp(self._own_state()) if has_stamps else None
