@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -26,6 +27,8 @@ from uring.utils.inputs.files import InputError
 
 SIZE_MAX = 1 << 20
 WEIGHT_MAX = 65535
+HTTP_PORT = 80
+UNPRIVILEGED_PORT_MIN = 1024
 
 
 @click.group(invoke_without_command=True)
@@ -39,17 +42,8 @@ def ring(context: click.Context) -> None:
 @ring.command("show")
 @with_client
 def show_(client: Client, settings: Settings) -> None:
-    """Show the ring's nodes, their vnodes, and any unserved vnodes."""
-    nodes = client.ring_nodes()
-    _show_ring(settings, nodes)
-    workers = client.ring_handoffs()["nodes"] if nodes and not settings.json else ()
-    for each in workers:
-        if each["vnodes"] and not each["alive"]:
-            show_text(
-                f"{each['node']} has exited, and its {each['vnodes']} vnodes are not served: "
-                "start it again, or give up its data by: uring ring abandon "
-                f"{shlex.quote(each['node'])}"
-            )
+    """Show the ring's nodes, their vnodes, pending handoffs, and any unserved vnodes."""
+    _show_ring(client, settings, client.ring_nodes())
 
 
 @ring.command()
@@ -80,7 +74,7 @@ def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | No
 @with_client
 def add(client: Client, settings: Settings, node: str) -> None:
     """Add NODE and show the new ring."""
-    _show_ring(settings, client.add_ring_node(node))
+    _show_ring(client, settings, client.add_ring_node(node))
 
 
 @ring.command()
@@ -88,7 +82,7 @@ def add(client: Client, settings: Settings, node: str) -> None:
 @with_client
 def remove(client: Client, settings: Settings, node: str) -> None:
     """Remove NODE and show the new ring."""
-    _show_ring(settings, client.remove_ring_node(node))
+    _show_ring(client, settings, client.remove_ring_node(node))
 
 
 @ring.command()
@@ -97,7 +91,8 @@ def remove(client: Client, settings: Settings, node: str) -> None:
 def abandon(client: Client, settings: Settings, node: str) -> None:
     """Remove a dead node and reassign its vnodes without their data."""
     # Abandon the node before removing it.  If the node is still running, abandon_ring_node() fails,
-    # and the ring is left unchanged.
+    # and the ring is left unchanged.  The removal is for a node that never had a process, and for
+    # servers up to 0.8.0, which do not remove an abandoned worker themselves.
     taken = client.abandon_ring_node(node)
     with suppress(NotFound):  # The node may already be removed, or have no vnodes left.
         client.remove_ring_node(node)
@@ -105,10 +100,29 @@ def abandon(client: Client, settings: Settings, node: str) -> None:
     show(settings, {"node": node, "vnodes": taken}, f"{taken} vnodes have a new owner")
 
 
-def _show_ring(settings: Settings, nodes: Sequence[RingNode]) -> None:
-    found = [{"id": node.id, "vnodes": node.vnodes} for node in nodes]
+def _show_ring(client: Client, settings: Settings, nodes: Sequence[RingNode]) -> None:
+    """Show the assignment, and the ways in which the vnodes' owners differ from it."""
+    handoffs = client.ring_handoffs()
+    waiting = handoffs["waiting"]
+    owned = {each["node"]: each["vnodes"] for each in handoffs["nodes"]}
+    found: list[dict[str, Any]] = [{"id": node.id, "vnodes": node.vnodes} for node in nodes]
+    for each in found:
+        if waiting and each["id"] in owned:
+            each["owned"] = owned[each["id"]]
     rows = ((node.id, len(node.vnodes), as_text(ranges(node.vnodes))) for node in nodes)
     show_list(settings, found, rows, "node", "load", "vnodes")
+    if settings.json:
+        return
+    if waiting:
+        owners = ", ".join(f"{name} owns {count}" for name, count in owned.items())
+        show_text(f"{waiting} vnodes have not moved to their assigned node yet: {owners}")
+    for each in handoffs["nodes"]:
+        if each["vnodes"] and not each["alive"]:
+            show_text(
+                f"{each['node']} has exited, and its {each['vnodes']} vnodes are not served: "
+                "start it again, or give up its data by: uring ring abandon "
+                f"{shlex.quote(each['node'])}"
+            )
 
 
 def _weight(text: str) -> int:
@@ -118,10 +132,30 @@ def _weight(text: str) -> int:
 
 
 def _new_node(text: str) -> dict[str, Any]:
-    """Parse NAME, NAME:WEIGHT or NAME:WEIGHT:ZONE."""
+    """Parse NAME, NAME:WEIGHT or NAME:WEIGHT:ZONE.  NAME may be enclosed in brackets."""
     name, *rest = text.split(":", 2)
-    weight = {"weight": _weight(rest[0])} if rest else {}
-    return {"name": name, **weight, **({"zone": rest[1]} if len(rest) > 1 else {})}
+    may_be_host = True
+    if enclosed := re.fullmatch(r"\[(.+)\](:.*)?", text):
+        name = enclosed[1]
+        rest = (enclosed[2] or "").split(":", 2)[1:]
+        may_be_host = name.count(":") > 1 and "]" not in name  # an IPv6 address
+    node: dict[str, Any] = {"name": name}
+    if rest:
+        node["weight"] = _weight(rest[0])
+    if len(rest) > 1:
+        node["zone"] = rest[1]
+    if rest and may_be_host and _looks_like_address(name, node["weight"]):
+        host = f"[{name}]" if enclosed else name
+        raise ValueError(
+            f"{rest[0]} could be a port or a weight; enclose the node's name in brackets: "
+            f"'[{host}:{rest[0]}]' or '[{host}]:{rest[0]}'"
+        )
+    return node
+
+
+def _looks_like_address(name: str, number: int) -> bool:
+    is_host = name == "localhost" or "." in name or ":" in name
+    return number >= (HTTP_PORT if is_host else UNPRIVILEGED_PORT_MIN)
 
 
 def _pair(text: str) -> tuple[str, str]:
@@ -142,7 +176,12 @@ def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
 
 
 @ring.command()
-@_repeated("--add", parse=_new_node, metavar="NAME[:WEIGHT[:ZONE]]", help="Add a node.")
+@_repeated(
+    "--add",
+    parse=_new_node,
+    metavar="NAME[:WEIGHT[:ZONE]]",
+    help="Add a node.  Enclose a name that has a colon in brackets, as in '[10.0.0.1:8181]:2'.",
+)
 @_repeated("--remove", metavar="NAME", help="Remove a node.")
 @_repeated(
     "--weight",
@@ -214,4 +253,4 @@ def commit(client: Client, settings: Settings, file: Any) -> None:
         raise InputError(
             name_of(file), 'not a plan; pass the file that "uring ring plan --out FILE" wrote'
         )
-    _show_ring(settings, client.commit_ring(planned))
+    _show_ring(client, settings, client.commit_ring(planned))
