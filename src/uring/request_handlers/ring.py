@@ -174,7 +174,7 @@ class GetHandoffs(View, frozen=True):
 
 
 class Abandon(ChangingTask, frozen=True):
-    """Abandon a node that will never return."""
+    """Remove a worker that will never return, and reassign its vnodes without their data."""
 
     node: NodeName
 

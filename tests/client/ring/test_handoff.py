@@ -15,6 +15,10 @@ from uring.client.ring.handoff import FRAME_BYTES_MAX, Receiver, factory, send_v
 from uring.errors import Unavailable
 
 
+async def refuse_others(vnode: int, target: str | None) -> str | None:
+    return None if target in (None, "n2") else "this is n2"
+
+
 class PeerTests(TestCase):
     async def setUp(self) -> None:  # type: ignore[override]
         from twisted.internet import reactor
@@ -24,12 +28,12 @@ class PeerTests(TestCase):
         self.addCleanup(self.source.close)
         self.addCleanup(self.target.close)
         endpoint = TCP4ServerEndpoint(self.reactor, 0, interface="127.0.0.1")
-        self.door = await endpoint.listen(factory(lambda: Receiver(self.target)))
+        self.door = await endpoint.listen(factory(lambda: Receiver(self.target, refuse_others)))
         self.addCleanup(self.door.stopListening)
 
     async def send(self, began: int, address: str = "") -> None:
         where = address or f"127.0.0.1:{self.door.getHost().port}"
-        await send_vnode(self.reactor, where, 5.0, self.source, "n1", 4, began)
+        await send_vnode(self.reactor, where, 5.0, self.source, "n1", "n2", 4, began)
 
     async def test_all_of_it(self) -> None:
         """A vnode of several chunks arrives whole, with the last increment of each client."""
@@ -85,6 +89,16 @@ class PeerTests(TestCase):
         store.close()
         again.close()
 
+    async def test_transfer_for_another_member_fails(self) -> None:
+        address = f"127.0.0.1:{self.door.getHost().port}"
+        with self.assertRaisesRegex(Unavailable, "this is n2"):
+            await send_vnode(self.reactor, address, 5.0, self.source, "n1", "n3", 4, 1)
+
+    async def test_oversized_chunk_is_named_in_the_error(self) -> None:
+        self.source.add(4, "x" * 1_500_000, "client", 1)
+        with self.assertRaisesRegex(Unavailable, "chunk is too large; the limit is 1048576 bytes"):
+            await self.send(1)
+
     async def test_nobody_there(self) -> None:
         """Sending fails if the target cannot be reached."""
         address = f"127.0.0.1:{self.door.getHost().port}"
@@ -97,7 +111,7 @@ class ReceiverTests(TestCase):
     def setUp(self) -> None:
         self.store = Store(Path(self.mktemp()))
         self.addCleanup(self.store.close)
-        self.protocol, self.transport = Receiver(self.store), StringTransport()
+        self.protocol, self.transport = Receiver(self.store, refuse_others), StringTransport()
         self.protocol.makeConnection(self.transport)
 
     def answer(self, data: bytes) -> Any:

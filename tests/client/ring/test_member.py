@@ -6,15 +6,14 @@ import time
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.interfaces import IReactorCore
 from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
-from zope.interface import directlyProvides
 
 from uring.client import Client, Reply
 from uring.client.ring import RingMember
 from uring.client.ring import member as member_module
+from uring.client.witness.program import MARGIN
 from uring.errors import UringError
 
 TTL = 10.0
@@ -35,6 +34,9 @@ class Socket:
 
     def drop(self) -> None:
         """Do nothing."""
+
+    def _drop_when_dead(self) -> None:
+        """Send no pings."""
 
 
 class ConnectionTests(SynchronousTestCase):
@@ -77,22 +79,21 @@ class LeaseTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.monotonic = 1000.0
         self.patch(time, "clock_gettime", lambda clock: self.monotonic)
-        self.wall_clock = Clock()
-        directlyProvides(self.wall_clock, IReactorCore)
-        vnodes: Any = None
+        self.wall_clock = MemoryReactorClock()
+        vnodes: Any = Storage()
         client = Client("a:1", reactor=self.wall_clock)
         client.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
         self.member = RingMember(client, "n1", "127.0.0.1", 0, "instance", vnodes, ttl=TTL)
-        self.member._owned.add(4)
-        self.successResultOf(Deferred.fromCoroutine(self.member._join()))
+        self.successResultOf(Deferred.fromCoroutine(self.member.start()))
 
     async def connect_websocket(self) -> Any:
-        return Socket(Reply(1, 200, {"lease": 7}))
+        nodes = [{"id": "n1", "ranges": [[4, 4]], "node": "n1", "address": "host:9001"}]
+        return Socket(Reply(1, 200, {"lease": 7, "revision": 3, "nodes": nodes, "handoffs": []}))
 
     def test_wall_clock_is_set_back(self) -> None:
         """A member stops serving when its lease may be over, whatever the wall clock says."""
         self.wall_clock.rightNow -= 3600
-        self.monotonic += TTL - 0.1
+        self.monotonic += TTL * (1 - MARGIN) - 0.1
         self.assertTrue(self.member.serves(4))
         self.monotonic += 0.2
         self.assertFalse(self.member.serves(4))

@@ -35,6 +35,12 @@ class HandoffTests(RingTestCase):
         assert txn is not None
         self.assertTrue(self.commit(txn))
 
+    def abandon(self, name: str) -> int:
+        txn, count = handoffs.abandon(self.ring(), name)
+        assert txn is not None
+        self.assertTrue(self.commit(txn))
+        return count
+
     def test_owner_stays(self) -> None:
         """A worker owns its vnodes until it has handed them off."""
         self.join("b")
@@ -163,18 +169,35 @@ class HandoffTests(RingTestCase):
         self.refused(Conflict, handoffs.abandon, "a")
         self.refused(NotFound, handoffs.abandon, "x")
         self.apply(Revoke(self.a))
-        pending = list(self.pending())
-        txn, count = handoffs.abandon(self.ring(), "a")
-        self.assertTrue(self.commit(txn))
-        self.assertEqual((count, self.pending()), (4, {}))
-        self.assertEqual(self.events[-1], {"NodeAbandoned": {"node": "a", "vnodes": pending}})
+        self.assertEqual(self.abandon("a"), 8)
+        self.assertEqual((self.vnodes(), self.pending()), ({"b": list(range(8))}, {}))
+        self.assertEqual(self.events[-2]["NodeRemoved"]["node"], "a")
+        self.assertEqual(
+            self.events[-1], {"NodeAbandoned": {"node": "a", "vnodes": list(range(8))}}
+        )
+
+    def test_abandoned_worker_without_vnodes_is_no_longer_a_target(self) -> None:
+        self.apply(Revoke(self.join("b")))
+        self.assertEqual(self.abandon("b"), 0)
+        self.assertEqual((self.vnodes(), self.pending()), ({"a": list(range(8))}, {}))
+
+    def test_abandoning_a_node_without_a_process_changes_nothing(self) -> None:
+        self.add("b")
+        self.assertEqual(handoffs.abandon(self.ring(), "b"), (None, 0))
+
+    def test_worker_that_returns_meanwhile_is_not_abandoned(self) -> None:
+        self.apply(Revoke(self.a))
+        outdated, _ = handoffs.abandon(self.ring(), "a")
+        assert outdated is not None
+        self.join("a")
+        self.assertFalse(self.commit(outdated))
 
     def test_removed_while_it_gets_abandoned_vnodes(self) -> None:
         """A removal that was planned before a node got the vnodes of another one has no effect."""
         self.add("b")
         removal = plans.commit(plans.plan(self.ring(), RingChange(remove=("b",))))
         self.apply(Revoke(self.a))
-        self.assertTrue(self.commit(handoffs.abandon(self.ring(), "a")[0]))
+        self.abandon("a")
         self.assertFalse(self.commit(removal))
 
     def test_owners_are_stored_again(self) -> None:
@@ -193,7 +216,7 @@ class HandoffTests(RingTestCase):
         """A ring without workers keeps no owners beside the assignment."""
         self.remove("a")
         self.apply(Revoke(self.a))
-        self.assertTrue(self.commit(handoffs.abandon(self.ring(), "a")[0]))
+        self.abandon("a")
         self.add("b")
         self.assertEqual([self.ring().folded, self.ring().moved], [self.ring().folded[:0], {}])
 

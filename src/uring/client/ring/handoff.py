@@ -2,18 +2,21 @@
 
 Each message is a JSON object with a four-byte length prefix, and the receiver acknowledges it::
 
-    -> {"HandoffStart":{"src":"n1","vnode":4,"began":17}}      <- {"ack":"HandoffStart","next":0}
-    -> {"HandoffData":{"vnode":4,"chunk":0,"data":"..."}}      <- {"ack":"HandoffData","chunk":0}
-    -> {"HandoffFinish":{"vnode":4}}                           <- {"ack":"HandoffFinish"}
+    -> {"HandoffStart":{"src":"n1","dst":"n2","vnode":4,"began":17}}
+    <- {"ack":"HandoffStart","next":0}
+    -> {"HandoffData":{"vnode":4,"chunk":0,"data":"..."}}
+    <- {"ack":"HandoffData","chunk":0}
+    -> {"HandoffFinish":{"vnode":4}}
+    <- {"ack":"HandoffFinish"}
 
 ``data`` is base64-encoded.  ``next`` is the first chunk that the receiver is missing, so an
-interrupted transfer resumes there.
+interrupted transfer resumes there.  Releases up to 0.8.0 neither send nor check ``dst``.
 """
 
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 import msgspec
@@ -54,7 +57,8 @@ class Vnodes(Protocol):
     async def chunk(self, vnode: int, number: int) -> bytes | None:
         """Return chunk ``number`` of a frozen vnode's data, or None if there are no more chunks.
 
-        The same arguments must always produce the same chunk, so that a transfer can be resumed.
+        A chunk can have at most 1 MiB.  The same arguments must always produce the same chunk, so
+        that a transfer can be resumed.
         """
 
     async def closed(self, vnode: int) -> None:
@@ -79,10 +83,19 @@ class Vnodes(Protocol):
 
 
 class Receiver(Int32StringReceiver):
+    """Stores the transfers of one connection.
+
+    ``refusal`` gets a transfer's vnode and the name of its intended receiver, if the sender gave
+    one.  It returns the reason to refuse the transfer, or None.
+    """
+
     MAX_LENGTH = FRAME_BYTES_MAX
 
-    def __init__(self, vnodes: Vnodes) -> None:
+    def __init__(
+        self, vnodes: Vnodes, refusal: Callable[[int, str | None], Awaitable[str | None]]
+    ) -> None:
         self._vnodes = vnodes
+        self._refusal = refusal
         self._lock = DeferredLock()
         self._began: dict[int, int] = {}
 
@@ -100,7 +113,16 @@ class Receiver(Int32StringReceiver):
     async def _store(self, message: object) -> dict[str, Any]:
         began = self._began
         match message:
-            case {"HandoffStart": {"src": str(source), "vnode": int(vnode), "began": int(start)}}:
+            case {
+                "HandoffStart": {
+                    "src": str(source),
+                    "vnode": int(vnode),
+                    "began": int(start),
+                    **rest,
+                }
+            }:
+                if reason := await self._refusal(vnode, rest.get("dst")):
+                    return {"ack": "", "error": reason}
                 missing = await self._vnodes.begin(vnode, source, start)
                 began[vnode] = start
                 return {"ack": "HandoffStart", "next": missing}
@@ -137,9 +159,16 @@ def factory(protocol: Callable[[], Int32StringReceiver]) -> Factory:
 
 
 async def send_vnode(
-    reactor: Any, address: str, timeout: float, vnodes: Vnodes, source: str, vnode: int, began: int
+    reactor: Any,
+    address: str,
+    timeout: float,
+    vnodes: Vnodes,
+    source: str,
+    target: str,
+    vnode: int,
+    began: int,
 ) -> None:
-    """Send the data of a vnode, which must not change meanwhile, to the member at ``address``.
+    """Send the data of a vnode, which must not change meanwhile, to ``target`` at ``address``.
 
     Returns once that member has stored all the data durably, and raises Unavailable on failure.
     Calling again with the same ``began`` sends only the missing chunks.
@@ -149,7 +178,10 @@ async def send_vnode(
     sender: Any = None
 
     async def send(name: str, **fields: Any) -> dict[str, Any]:
-        sender.sendString(msgspec.json.encode({name: fields}))
+        frame = msgspec.json.encode({name: fields})
+        if len(frame) > FRAME_BYTES_MAX:  # the receiver would disconnect without a reason
+            raise ValueError(f"a chunk is too large; the limit is {CHUNK_BYTES_MAX} bytes")
+        sender.sendString(frame)
         ack: dict[str, Any] = msgspec.json.decode(
             await sender.acks.get().addTimeout(timeout, reactor)
         )
@@ -159,7 +191,8 @@ async def send_vnode(
 
     try:
         sender = await endpoint.connect(factory(Sender))
-        number = (await send("HandoffStart", src=source, vnode=vnode, began=began))["next"]
+        started = await send("HandoffStart", src=source, dst=target, vnode=vnode, began=began)
+        number = started["next"]
         while (data := await vnodes.chunk(vnode, number)) is not None:
             await send("HandoffData", vnode=vnode, chunk=number, data=b64encode(data).decode())
             number += 1

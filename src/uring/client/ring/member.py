@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import heapq
 import os
 import warnings
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
-from typing import Any
+from typing import Any, NamedTuple
 
 from attrs import define, field
 from twisted.internet.defer import Deferred, DeferredLock
@@ -15,12 +16,20 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from uring.client.argument_checks import check_seconds
+from uring.client.lease_renewal import HeldLease
 from uring.client.ring.handoff import Receiver, Vnodes, factory, send_vnode
 from uring.client.tls import Trust
 from uring.client.twisted import Client
 from uring.client.websocket_session import WebSocketSession
-from uring.errors import BadRequest, NotFound, OutcomeUnknown, Overloaded, Unavailable, UringError
-from uring.utils.runtime.twisted import monotonic_clock
+from uring.errors import (
+    BadRequest,
+    OutcomeUnknown,
+    Overloaded,
+    PreconditionFailed,
+    Unavailable,
+    UringError,
+)
+from uring.utils.runtime.known_cluster import REPLACED
 
 _PAGE = 1000
 _RETRY_SECONDS = 0.2
@@ -28,7 +37,16 @@ _READ_SECONDS = 5.0
 """The interval at which the ring is reread, even if no change event arrives."""
 _SENDS = 3
 """The maximum number of attempts per vnode transfer.  A retry sends only the missing chunks."""
+_BACKOFF_SECONDS_MAX = 30.0
+"""The longest pause before a failed handoff is retried."""
 _log = Logger(namespace="uring.ring")
+
+
+class _Backoff(NamedTuple):
+    """A failed handoff's pause: when it ends, and how long it is."""
+
+    until: float = 0.0
+    seconds: float = 0.0
 
 
 def _check_ttl(ttl: float | timedelta) -> float:
@@ -39,20 +57,24 @@ def _check_ttl(ttl: float | timedelta) -> float:
 class RingMember:
     """A worker in the ring, which serves vnodes (shares of data) and transfers them when they move.
 
+    It works only with the ring "mring".  For new programs, use ``client.ring``, which has stronger
+    guarantees.
+
     The older signature, which starts with ``reactor, endpoints`` and ends with
     ``timeout, trust, token``, is deprecated.
 
     :param client: A Twisted client.  If it uses an access token, the token needs the write role and
         no prefix restrictions.
     :param name: This member's name in the ring.
-    :param host: The address on which this member listens for transfers from other members.
+    :param host: The address on which this member listens for transfers from other members.  They
+        connect to the same address, so a wildcard such as 0.0.0.0 works only on one machine.
     :param port: The port on which this member listens.
     :param instance: An ID that distinguishes this member from others that might use the same name.
         Generate it once, and store it with the data.
     :param vnodes: Your storage, which implements :class:`Vnodes`.
-    :param ttl: The TTL of this member's lease, in seconds.  It must exceed the client's timeout.
+    :param ttl: The TTL of this member's lease, in seconds.
     :param weight: The size of this member's share, relative to other members.
-    :param zone: This member's location, used to spread replicas across zones.
+    :param zone: This member's location.  The ring avoids giving adjacent vnodes to the same zone.
     :param parallel: How many vnodes this member sends at a time.
     """
 
@@ -78,12 +100,18 @@ class RingMember:
     """The pending handoffs: vnodes that this member still owns, but must send to other members."""
     _last_transfer: int = field(default=0, init=False)
     _seconds: Callable[[], float] = field(init=False)
-    _lease: int = field(default=0, init=False)
+    _backoffs: dict[int, _Backoff] = field(factory=dict, init=False)
+    _lease: HeldLease | None = field(default=None, init=False)
+    """The latest lease, even if it is lost.  None if this member has not joined the cluster."""
+    _serving_lease: HeldLease | None = field(default=None, init=False)
+    """The lease that covers ``_owned``.  After a lease is lost, the ring must be read again."""
+    _generation: int = field(default=0, init=False)
+    """The generation of the cluster that granted the lease; see KnownCluster."""
+    _hold: bool = field(default=True, init=False)
+    _joining: DeferredLock = field(factory=DeferredLock, init=False)
     _join_call: dict[str, Any] | None = field(default=None, init=False)
     """The fields that identify retries of an unanswered Join request, or None if none is
     pending."""
-    _valid_until: float = field(default=0.0, init=False)
-    """The earliest time at which the lease can expire: one TTL after its last renewal was sent."""
     _socket: WebSocketSession | None = field(default=None, init=False)
     _opening: DeferredLock = field(factory=DeferredLock, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
@@ -102,7 +130,7 @@ class RingMember:
             options = {}
         self.__attrs_init__(*args, **options)  # type: ignore[attr-defined]
         self._owns_client = owns_client
-        self._seconds = monotonic_clock(self._client.reactor)
+        self._seconds = self._client._context.runtime.seconds
 
     @property
     def reactor(self) -> Any:
@@ -138,20 +166,24 @@ class RingMember:
     async def start(self) -> None:
         """Start listening, join the ring, and return once this member can serve its vnodes.
 
-        Raises RuntimeError if the member owns vnodes but cannot open any of them.
+        Raises RuntimeError if the member owns vnodes but cannot open any of them.  Raises
+        PreconditionFailed if the ring holds vnodes for another ``instance`` with this name.
         """
         self._running = True
-        self._lease = 0
+        self._lease = None
         endpoint = TCP4ServerEndpoint(self._client.reactor, self.port, interface=self.host)
-        self._port = await endpoint.listen(factory(lambda: Receiver(self.vnodes)))
+        self._port = await endpoint.listen(factory(lambda: Receiver(self.vnodes, self._refusal)))
         self.port = self._port.getHost().port
-        await self._until_done(self._join)
+        try:
+            await self._until_done(self._join, final=PreconditionFailed)
+        except PreconditionFailed:
+            self.stop()
+            raise
         await self._until_done(self._read_ring)
         if self.name in self.owners.values() and not self._owned:
             self.stop()
             raise RuntimeError(f"{self.name} can open none of its vnodes; the log has the errors")
-        for loop in (self._renew, self._hand_over_all):
-            Deferred.fromCoroutine(loop()).addErrback(self._failed)
+        Deferred.fromCoroutine(self._hand_over_all()).addErrback(self._failed)
 
     def stop(self) -> None:
         """Stop serving vnodes, and stop renewing the lease.
@@ -159,6 +191,8 @@ class RingMember:
         The member keeps its vnodes, and serves them again when it is restarted.
         """
         self._running = False
+        if self._lease is not None:
+            self._lease.stop()
         self._disconnect(self._socket)
         if self._port is not None:
             self._port.stopListening()
@@ -171,21 +205,32 @@ class RingMember:
         Call this for every request, and act on the result immediately, because the lease can expire
         at any time.
         """
-        is_valid = self._seconds() < self._valid_until
-        return is_valid and vnode in self._owned and vnode not in self._frozen
+        return self._is_serving and vnode in self._owned and vnode not in self._frozen
+
+    @property
+    def _is_serving(self) -> bool:
+        return self._serving_lease is not None and self._serving_lease.seconds_left > 0
 
     def _failed(self, failure: Any) -> None:
         _log.failure("a ring node cannot continue", failure=failure)
         self.stop()
 
     async def _until_done(
-        self, action: Callable[[], Awaitable[None]], retried: type[Exception] = UringError
+        self,
+        action: Callable[[], Awaitable[None]],
+        retried: type[Exception] = UringError,
+        final: type[Exception] | tuple[()] = (),
     ) -> None:
-        """Retry ``action`` after each ``retried`` error, until it succeeds or the member stops."""
+        """Retry ``action`` after each ``retried`` error, until it succeeds or the member stops.
+
+        A ``final`` error is raised instead.
+        """
         while self._running:
             try:
                 await action()
                 return
+            except final:
+                raise
             except retried as error:
                 _log.info("{name} tries again: {error}", name=self.name, error=error)
             await deferLater(self._client.reactor, _RETRY_SECONDS)
@@ -196,6 +241,9 @@ class RingMember:
         If the node seems unavailable, disconnect, so that the next command goes to another node.
         """
         socket = await self._opening.run(lambda: Deferred.fromCoroutine(self._connect()))
+        if self._lease is not None and self._generation != self._current_generation:
+            self._leave_replaced_cluster(self._lease)
+            raise Unavailable(REPLACED)
         try:
             return (await socket.request_as("MRing", command, **fields)).expect(200).data
         except Overloaded:
@@ -204,6 +252,29 @@ class RingMember:
             self._disconnect(socket)  # the node may be cut off from the leader
             raise
 
+    @property
+    def _current_generation(self) -> int:
+        return self._client._context.transport.cluster.generation
+
+    def _leave_replaced_cluster(self, lease: HeldLease) -> None:
+        """Join the new cluster's ring if the data is disposable, and otherwise stop."""
+        if not self._running:
+            return
+        if self._hold:
+            _log.error(
+                "{name} has stopped serving, because the cluster was replaced or restored. The new "
+                "ring may not know which worker has which data, so restarting this worker can "
+                "overwrite other workers' data. Back up all workers' data first",
+                name=self.name,
+            )
+            self.stop()
+            return
+        _log.warn("{name} joins the new cluster's ring once it has a size", name=self.name)
+        lease.stop()
+        self._lease = None
+        self._join_call = None
+        Deferred.fromCoroutine(self._rejoin(None)).addErrback(self._failed)
+
     async def _connect(self) -> WebSocketSession:
         if self._socket is None:
             try:
@@ -211,6 +282,7 @@ class RingMember:
             finally:
                 self._client.move_on()
             self._socket = socket
+            socket._drop_when_dead()
             socket.listen("mring", lambda event: self._expect_change())
             closed: Any = socket.closed
             closed.addBoth(lambda _: self._disconnect(socket))
@@ -225,6 +297,16 @@ class RingMember:
     def _expect_change(self) -> None:
         self._changed = True
 
+    async def _rejoin(self, previous: HeldLease | None) -> None:
+        """Replace the lease ``previous``, unless another task has already done so."""
+        async with self._joining:
+            if self._lease is previous:
+                await self._until_done(self._join, final=PreconditionFailed)
+
+    def _lease_lost(self, reason: str) -> None:
+        _log.warn("{name} has lost its lease: {reason}", name=self.name, reason=reason)
+        Deferred.fromCoroutine(self._rejoin(self._lease)).addErrback(self._failed)
+
     async def _join(self) -> None:
         """Join the ring with a new lease.
 
@@ -232,6 +314,8 @@ class RingMember:
         another Join, and revoke the new lease.
         """
         if self._join_call is None:
+            # Wait until the ring has a size, so that PreconditionFailed can only be a refusal.
+            await self._ask("GetSize")
             self._join_call = await self._new_call()
         try:
             await self._send_join(self._join_call)
@@ -263,24 +347,23 @@ class RingMember:
             **({"add": False} if self._lease else {}),
             **call,
         )
-        self._lease = joined["lease"]
-        self._valid_until = sent_at + self.ttl
-        self._expect_change()
+        if self._running:
+            self._keep_lease(joined["lease"], sent_at)
 
-    async def _renew(self) -> None:
-        while self._running:
-            await deferLater(self._client.reactor, self.ttl / 4)
-            if not self._running:
-                return
-            sent_at = self._seconds()
-            try:
-                await self._ask("Renew", lease=self._lease)
-                self._valid_until = max(self._valid_until, sent_at + self.ttl)
-            except NotFound:
-                _log.warn("the lease of {name} has expired; rejoining the ring", name=self.name)
-                await self._until_done(self._join)
-            except UringError as error:
-                _log.info("not renewed: {error}", error=error)
+    def _keep_lease(self, lease_id: int, sent_at: float) -> None:
+        context = self._client._context
+        lease = HeldLease(
+            context.lease_calls(self.ttl), context.runtime, self.ttl, self._lease_lost
+        )
+        lease.id = lease_id
+        lease.keep(sent_at)
+        if self._is_serving:
+            self._serving_lease = lease
+        if self._lease is not None:
+            self._lease.stop()
+        self._lease = lease
+        self._generation = self._current_generation
+        self._expect_change()
 
     async def _read_ring(self) -> None:
         """Read the ring, and serve exactly the vnodes that this member owns.
@@ -290,9 +373,11 @@ class RingMember:
         """
         async with self._lock:
             self._changed = False
+            lease = self._lease
             await self._read_owners()
             owned = {vnode for vnode, owner in self.owners.items() if owner == self.name}
             self._owned &= owned
+            self._serving_lease = lease
             for vnode in sorted(owned - self._owned):
                 try:
                     await self.vnodes.opened(vnode)
@@ -321,8 +406,22 @@ class RingMember:
             start = handoffs[-1]["vnode"] + 1
         owners.update((handoff["vnode"], handoff["owner"]) for handoff in handoffs)
         self.owners = owners
+        self._hold = ring.get("hold", True)  # older nodes always hold
         self.addresses = {node["node"]: node["address"] for node in page["nodes"]}
         self._pending = [handoff for handoff in handoffs if handoff["owner"] == self.name]
+        for vnode in self._backoffs.keys() - {handoff["vnode"] for handoff in self._pending}:
+            del self._backoffs[vnode]
+
+    async def _refusal(self, vnode: int, target: str | None) -> str | None:
+        """Return the reason to refuse a transfer of ``vnode`` to ``target``, or None."""
+        if target is None:  # senders up to 0.8.0 do not name the target
+            target = (await self._ask("GetVnode", vnode=vnode))["target"]
+        if target != self.name:
+            return (
+                f"this address leads to {self.name!r} instead of {target!r}; each worker needs a "
+                "host and port at which the others can reach it"
+            )
+        return None
 
     async def _hand_over_all(self) -> None:
         while self._running:
@@ -332,20 +431,39 @@ class RingMember:
                 except Exception as error:
                     self._changed = True
                     _log.info("the ring could not be read: {error}", error=error)
-            for handoff in self._pending:
-                vnode = handoff["vnode"]
-                has_target = bool(handoff["address"])
-                if len(self._sending) >= self.parallel:
-                    break
-                if has_target and vnode not in self._sending and vnode in self._owned:
-                    self._sending.add(vnode)
-                    Deferred.fromCoroutine(self._hand_over(handoff)).addErrback(self._failed)
+            for handoff in self._next_handoffs():
+                self._sending.add(handoff["vnode"])
+                Deferred.fromCoroutine(self._hand_over(handoff)).addErrback(self._failed)
             await deferLater(self._client.reactor, _RETRY_SECONDS)
+
+    def _next_handoffs(self) -> list[dict[str, Any]]:
+        """Return the handoffs to start now.  Those that have failed go last, and take turns."""
+
+        def due_at(handoff: dict[str, Any]) -> float:
+            return self._backoffs.get(handoff["vnode"], _Backoff()).until
+
+        now = self._seconds()
+        ready = (
+            handoff
+            for handoff in self._pending
+            if handoff["address"]
+            and self.serves(handoff["vnode"])
+            and handoff["vnode"] not in self._sending
+            and due_at(handoff) <= now
+        )
+        return heapq.nsmallest(self.parallel - len(self._sending), ready, key=due_at)
+
+    def _back_off(self, vnode: int, error: Exception) -> None:
+        previous = self._backoffs.get(vnode, _Backoff())
+        seconds = min(max(2 * previous.seconds, _RETRY_SECONDS), _BACKOFF_SECONDS_MAX)
+        self._backoffs[vnode] = _Backoff(self._seconds() + seconds, seconds)
+        _log.warn("could not hand over vnode {vnode}: {error}", vnode=vnode, error=error)
 
     async def _hand_over(self, handoff: dict[str, Any]) -> None:
         """Try to hand over a vnode, and resume serving it if the handoff fails."""
         vnode = handoff["vnode"]
-        lease = self._lease
+        lease = self._serving_lease
+        assert lease is not None
         is_open = False  # whether a FinishHandoff request may still take effect later
         is_finished = False  # whether FinishHandoff may have taken effect
         try:
@@ -354,15 +472,15 @@ class RingMember:
             await self._send(handoff)
             is_open = True
             is_finished = True
-            await self._ask("FinishHandoff", vnode=vnode, lease=lease, joined=handoff["joined"])
+            await self._ask("FinishHandoff", vnode=vnode, lease=lease.id, joined=handoff["joined"])
             is_open = False
         except Exception as error:
             is_open = is_finished = is_open and getattr(error, "status", 500) >= 500
-            _log.info("could not hand over vnode {vnode}: {error}", vnode=vnode, error=error)
-        if is_open and lease == self._lease:
+            self._back_off(vnode, error)
+        if is_open:
             # Rejoin to replace the lease.  A delayed FinishHandoff carries the old lease, so it can
             # no longer take effect.
-            await self._until_done(self._join)
+            await self._rejoin(lease)
         receiver = handoff["target"] if is_finished else ""
         await self._until_done(lambda: self._settle(vnode, receiver), Exception)
         self._sending.discard(vnode)
@@ -373,10 +491,10 @@ class RingMember:
         # Give the transfer a unique, increasing ID.  The high bits hold the revision, and the low
         # 16 bits distinguish transfers that begin at the same revision.
         began = self._last_transfer = max(self._last_transfer + 1, handoff["began"] << 16)
-        target = (self._client.reactor, handoff["address"], self._client.timeout)
+        route = (self._client.reactor, handoff["address"], self._client.timeout)
         for more in reversed(range(_SENDS)):
             try:
-                await send_vnode(*target, self.vnodes, self.name, vnode, began)
+                await send_vnode(*route, self.vnodes, self.name, handoff["target"], vnode, began)
                 return
             except Unavailable:
                 if not more:

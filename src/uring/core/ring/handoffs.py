@@ -69,10 +69,11 @@ def finish(ring: Ring, vnode: int, lease: int, joined: int) -> Txn | None:
     )
 
 
-def abandon(ring: Ring, name: str) -> tuple[Txn, int]:
-    """Return a transaction that completes a dead node's handoffs without transferring data.
+def abandon(ring: Ring, name: str) -> tuple[Txn | None, int]:
+    """Return a transaction that removes a dead worker, and reassigns its vnodes without their data.
 
-    Also return the number of vnodes affected.  Raise Conflict if the node's process is still alive.
+    Also return the number of those vnodes.  The transaction is None if there is nothing to do.
+    Raise Conflict if the node's process is still alive.
     """
     plans.check_exists(ring)
     slots = [slot for slot, each in ring.names.items() if each == plans.check_name(name)]
@@ -80,15 +81,21 @@ def abandon(ring: Ring, name: str) -> tuple[Txn, int]:
         raise NotFound(f"the ring has no node {name!r}")
     if name in ring.workers:
         raise Conflict(f"{name!r} is still alive; stop it, and wait until its lease has expired")
-    given = [vnode for vnode in ring.pending() if ring.owners[vnode] == slots[0]]
-    owners = ring.owners[:]
-    for vnode in given:
-        owners[vnode] = ring.targets[vnode]
-    # Rewrite the definition unchanged, which bumps its revision and makes concurrent plans fail.
-    # Otherwise a plan might remove a node without knowing that it just received vnodes.
-    txn = plans.store_owners(ring, owners, (ring.put_definition(ring.definition),))
-    txn = Txn((*txn.compares, ring.is_worker(name)), txn.then, label=ABANDON + name)
-    return txn, len(given)
+    if name not in ring.ended:  # The node never had a process, so it has no data.
+        return None, 0
+    given = [vnode for vnode, slot in enumerate(ring.owners) if slot == slots[0]]
+    if name in ring.nodes:
+        txn = plans.commit(plans.plan(ring, RingChange(remove=(name,))), abandoned=slots[0])
+    elif given:
+        owners = ring.owners[:]
+        for vnode in given:
+            owners[vnode] = ring.targets[vnode]
+        # Rewrite the definition unchanged, which bumps its revision and makes concurrent plans
+        # fail.  Otherwise a plan might remove a node without knowing that it just received vnodes.
+        txn = plans.store_owners(ring, owners, (ring.put_definition(ring.definition),))
+    else:
+        return None, 0
+    return Txn((*txn.compares, ring.is_worker(name)), txn.then, label=ABANDON + name), len(given)
 
 
 def check_vnode(ring: Ring, vnode: int) -> None:

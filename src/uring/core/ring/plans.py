@@ -108,8 +108,11 @@ def plan(ring: Ring, change: RingChange) -> Plan:
     return Plan(ring, change, nodes, targets, moves)
 
 
-def commit(found: Plan, label: str = "") -> Txn:
-    """Return the transaction that stores a plan."""
+def commit(found: Plan, label: str = "", abandoned: int | None = None) -> Txn:
+    """Return the transaction that stores a plan.
+
+    ``abandoned`` is the slot of a worker that loses its vnodes immediately, without a handoff.
+    """
     ring = found.ring
     leaving = _leaving_after(ring, found.nodes)
     workers = {node.slot for node in (*found.nodes, *leaving) if node.is_worker}
@@ -126,7 +129,7 @@ def commit(found: Plan, label: str = "") -> Txn:
         prefixes = (ring.key("owner", ""), ring.key("moved", "")) if ring.folded else ()
         deletes = (DeleteRange(each, after(each)) for each in prefixes)
         return Txn((ring.is_unchanged(),), (*puts, *deletes), label=label)
-    owners = _owners_after(found, workers)
+    owners = _owners_after(found, {slot for slot in workers if slot != abandoned})
     if ring.folded and owners == ring.owners:
         return Txn((ring.is_unchanged(),), puts, label=label)
     return store_owners(ring, owners, puts, label)

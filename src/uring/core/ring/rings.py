@@ -14,7 +14,8 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import ATTEMPTS, compute, read, write
 from uring.core.keyspace.commands import Grant, Lease, Revoke, Txn
 from uring.core.ring import handoffs, plans
-from uring.core.ring.model import Ring, RingWorker, load, ring_range
+from uring.core.ring.instances import read_instances
+from uring.core.ring.model import NAMED_RINGS_VERSION, Ring, RingWorker, load, ring_range
 from uring.core.ring.plans import NewNode, RingChange
 from uring.errors import Conflict, NotFound, Overloaded, UringError
 
@@ -113,7 +114,7 @@ class Rings:
         await self.change(work)
 
     async def abandon(self, name: str, ring: str = DEFAULT) -> int:
-        """Complete a dead node's pending handoffs without transferring any data.
+        """Remove a dead worker, and reassign its vnodes without transferring any data.
 
         Return the number of vnodes that changed owner.
         """
@@ -122,7 +123,7 @@ class Rings:
         def work(found: Ring) -> Txn | None:
             nonlocal count
             txn, count = handoffs.abandon(found, name)
-            return txn if count else None
+            return txn
 
         await self.change(work, ring)
         return count
@@ -161,7 +162,7 @@ class Rings:
 
         If the node still has a registered process with the same ``instance``, the caller is that
         process's replacement, so the old lease is revoked.  Raise Conflict if a different process
-        is registered.
+        is registered, and PreconditionFailed if the node's vnodes wait for a different instance.
         """
         (lease,) = await write(self.engine, Grant(ttl_ms))
         assert isinstance(lease, Lease)
@@ -171,11 +172,17 @@ class Rings:
             present = ring.workers.get(node.name)
             if present is not None and present.instance == instance:
                 await write(self.engine, Revoke(present.lease))
+            instances = await read_instances(self.engine, DEFAULT)
 
             def work(ring: Ring) -> Txn:
                 if node.name in ring.workers:
                     raise Conflict(f"another process has joined as {node.name!r}; use another name")
-                return handoffs.join(ring, node, worker, add)
+                txn = handoffs.join(ring, node, worker, add)
+                # An older node would admit a new instance without updating what is remembered.
+                if not self.engine.has_cluster_version(NAMED_RINGS_VERSION):
+                    return txn
+                instances.check(ring, node.name, instance)
+                return instances.remember(txn, ring, node.name, instance)
 
             await self.change(work)
         except UringError:

@@ -1,0 +1,153 @@
+"""Ring members in a cluster in memory, with failing handoffs, nodes and disks."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+from twisted.internet.testing import MemoryReactorClock, StringTransport
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.client.ring.test_member import Storage
+from tests.support.memory_cluster import TICK, MemoryCluster
+from uring.client.ring import RingMember
+from uring.client.ring import member as member_module
+from uring.errors import PreconditionFailed, Unavailable
+from uring.utils.runtime import twisted as twisted_runtime
+
+SIZE = 16
+TTL = 3.0
+
+
+class ReceivingStorage(Storage):
+    async def begin(self, vnode: int, source: str, began: int) -> int:
+        return 0
+
+
+class MemberTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.clock = MemoryReactorClock()
+        # The client would otherwise take this for a real reactor, and use the system clock.
+        self.patch(twisted_runtime, "monotonic_clock", lambda reactor: self.clock.seconds)
+        self.cluster = MemoryCluster(self.clock)
+        self.failing: set[int] = set()
+        self.seconds_to_fail = 0.0
+        self.sends: Counter[int] = Counter()
+        self.patch(member_module, "send_vnode", self.send_vnode)
+        self.ask("SetSize", size=SIZE)
+
+    async def send_vnode(self, *arguments: Any) -> None:
+        vnode = arguments[-2]
+        self.sends[vnode] += 1
+        if vnode in self.failing:
+            await deferLater(self.clock, self.seconds_to_fail)
+            raise Unavailable("the transfer has failed")
+
+    def advance(self, seconds: float) -> None:
+        self.clock.pump([TICK] * round(seconds / TICK))
+
+    def ask(self, command: str, **fields: Any) -> Any:
+        socket = self.successResultOf(Deferred.fromCoroutine(self.cluster.connect_websocket()))
+        reply = Deferred.fromCoroutine(socket.execute_as("MRing", command, **fields))
+        self.advance(TICK)
+        return self.successResultOf(reply)
+
+    def member(self, name: str, instance: str = "first") -> RingMember:
+        vnodes: Any = ReceivingStorage()
+        member = RingMember(self.cluster.client(), name, "127.0.0.1", 9001, instance, vnodes, TTL)
+        self.addCleanup(member.stop)
+        return member
+
+    def started(self, name: str) -> RingMember:
+        member = self.member(name)
+        starting = Deferred.fromCoroutine(member.start())
+        self.advance(TICK)
+        self.successResultOf(starting)
+        return member
+
+    def served(self, member: RingMember) -> list[int]:
+        return [vnode for vnode in range(SIZE) if member.serves(vnode)]
+
+    def start_transfer(self, **fields: Any) -> dict[str, Any]:
+        """Send HandoffStart to the member that was started last, and return its answer."""
+        receiver = self.clock.tcpServers[-1][1].buildProtocol(None)
+        transport = StringTransport()
+        receiver.makeConnection(transport)
+        receiver.stringReceived(json.dumps({"HandoffStart": {"began": 1, **fields}}).encode())
+        self.advance(TICK)
+        return json.loads(transport.value()[4:])
+
+    def test_transfer_for_another_member_is_refused(self) -> None:
+        self.started("a")
+        answer = self.start_transfer(src="a", dst="b", vnode=15)
+        self.assertIn("leads to 'a' instead of 'b'", answer["error"])
+
+    def test_transfer_from_an_older_release_is_checked_with_the_cluster(self) -> None:
+        self.failing = set(range(SIZE))
+        self.started("a")
+        self.started("b")
+        self.assertIn("error", self.start_transfer(src="c", vnode=0))
+        self.assertNotIn("error", self.start_transfer(src="a", vnode=15))
+
+    def test_failing_handoffs_back_off_and_hold_up_no_others(self) -> None:
+        self.failing = {8, 9}
+        self.started("a")
+        receiver = self.started("b")
+        self.advance(60)
+        self.assertEqual(self.served(receiver), list(range(10, 16)))
+        self.assertLess(self.sends[8], 30)
+        self.failing.clear()
+        self.advance(31)
+        self.assertEqual(self.served(receiver), list(range(8, 16)))
+
+    def test_handoffs_that_fail_slowly_take_turns_with_the_others(self) -> None:
+        self.failing = set(range(8, 15))
+        self.seconds_to_fail = 2.0
+        self.started("a")
+        receiver = self.started("b")
+        self.advance(25)
+        self.assertEqual(self.served(receiver), [15])
+
+    def test_lease_survives_a_node_that_hangs(self) -> None:
+        sockets = []
+        connect = self.cluster.connect_websocket
+
+        async def connect_websocket() -> Any:
+            sockets.append(await connect())
+            return sockets[-1]
+
+        self.patch(self.cluster, "connect_websocket", connect_websocket)
+        member = self.started("a")
+        sockets[0].observer = lambda reply: None  # no more replies arrive on this connection
+        for _ in range(20):
+            self.advance(0.5)
+            self.assertTrue(member.serves(0))
+
+    def test_member_rejoins_after_an_outage(self) -> None:
+        member = self.started("a")
+        self.cluster.leave()
+        self.advance(2 * TTL)
+        self.assertEqual(self.served(member), [])
+        self.cluster.away = False
+        self.advance(1)
+        self.assertEqual(self.served(member), list(range(SIZE)))
+
+    def test_member_without_its_data_does_not_start(self) -> None:
+        self.started("a").stop()
+        member = self.member("a", instance="second")
+        starting = Deferred.fromCoroutine(member.start())
+        self.advance(2 * TTL)
+        self.failureResultOf(starting, PreconditionFailed)
+        self.assertEqual(self.served(member), [])
+
+    def test_member_waits_until_the_ring_has_a_size(self) -> None:
+        self.cluster = MemoryCluster(self.clock)
+        starting = Deferred.fromCoroutine(self.member("a").start())
+        self.advance(1)
+        self.assertNoResult(starting)
+        self.ask("SetSize", size=SIZE)
+        self.advance(1)
+        self.successResultOf(starting)
