@@ -2,9 +2,11 @@
 
 The test starts from each release in ``tests/releases/releases.toml`` that can be upgraded node by
 node. Clients must not lose any writes, locks or watch events. For 0.4.0 and later, old and new
-workers must also take over each other's jobs and run each attempt exactly once.
+workers must also take over each other's jobs and run each attempt exactly once. For 0.8.0 and
+later, old and new ring members keep handing vnodes to each other, and must lose no write.
 
 ``scenario.py`` contains the steps, ``participant.py`` the clients, and ``checks.py`` the checks.
 ``job_worker.py`` and ``job_checks.py`` contain the workers and checks for timers and schedules.
+``ring_worker.py`` and ``ring_checks.py`` contain those for the ring.
 ``mixed_workers.py`` is a separate run, which kills workers of several releases.
 """

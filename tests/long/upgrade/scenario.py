@@ -5,12 +5,13 @@ from __future__ import annotations
 import subprocess
 from collections import Counter
 from contextlib import ExitStack, closing
+from itertools import product
 from pathlib import Path
 
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 
-from tests.long.upgrade import checks, job_checks, job_worker, participant
+from tests.long.upgrade import checks, job_checks, job_worker, participant, ring_checks, ring_worker
 from tests.long.upgrade.participant import END, PARTITIONS, PREFIX, SHARED_LOCK
 from tests.long.upgrade.programs import CURRENT, MixedCluster
 from tests.releases import jobs
@@ -27,6 +28,7 @@ KINDS = ("written", "seen", "owned")
 """The kinds of notes that show progress."""
 STEP_WRITES = 50
 """The writes that each participant must complete in each state of the cluster."""
+OLD_RING_WORKER = "old-ring-worker"
 
 
 class Stuck(Exception):
@@ -52,6 +54,7 @@ class Upgrade:
         self.ended_nodes = []
         self.pythons = {"old": python, "new": CURRENT}
         self.job_notes, self.left_jobs, self.job_holders = [], {}, ExitStack()
+        self.ring_notes = []
 
     async def run(self):
         """Return figures, and what is wrong."""
@@ -68,7 +71,7 @@ class Upgrade:
             await self.replace(3, new, version=VERSION)
             if self.release.cluster_version < VERSION:
                 await self.refuse_release(2)
-            wrong = await self.finish()
+            wrong = [*await self.finish_ring(), *await self.finish()]
         except (Stuck, TimedOut) as problem:
             wrong = [str(problem)]
         finally:
@@ -82,6 +85,11 @@ class Upgrade:
             node.python = self.pythons["old"]
             node.on_exit = lambda node, code: self.ended_nodes.append(node)
         await form(self.cluster)
+        if self.release.is_at_least("0.8.0"):
+            await self.client.set_ring_size(ring_worker.SIZE)
+            for name, python in self.pythons.items():
+                notes = self.start_program(ring_worker, f"{name}-ring-worker", python)
+                self.ring_notes.append(notes)
         for name, python in self.pythons.items():
             self.notes.append(self.start_program(participant, name, python))
             if self.release.has_timers:
@@ -160,6 +168,25 @@ class Upgrade:
         node.on_exit = on_exit
         await self.replace(node_id, CURRENT, version=VERSION)
 
+    async def finish_ring(self):
+        """Upgrade the release's ring worker, end both workers, and return what is wrong."""
+        if not self.ring_notes:
+            return []
+        print("the release's ring worker: SIGKILL, then this checkout", flush=True)
+        self.programs[OLD_RING_WORKER].kill()
+        self.start_program(ring_worker, OLD_RING_WORKER, CURRENT)
+        await self.progress()
+        # The workers keep writing, so their notes must be read before their data.
+        notes = [each.read() for each in self.ring_notes]
+        stored = await until(
+            lambda: ring_checks.stored_values(self.client, self.directory),
+            "the handoffs do not finish",
+            PATIENCE_SECONDS,
+        )
+        for each in notes:
+            self.programs.pop(each.name).kill()
+        return list(ring_checks.lost_writes(notes, stored))
+
     async def finish(self):
         """End the participants and the nodes, and return what is wrong."""
         end = await self.client.store(END, "")
@@ -222,9 +249,13 @@ class Upgrade:
         return {(await self.status(each))["applied_index"] for each in self.nodes}
 
     async def progress(self):
-        """Wait until each version has written, watched, locked, worked and run jobs."""
+        """Wait until each version has written, watched, locked, worked, run jobs and got vnodes."""
         began = [{kind: len(each.read().of[kind]) for kind in KINDS} for each in self.notes]
         attempts = {each: len(each.read().of["ran"]) for each in self.job_notes}
+        ring_counts = {
+            (notes, kind): len(notes.read().of[kind])
+            for notes, kind in product(self.ring_notes, ring_checks.KINDS)
+        }
         lacking = []
 
         async def has_progressed():
@@ -245,6 +276,11 @@ class Upgrade:
                 done = job_checks.shared_work(notes.name, notes.read().of["ran"][count:])
                 lacking.extend(f"{notes.name}: {what}" for what in done if not done[what])
             lacking.extend(f"partition {each}" for each in set(range(PARTITIONS)) - numbers)
+            for (notes, kind), count in ring_counts.items():
+                if len(notes.read().of[kind]) == count:
+                    lacking.append(f"{notes.name}: {kind}")
+            if self.ring_notes:
+                await ring_checks.keep_moving(self.client, OLD_RING_WORKER)
             return not lacking
 
         try:
@@ -281,6 +317,11 @@ class Upgrade:
         for notes in self.job_notes:
             timers, attempts = job_checks.timers_set([notes.read()]), notes.of["ran"]
             found.append(f"{notes.name}: {len(timers)} timers set, {len(attempts)} attempts run")
+        for notes in self.ring_notes:
+            writes = len(notes.read().of["stored"])
+            found.append(
+                f"{notes.name}: {writes} writes, {len(notes.of['received'])} vnodes received"
+            )
         moves = Counter(
             "the lock" if number == SHARED_LOCK else "partitions"
             for number, before, after in checks.owners(self.notes).changes()

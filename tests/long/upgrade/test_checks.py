@@ -7,7 +7,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.long.upgrade import checks
+from tests.long.upgrade import checks, ring_checks
 
 STORED = {"a": ("1", 2), "b": ("2", 3), "late": ("3", 4)}
 
@@ -44,3 +44,8 @@ class CheckTests(SynchronousTestCase):
         for token, begin, expected in ((6, 2.1, "^$"), (6, 1.9, "had begun"), (5, 2.1, "token 5")):
             new = self.notes("new", ("owned", 0, token, begin, 3.0))
             self.assertRegex("".join(checks.two_owners([old, new])), expected)
+
+    def test_ring_write_that_the_owner_lacks_is_reported(self):
+        notes = [self.notes("old", ("stored", 1, "a"), ("stored", 2, "b"))]
+        self.assertEqual(list(ring_checks.lost_writes(notes, {1: {"a"}, 2: {"b", "c"}})), [])
+        self.assertEqual(len(list(ring_checks.lost_writes(notes, {1: {"a", "b"}}))), 1)
