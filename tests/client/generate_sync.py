@@ -25,6 +25,8 @@ CLASSES = (
     "uring.client.locks.elections.Election",
     "uring.client.partitions.partition.Partition",
     "uring.client.partitions.partitions.Partitions",
+    "uring.client.named_rings.worker.RingWorker",
+    "uring.client.named_rings.ring.Ring",
     "uring.client.assignments.assignment.Assignment",
     "uring.client.assignments.assignments.Assignments",
     "uring.client.groups.Member",
@@ -59,10 +61,13 @@ CONSTANT = {
 """The fields that never change, so that a job reads them without waiting for a busy loop."""
 LOADING = {
     "Partitions": {"count", "number"},
+    "Ring": {"size", "number"},
     "Settings": {"__getitem__", "__iter__", "__len__", "keys", "values", "items", "snapshot"}
     | {"revision", "changes"},
 }
 """The reads that wait for their data in the blocking client, although those of the core cannot."""
+IN_CALLER = {"RingWorker.serving": "_serving_here", "Ring.owner": "_owner_here"}
+"""The methods that run for each request, and their twins that stay in the caller's thread."""
 SPECIAL = {
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
@@ -115,6 +120,8 @@ class Blocking(ast.NodeTransformer):
         return node
 
     def visit_Name(self, node):
+        if node.id == "AbstractAsyncContextManager":
+            return ast.Name("AbstractContextManager")
         return self.variables.get(node.id, node)
 
 
@@ -136,7 +143,7 @@ def docstring(text: str | None, indent: str) -> str:
     return textwrap.indent(f'"""{text}"""', indent) + "\n"
 
 
-def method(node, doc: str | None) -> str:
+def method(node, doc: str | None, twin: str | None) -> str:
     decorators = [ast.unparse(each) for each in node.decorator_list]
     arguments = node.args
     passed = [each.arg for each in (*arguments.posonlyargs, *arguments.args)][1:]
@@ -161,6 +168,8 @@ def method(node, doc: str | None) -> str:
     if node.name == "cancel_many":  # only in the caller's thread can a warning name its line
         check = "        concurrency_key = warn_of_none_key(prefix, concurrency_key, state)\n"
     call = f"self.{how}({', '.join([f'self._core.{node.name}', *passed])})"
+    if twin is not None:
+        call = f"self._core.{twin}({', '.join(passed)})"
     body = call if returns == "None" else f"return {call}"
     return f"{head}\n{docstring(doc, ' ' * 8)}{check}        {body}\n"
 
@@ -192,7 +201,9 @@ def members(owner, variables) -> Iterator[tuple[str, str]]:
             )
             yield name, attribute(name, kind, doc and inspect.cleandoc(doc), is_constant)
         else:
-            source = method(node, ast.get_docstring(node))
+            source = method(
+                node, ast.get_docstring(node), IN_CALLER.get(f"{owner.__name__}.{name}")
+            )
             if name in LOADING.get(owner.__name__, ()):
                 head, _, last = source.rpartition("        return ")
                 source = f"{head}        self._load()\n        return {last}"

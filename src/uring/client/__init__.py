@@ -1,4 +1,4 @@
-"""The Python client: keys, watches, locks, elections, schedules, timers, settings and partitions.
+"""The Python client: keys, watches, locks, elections, schedules, timers, partitions and rings.
 
 Import ``Client`` from :mod:`uring.client.sync` for blocking code, from :mod:`uring.client.asyncio`
 for asyncio, or from this module for Twisted.  The other names in this module work without Twisted.
@@ -30,6 +30,10 @@ _MODULES = {
     "locks.elections": ("Election", "Leader", "Leadership"),
     "locks.errors": ("LockTimeout", "LockUnavailable", "SelfDeadlock"),
     "locks.lock": ("Lock",),
+    "named_rings.errors": ("NotOwner",),
+    "named_rings.ring": ("Ring",),
+    "named_rings.storage": ("VnodeStorage",),
+    "named_rings.worker": ("RingWorker",),
     "partitions.owner_lookup": ("Owner",),
     "partitions.partition": ("Partition",),
     "partitions.partitions": ("Partitions",),

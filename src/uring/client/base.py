@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from uring.client.live_settings import Settings
     from uring.client.locks.elections import Election
     from uring.client.locks.lock import Lock
+    from uring.client.named_rings.ring import Ring
     from uring.client.partitions.partitions import Partitions
     from uring.client.rate_limits.rate_limit import RateLimit
     from uring.client.transport.failover import Transport
@@ -463,6 +464,15 @@ class BaseClient(KeyCalls, ClusterCalls):
         worker = worker_name(worker, name)
         options = WorkerOptions(worker, weight, zone, value, ttl, silent_for, on_stuck)
         return Assignments(self._context, assignments, count, options, grace, data_type)
+
+    def ring(self, name: str) -> Ring:
+        """Return the :class:`Ring` called ``name``, which shards data that your workers store.
+
+        This method sends no request.  ``name`` cannot contain a slash, and "mring" is reserved.
+        """
+        from uring.client.named_rings.ring import Ring
+
+        return Ring(self._context, name)
 
     def partitions(
         self,

@@ -12,6 +12,8 @@ from uring.client.live_settings import Settings as Settings
 from uring.client.locks.elections import Election as Election
 from uring.client.locks.elections import Leadership as Leadership
 from uring.client.locks.lock import Lock as Lock
+from uring.client.named_rings.ring import Ring as Ring
+from uring.client.named_rings.worker import RingWorker as RingWorker
 from uring.client.partitions.partition import Partition as Partition
 from uring.client.partitions.partitions import Partitions as Partitions
 from uring.client.rate_limits.rate_limit import RateLimit as RateLimit

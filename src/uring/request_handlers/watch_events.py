@@ -10,6 +10,7 @@ from uring.core.keyspace.changes import Change, Event
 from uring.core.keyspace.commands import CAS, Put, Range
 from uring.core.keyspace.records import CLIENT, value_start
 from uring.core.keyspace.state import Readable
+from uring.core.named_rings.store import PREFIX as RINGS
 from uring.core.ring import views
 from uring.core.ring.events import events as ring_events
 from uring.core.ring.model import load, ring_range
@@ -20,7 +21,7 @@ from uring.request_handlers.arguments import PAGE_BYTES, PAGE_MAX
 from uring.request_handlers.kv import found, previous_value
 from uring.request_handlers.values import dumps, key_to_json, text_or_base64
 
-CHANNELS = {"kv": CLIENT, "mring": ring_range(DEFAULT).key, "uring": b""}
+CHANNELS = {"kv": CLIENT, "mring": ring_range(DEFAULT).key, "ring": RINGS, "uring": b""}
 """The internal key prefix that each channel watches.
 
 The "uring" channel has no prefix, because it carries a node's local events, not key changes.
@@ -42,6 +43,8 @@ def _events(channel: str, notification: Notification) -> list[dict[str, Any]]:
         events = [_key_event(event) for event in events]
     elif channel == "mring":
         events = list(ring_events(events))
+    elif channel == "ring":
+        events = [{"Changed": {}}]  # a client reads the ring's state itself
     return [{"channel": channel, "revision": notification.revision, "msg": it} for it in events]
 
 
@@ -148,6 +151,14 @@ def read_ring(prefix: bytes, view: Readable) -> Pieces:
             items.append({"id": node["id"], "vnodes": part})
             count += len(part)
     yield items, True
+
+
+def read_nothing(prefix: bytes, view: Readable) -> Pieces:
+    """Yield an empty snapshot, which tells the client to read a named ring's state."""
+    yield [], True
+
+
+SNAPSHOTS = {"kv": read_keys, "mring": read_ring, "ring": read_nothing, "uring": read_nothing}
 
 
 def _parts(vnodes: list[int]) -> Iterator[list[int]]:

@@ -29,7 +29,7 @@ RID_MIN = -(1 << 63)
 RID_MAX = (1 << 64) - 1
 _FIELDS = dict[str, Raw]
 
-Channel: TypeAlias = Literal["kv", "mring", "uring"]
+Channel: TypeAlias = Literal["kv", "mring", "ring", "uring"]
 Protocol: TypeAlias = Literal["KV", "MRing", "URing", "Status", "Version"]
 
 

@@ -14,6 +14,7 @@ from uring.errors import Unavailable, UringError
 from uring.request_handlers import (
     lock_holders,
     members,
+    named_rings,
     node_status,
     partitions,
     readiness,
@@ -34,7 +35,7 @@ from uring.request_handlers.values import dumps
 from uring.request_handlers.websocket.session import run_commands
 
 
-def _by_name(*tasks: type[Task]) -> dict[str, type[Task]]:
+def _by_name(*tasks: type[Any]) -> dict[str, type[Task]]:
     return {task.__name__: task for task in tasks}
 
 
@@ -59,6 +60,9 @@ TASKS = (
             GetTimer,
             GetTimers,
         ),
+        *(named_rings.GetRings, named_rings.GetRingState, named_rings.CreateRing),
+        *(named_rings.AbandonWorker, named_rings.RecoverRing),
+        *named_rings.WORKER_REQUESTS.values(),
         *(partitions.GetAllPartitions, partitions.GetPartitions, partitions.Steer),
     )
     | _ABOUT_THE_ENGINE

@@ -33,6 +33,8 @@ from uring.client.sync.generated import Member as Member
 from uring.client.sync.generated import Partition as Partition
 from uring.client.sync.generated import Partitions as Partitions
 from uring.client.sync.generated import RateLimit as RateLimit
+from uring.client.sync.generated import Ring as Ring
+from uring.client.sync.generated import RingWorker as RingWorker
 from uring.client.sync.generated import Run as Run
 from uring.client.sync.generated import Schedule as Schedule
 from uring.client.sync.generated import Settings as Settings

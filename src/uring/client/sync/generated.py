@@ -13,7 +13,9 @@ from uring.client.values import Data, Decoded
 
 if TYPE_CHECKING:
     from collections.abc import Callable, ItemsView, KeysView, Sequence, ValuesView
+    from contextlib import AbstractContextManager
     from datetime import datetime, timedelta
+    from os import PathLike
     from zoneinfo import ZoneInfo
 
     from uring.client.assignments.assignment import Assignment as CoreAssignment
@@ -38,6 +40,9 @@ if TYPE_CHECKING:
     from uring.client.locks.elections import Leader
     from uring.client.locks.elections import Leadership as CoreLeadership
     from uring.client.locks.lock import Lock as CoreLock
+    from uring.client.named_rings.ring import Ring as CoreRing
+    from uring.client.named_rings.storage import VnodeStorage
+    from uring.client.named_rings.worker import RingWorker as CoreRingWorker
     from uring.client.partitions.owner_lookup import Owner
     from uring.client.partitions.partition import Partition as CorePartition
     from uring.client.partitions.partitions import Partitions as CorePartitions
@@ -637,6 +642,197 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         ``client.health()``.
         """
         self._call(self._core.start, work, stop_within)
+
+
+class RingWorker(Facade, core="uring.client.named_rings.worker.RingWorker"):
+    """A worker that stores the data of some vnodes, returned by :meth:`Ring.join`.
+
+    The worker is in the ring while its ``with`` block runs.  After the block, it keeps its
+    vnodes for its restart, unless you have called :meth:`leave`.
+    """
+
+    _core: CoreRingWorker
+
+    @property
+    def name(self) -> str:
+        """The worker's name."""
+        return self._get(lambda: self._core.name)
+
+    @property
+    def vnodes(self) -> frozenset[int]:
+        """The vnodes that this worker serves now."""
+        return self._get(lambda: self._core.vnodes)
+
+    def serving(
+        self,
+        key: str | None = None,
+        *,
+        vnode: int | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> AbstractContextManager[int]:
+        """Return a context manager that keeps a vnode on this worker, and yields its number.
+
+        Name the vnode by a ``key``, or by its number.  Access its data only inside the block, and
+        acknowledge a request only after the block.  Many blocks of one vnode can run at a time.
+
+        Entering waits while the vnode moves, for at most ``timeout`` seconds (by default, the
+        client's timeout).  It raises :class:`NotOwner` if another worker owns the vnode, and
+        Unavailable if nobody can serve it.  The end of the block raises LockLost if this worker
+        has lost the vnode meanwhile.  The block's writes then may or may not persist.
+        """
+        return self._core._serving_here(key, vnode=vnode, timeout=timeout)
+
+    def leave(self, timeout: float | timedelta | None = None) -> bool:
+        """Hand all vnodes over to other workers, and leave the ring.
+
+        Returns True once that is done.  After ``timeout`` seconds, returns False, and the handoffs
+        continue.  Afterwards, :meth:`serving` still raises NotOwner with the current owner.  Raises
+        Conflict, and changes nothing, if no other worker is running.
+        """
+        return self._wait(self._core.leave, timeout)
+
+    def __enter__(self) -> Self:
+        return self._wait(self._core.__aenter__)
+
+    def __exit__(self, kind: Any, *raised: object) -> None:
+        self._wait(self._core.__aexit__, kind, *raised)
+
+
+class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
+    """A ring of vnodes whose workers store their own data; see :meth:`Client.ring`.
+
+    Call :meth:`create` once.  Each worker then calls :meth:`join`, and any process can look up a
+    key's :meth:`owner`.
+    """
+
+    _core: CoreRing
+    _can_fork = True
+
+    @property
+    def name(self) -> str:
+        """The name of the ring."""
+        return self._get(lambda: self._core.name)
+
+    def create(self, size: int, hold: bool = True) -> None:
+        """Create the ring with ``size`` vnodes, unless it exists.
+
+        Raises Conflict if the ring exists with another ``size`` or ``hold``.
+
+        :param size: The number of vnodes, at most 16,384.  It can never change.
+        :param hold: If True, a dead worker keeps its vnodes until it returns or is abandoned.  If
+            False, other workers take them over without their data, which suits a cache.
+        """
+        self._wait(self._core.create, size, hold)
+
+    @property
+    def size(self) -> int:
+        """The number of vnodes.
+
+        The blocking client fetches the number on first use.  In asyncio and Twisted, you must first
+        create or join the ring, or call :meth:`read_size` or :meth:`owner`; otherwise this property
+        raises RuntimeError.
+        """
+        self._load()
+        return self._get(lambda: self._core.size)
+
+    def read_size(self) -> int:
+        """Fetch and return the number of vnodes.  Raises NotFound if the ring does not exist."""
+        return self._wait(self._core.read_size)
+
+    def number(self, key: str) -> int:
+        """Return the number of the vnode that ``key`` belongs to.  See also :attr:`size`."""
+        self._load()
+        return self._call(self._core.number, key)
+
+    def owner(self, key: str | None = None, *, vnode: int | None = None) -> Owner | None:
+        """Return the :class:`Owner` of a key or a vnode, or None if no running worker owns it.
+
+        Only the first call sends a request.  After that, a watch keeps the result up to date.
+        Raises NotFound if the ring does not exist.
+        """
+        return self._core._owner_here(key, vnode=vnode)
+
+    def join(
+        self,
+        storage: VnodeStorage,
+        *,
+        worker: str,
+        directory: str | PathLike[str] | None,
+        listen: str = "127.0.0.1:0",
+        advertise: str | None = None,
+        value: str = "",
+        ttl: float | timedelta = TTL_SECONDS,
+        weight: int = 1,
+        parallel: int = 2,
+        cert: str | PathLike[str] | None = None,
+        key: str | PathLike[str] | None = None,
+        plaintext: bool = False,
+    ) -> RingWorker:
+        """Return a :class:`RingWorker`, which joins the ring when you enter it by ``with``.
+
+        After a crash, entering waits until the previous process's lease has expired.  It raises
+        Conflict if that process is still running, or if ``directory`` is in use or is not this
+        worker's.  Raises ValueError or TypeError for an invalid argument.
+
+        :param storage: Your data, as a :class:`VnodeStorage`.
+        :param worker: This worker's name, which must stay the same across restarts.
+        :param directory: Where uring records which vnodes this worker has.  It must be on the
+            data's volume.  For data in memory, use a new directory at each start, or None if the
+            ring has ``hold=False``.
+        :param listen: The ``host:port`` on which other workers send vnodes.  The port can be 0.
+        :param advertise: The ``host:port`` at which other workers reach this one, if it differs
+            from ``listen``.  It is required if ``listen`` is a wildcard, such as ``0.0.0.0``.
+        :param value: Any string, such as your server's URL, which others see in :class:`Owner`.
+        :param ttl: If this worker is cut off, it stops serving within this many seconds.
+        :param weight: The size of this worker's share, relative to other workers.
+        :param parallel: How many transfers this worker sends at a time.
+        :param cert: The file of a certificate for the advertised host, with which this worker
+            receives vnodes by TLS.  Senders verify it with their client's ``ca``.
+        :param key: The file of the certificate's private key, unless ``cert`` contains it.
+        :param plaintext: Pass True to receive vnodes without TLS, although the cluster uses it.
+        """
+        return self._call(
+            self._core.join,
+            storage,
+            worker=worker,
+            directory=directory,
+            listen=listen,
+            advertise=advertise,
+            value=value,
+            ttl=ttl,
+            weight=weight,
+            parallel=parallel,
+            cert=cert,
+            key=key,
+            plaintext=plaintext,
+        )
+
+    def wait(self, timeout: float | timedelta | None = None) -> bool:
+        """Wait until no vnode has to move, and all are served.
+
+        Returns False if ``timeout`` seconds pass first.
+        """
+        return self._wait(self._core.wait, timeout)
+
+    def abandon(self, worker: str) -> int:
+        """Remove a dead worker, and give its vnodes to others **without their data**.
+
+        Returns the number of those vnodes.  The worker's directory can never join again.  Raises
+        Conflict if the worker's lease is still valid, and NotFound if there is no such worker.
+        """
+        return self._wait(self._core.abandon, worker)
+
+    def recover(self, force: bool = False) -> bool:
+        """Resume the vnodes that were suspended when the cluster was restored or replaced.
+
+        Waits for the previous cluster's leases to end, and for the workers to report their data.
+        Returns whether all vnodes are served.  If not, start or abandon the missing workers, and
+        call it again.
+
+        :param force: Also resume the vnodes whose newest copy is uncertain or lost.  This can give
+            up acknowledged writes.
+        """
+        return self._wait(self._core.recover, force)
 
 
 class Assignment(Facade, Generic[Data], core="uring.client.assignments.assignment.Assignment"):
@@ -2354,6 +2550,13 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             on_stuck=on_stuck,
             data_type=data_type,
         )
+
+    def ring(self, name: str) -> Ring:
+        """Return the :class:`Ring` called ``name``, which shards data that your workers store.
+
+        This method sends no request.  ``name`` cannot contain a slash, and "mring" is reserved.
+        """
+        return self._call(self._core.ring, name)
 
     def partitions(
         self,

@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeAlias
 from attrs import define, evolve, field
 
 from uring.core.engine.interface import Engine
+from uring.core.recipes import rings
 from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import BadRequest, NotFound, Unavailable, UringError
 from uring.request_handlers import replies, websocket_messages
@@ -16,10 +17,9 @@ from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.values import dumps
 from uring.request_handlers.watch_events import (
     CHANNELS,
+    SNAPSHOTS,
     event_messages,
     message_tails,
-    read_keys,
-    read_ring,
 )
 from uring.request_handlers.websocket_messages import Subscribe, Unsubscribe, WatchArguments
 
@@ -37,8 +37,12 @@ def make_watch(arguments: WatchArguments) -> Watch:
     keys = (arguments.prefix or "").encode()
     if seconds and not 1 <= seconds <= PROGRESS_SECONDS_MAX:
         raise BadRequest(f"progress must be 0 (never) or 1 to {PROGRESS_SECONDS_MAX:.0f} seconds")
-    if keys and channel != "kv":
-        raise BadRequest("only the channel kv supports prefixes; omit the prefix")
+    if channel == "ring":
+        if problem := rings.name_problem(arguments.prefix or ""):
+            raise BadRequest(f"the prefix of the channel ring must name a ring; {problem}")
+        keys += b"/"
+    elif keys and channel != "kv":
+        raise BadRequest("only the channels kv and ring support prefixes; omit the prefix")
     if channel == "uring" and (start is not None or arguments.snapshot):
         raise BadRequest("the channel uring keeps no events: omit from and snapshot")
     if arguments.snapshot and start is not None:
@@ -46,7 +50,7 @@ def make_watch(arguments: WatchArguments) -> Watch:
     return Watch(
         prefix=prefix + keys,
         start=start,
-        read_snapshot=partial(read_keys if channel == "kv" else read_ring, prefix + keys),
+        read_snapshot=partial(SNAPSHOTS[channel], prefix + keys),
         begins_with_snapshot=arguments.snapshot,
         progress=seconds,
         accepts_parts=True,

@@ -4,7 +4,7 @@ Start with ``base.py``, which defines the event loop interface, called a *runtim
 ``asyncio.py`` and ``threaded.py`` implement it, and each imports only its own framework.
 ``thread_pool.py`` reuses threads.
 
-``network.py`` defines the connection interfaces.  ``connector.py`` opens connections,
-``tls_stream.py`` encrypts them, and ``http.py`` sends requests over them.  These work the same way
-in every runtime.
+``network.py`` defines the connection interfaces.  ``connector.py`` opens connections, and
+``listener.py`` accepts them.  ``tls_stream.py`` encrypts them, and ``http.py`` sends requests over
+them.  These work the same way in every runtime.
 """

@@ -17,9 +17,10 @@ from uring.utils.runtime.errors import (
     unreachable,
 )
 from uring.utils.runtime.happy_eyeballs import race
-from uring.utils.runtime.network import Receiver, Route, Stream
+from uring.utils.runtime.network import Acceptor, Listener, Receiver, Route, Stream
 
 if TYPE_CHECKING:
+    import socket
     import ssl
 
     from uring.utils.inputs.certificate_renewal import Renewable
@@ -51,6 +52,17 @@ class Connector(ABC):
     @abstractmethod
     async def _connect_tcp(self, address: Address, receiver: Receiver, timeout: float) -> Stream:
         """Open a connection without TLS.  Raises OSError if the connection fails."""
+
+    @abstractmethod
+    async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
+        """Hand a connected socket over to the loop."""
+
+    async def listen(self, host: str, port: int, accept: Callable[[], Acceptor]) -> Listener:
+        from uring.utils.runtime.listener import SocketListener
+
+        # Prefer IPv4, through which a name such as "localhost" is reachable for every client.
+        family, address = min(await self._look_up(host, port), key=lambda each: each[0])
+        return SocketListener(self._runtime, family, address, self._attach, accept)
 
     def rotate(self) -> None:
         self._first += 1

@@ -29,6 +29,19 @@ class Receiver(Protocol):
     def connection_lost(self, error: BaseException | None, /) -> None: ...
 
 
+class Acceptor(Receiver, Protocol):
+    """The receiver of an incoming connection.  Data may arrive before the stream does."""
+
+    def connection_made(self, stream: Stream, /) -> None: ...
+
+
+class Listener(Protocol):
+    port: int
+
+    def close(self) -> None:
+        """Stop accepting connections.  Those that are open stay open."""
+
+
 class Route(Protocol):
     """A way to open connections, either to one fixed address or to any address of a host."""
 
@@ -47,6 +60,9 @@ class Network(Route, Protocol):
 
     def rotate(self) -> None:
         """Change which address is tried first when a host name resolves to several addresses."""
+
+    async def listen(self, host: str, port: int, accept: Callable[[], Acceptor]) -> Listener:
+        """Call ``accept`` for each incoming TCP connection.  Raises OSError if binding fails."""
 
 
 class Response(NamedTuple):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-from abc import abstractmethod
 from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
@@ -21,10 +20,6 @@ class SocketNetwork(Connector):
 
     If the caller is cancelled, the thread keeps running and its result is discarded.
     """
-
-    @abstractmethod
-    async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
-        """Hand a connected socket over to the loop."""
 
     async def _look_up(self, host: str, port: int) -> list[Address]:
         getaddrinfo = for_threads(socket, "getaddrinfo")

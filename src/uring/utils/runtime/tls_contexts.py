@@ -82,6 +82,17 @@ def renewable_context(
     return Renewable(partial(authorities, file, certificate), file, *certificate or ())
 
 
+def server_context(certificate: str, key: str) -> Renewable[ssl.SSLContext]:
+    """Return a server's context, which is reloaded when its files change."""
+
+    def load() -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        _present(context, certificate, key)
+        return context
+
+    return Renewable(load, certificate, key)
+
+
 def names_at(
     address: tuple[str, int], file: str | None, certificate: tuple[str, str] | None, timeout: float
 ) -> list[str]:

@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Callable
 from contextlib import suppress
 
-from uring.utils.runtime.network import Receiver, Stream
+from uring.utils.runtime.network import Acceptor, Receiver, Stream
 
 _READ_BYTES = 1 << 16
 """The number of bytes to request from OpenSSL in one read.
@@ -19,7 +19,8 @@ class TlsStream:
     """A TLS layer that is a Stream to the protocol above it, and a Receiver to the TCP below it.
 
     ``on_handshake`` is called with None if the handshake succeeds, or with the error if it fails.
-    Without ``on_handshake``, the error is passed to ``receiver.connection_lost``.
+    Without ``on_handshake``, the error is passed to ``receiver.connection_lost``.  On the server's
+    side of a connection, ``host`` is None.
     """
 
     _plain: Stream
@@ -27,15 +28,15 @@ class TlsStream:
     def __init__(
         self,
         context: ssl.SSLContext,
-        host: str,
+        host: str | None,
         receiver: Receiver,
         on_handshake: Callable[[BaseException | None], None] | None = None,
     ) -> None:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         # Certificates omit the trailing dot of a fully qualified name.
-        name = host.removesuffix(".")
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
+        name = host and host.removesuffix(".")
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, host is None, name)
         self._receiver = receiver
         self._on_handshake = on_handshake
         self._early: list[bytes] | None = []
@@ -117,3 +118,15 @@ class TlsStream:
     def _flush(self) -> None:
         if self._outgoing.pending:
             self._plain.write(self._outgoing.read())
+
+
+class TlsAcceptor(TlsStream):
+    """The server's side of a TLS connection; see :class:`uring.utils.runtime.network.Acceptor`."""
+
+    def __init__(self, context: ssl.SSLContext, acceptor: Acceptor) -> None:
+        super().__init__(context, None, acceptor)
+        self._acceptor = acceptor
+
+    def connection_made(self, stream: Stream) -> None:
+        self.begin(stream)
+        self._acceptor.connection_made(self)

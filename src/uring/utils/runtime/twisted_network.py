@@ -71,6 +71,14 @@ class TwistedNetwork(Connector):
             raise OSError(error.osError, str(error)) from error
         return stream
 
+    async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
+        stream = _Stream(receiver)
+        factory = Factory.forProtocol(lambda: stream)
+        factory.noisy = False
+        with sock:  # the reactor duplicates the descriptor
+            self._reactor.adoptStreamConnection(sock.fileno(), sock.family, factory)
+        return stream
+
 
 class _Stream(Protocol):
     transport: Any

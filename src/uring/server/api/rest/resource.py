@@ -34,6 +34,7 @@ from uring.server.api.rest.jobs import JobRoutes
 from uring.server.api.rest.leases_and_locks import LeaseAndLockRoutes
 from uring.server.api.rest.metrics import CONTENT_TYPE, JobCollector, make_registry
 from uring.server.api.rest.multi_key import MultiKeyRoutes
+from uring.server.api.rest.named_rings import NamedRingRoutes
 from uring.server.api.rest.parameters import parse_query
 from uring.server.api.rest.partitions import PartitionRoutes
 from uring.server.api.rest.ring import RingRoutes
@@ -53,6 +54,7 @@ class Rest(
     MultiKeyRoutes,
     LeaseAndLockRoutes,
     RingRoutes,
+    NamedRingRoutes,
     PartitionRoutes,
     JobRoutes,
     ClusterRoutes,

@@ -1,0 +1,55 @@
+"""Sends the requests for one named ring."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from uring.client.cluster_calls import ClusterCalls
+from uring.client.errors import field, parsing
+from uring.client.transport.requests import Answer
+from uring.core.recipes.rings import RingState
+from uring.errors import NotFound, PreconditionFailed
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class RingCalls(ClusterCalls):
+    """With ``ttl``, the calls are retried soon enough for a lease with that TTL."""
+
+    def __init__(self, context: Context, ring: str, ttl: float | None = None) -> None:
+        transport = context.transport
+        self._transport = transport
+        self._limits = transport.limits if ttl is None else transport.lease_limits(ttl)
+        self._ring = ring
+
+    async def read(self) -> RingState:
+        found = (await self._send("GetRingState", {})).expect(200).data
+        with parsing(found, "the state of a ring"):
+            return msgspec.convert(found, RingState)
+
+    async def change(self, operation: str, **fields: Any) -> Any:
+        """Send a request that must take effect only once."""
+        return (await self._send(operation, fields)).expect(200).data
+
+    async def step(self, operation: str, **fields: Any) -> None:
+        """Send a request that is harmless if it is repeated, which saves the cluster two writes."""
+        (await self._send(operation, fields, changes=False)).expect(200)
+
+    async def abandon(self, worker: str) -> int:
+        answer = await self._send("AbandonWorker", {"worker": worker})
+        if answer.is_repeated and answer.code == NotFound.status:
+            return 0  # an earlier attempt, whose response was lost, has removed the worker
+        return int(field(answer.expect(200).data, "vnodes"))
+
+    async def _send(self, operation: str, fields: dict[str, Any], changes: bool = True) -> Answer:
+        body = {"ring": self._ring, **msgspec.to_builtins(fields)}
+        answer = await self._ask(operation, body, changes=changes)
+        # An older node responds as if the ring did not exist, but does not know /rings either.
+        if answer.code == NotFound.status and (await self._ask("GetRings")).code == NotFound.status:
+            raise PreconditionFailed(
+                "named rings need uring 0.9.0 on all nodes; upgrade them first"
+            )
+        return answer

@@ -1,0 +1,245 @@
+"""A connection between two workers: its frames, its messages and its flow control.
+
+A frame has a vnode's number, a length, and a piece of that vnode's data.  With the number -1, it
+has a message in MessagePack instead.  A transfer goes like this::
+
+    <- Challenge      -> Hello      <- Welcome      (both prove that they know the ring's secret)
+    -> Offer          <- Accepted
+    -> pieces         <- Loaded, for each piece
+    -> End            <- Received
+
+The sender closes the connection after its commit.  The receiver can send Refusal at any time.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import struct
+from collections import deque
+from collections.abc import Callable
+from typing import NamedTuple, TypeAlias, TypeVar
+
+import msgspec
+
+from uring.client.named_rings.errors import StepFailed
+from uring.client.named_rings.storage import PIECE_BYTES_MAX
+from uring.core.recipes.rings import Parties
+from uring.utils.runtime.base import Condition, Runtime
+from uring.utils.runtime.network import Stream
+
+HANDSHAKE_SECONDS = 5.0
+NONCE_BYTES = 16
+BATCH_MAX = 256
+"""The maximum number of vnodes in one transfer."""
+WINDOW_BYTES = 2 << 20
+"""The sender waits while this much data has not been loaded."""
+STRANGER_BYTES = 4096
+"""How much unread data a connection may have before its peer has proved who it is."""
+PEER_BYTES = WINDOW_BYTES + PIECE_BYTES_MAX + (1 << 20)
+_FRAME_OVERHEAD = 256
+"""What a frame counts beside its content, so that even empty pieces fill the window."""
+_HEADER = struct.Struct(">iI")
+_MESSAGE = -1
+
+
+class _Message(msgspec.Struct, frozen=True, tag=True):
+    pass
+
+
+class Challenge(_Message, frozen=True):
+    nonce: bytes
+
+
+class Hello(_Message, frozen=True):
+    ring: str
+    parties: Parties
+    nonce: bytes
+    proof: bytes
+
+
+class Welcome(_Message, frozen=True):
+    proof: bytes
+
+
+class Offer(_Message, frozen=True):
+    attempt: int
+    """Rises with each transfer of one sender."""
+    generations: dict[int, int]
+    patience: float
+    """How long the sender waits for progress."""
+
+
+class Accepted(_Message, frozen=True):
+    refused: dict[int, str]
+
+
+class Loaded(_Message, frozen=True):
+    size: int
+
+
+class End(_Message, frozen=True):
+    complete: list[int]
+
+
+class Received(_Message, frozen=True):
+    failed: dict[int, str]
+
+
+class Refusal(_Message, frozen=True):
+    reason: str
+
+
+class Piece(NamedTuple):
+    vnode: int
+    data: bytes
+
+
+Message: TypeAlias = (
+    Challenge | Hello | Welcome | Offer | Accepted | Loaded | End | Received | Refusal
+)
+M = TypeVar("M", bound=Message)
+_DECODER: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
+
+
+def proof(secret: bytes, role: str, ring: str, parties: Parties, *nonces: bytes) -> bytes:
+    """Return what the sender or the receiver shows to prove that it belongs to the ring."""
+    return hmac.digest(
+        secret, msgspec.msgpack.encode((role, ring, parties, nonces)), hashlib.sha256
+    )
+
+
+def frame_size(data: bytes) -> int:
+    return len(data) + _FRAME_OVERHEAD
+
+
+class Channel:
+    """Every wait raises StepFailed if the connection fails, or makes no progress for too long."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self.patience = HANDSHAKE_SECONDS
+        self.limit = STRANGER_BYTES
+        self.error = ""
+        """Why the connection has ended, or "" while it is open."""
+        self._runtime = runtime
+        self._stream: Stream | None = None
+        self._buffer = bytearray()
+        self._frames: deque[tuple[Message | Piece, int]] = deque()
+        self._queued = 0
+        self._in_flight = 0
+        self._progress_at = runtime.seconds()
+        self._changed = Condition(runtime)
+
+    # -- the connection ----------------------------------------------------------------------------
+
+    def connection_made(self, stream: Stream) -> None:
+        self._stream = stream
+        if self.error:
+            stream.abort()
+        self.note_progress()
+
+    def connection_lost(self, error: BaseException | None) -> None:
+        self._fail("the connection was closed")
+
+    def abort(self, reason: str = "the connection was closed") -> None:
+        self._frames.clear()
+        self._fail(reason)
+
+    def _fail(self, reason: str) -> None:
+        if not self.error:
+            self.error = reason
+            self._buffer.clear()
+            if self._stream is not None:
+                self._stream.abort()
+            self._changed.notify()
+
+    def data_received(self, data: bytes) -> None:
+        if self.error:
+            return
+        buffer = self._buffer
+        buffer += data
+        while len(buffer) >= _HEADER.size:
+            vnode, length = _HEADER.unpack_from(buffer)
+            end = _HEADER.size + length
+            if self._queued + length > self.limit:
+                self.abort("the peer is not a worker of this ring, or has sent too much")
+                return
+            if len(buffer) < end:
+                break
+            with memoryview(buffer) as view:
+                content = bytes(view[_HEADER.size : end])
+            del buffer[:end]
+            self._add_frame(vnode, content)
+        # Only a peer that has proved who it is can keep the connection open by sending slowly.
+        if self.limit > STRANGER_BYTES:
+            self._progress_at = self._runtime.seconds()
+        self._changed.notify()
+
+    def _add_frame(self, vnode: int, content: bytes) -> None:
+        try:
+            frame = _DECODER.decode(content) if vnode == _MESSAGE else Piece(vnode, content)
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            self.abort("the peer is not a worker of this ring")
+            return
+        if isinstance(frame, Refusal):
+            self.abort(frame.reason)
+        elif isinstance(frame, Loaded):
+            self._in_flight -= frame.size
+        else:
+            self._frames.append((frame, frame_size(content)))
+            self._queued += frame_size(content)
+
+    # -- waiting -----------------------------------------------------------------------------------
+
+    def note_progress(self) -> None:
+        self._progress_at = self._runtime.seconds()
+        self._changed.notify()
+
+    async def until(self, holds: Callable[[], object], awaited: Callable[[], str]) -> None:
+        """Wait until ``holds()`` is true.  ``awaited()`` says what has stalled, for the error."""
+        self._progress_at = self._runtime.seconds()
+        while True:
+            if self.error:
+                raise StepFailed(self.error)
+            if holds():
+                return
+            left = self._progress_at + self.patience - self._runtime.seconds()
+            if left <= 0:
+                self.abort(f"{awaited()} has made no progress for {self.patience:g} s")
+            else:
+                await self._changed.wait(left)
+
+    async def until_connected(self) -> None:
+        await self.until(lambda: self._stream is not None, lambda: "the connection")
+
+    @property
+    def is_full(self) -> bool:
+        return self._in_flight >= WINDOW_BYTES
+
+    # -- frames ------------------------------------------------------------------------------------
+
+    async def next_frame(self) -> Message | Piece:
+        await self.until(lambda: self._frames, lambda: "the other worker")
+        frame, size = self._frames.popleft()
+        self._queued -= size
+        return frame
+
+    async def receive(self, kind: type[M]) -> M:
+        frame = await self.next_frame()
+        if not isinstance(frame, kind):
+            raise StepFailed(f"the peer has sent {type(frame).__name__} instead of {kind.__name__}")
+        return frame
+
+    def send(self, message: Message) -> None:
+        self._write(_MESSAGE, msgspec.msgpack.encode(message))
+
+    async def send_piece(self, vnode: int, data: bytes) -> None:
+        """Send a piece, and wait until the window has room for another one."""
+        self._in_flight += frame_size(data)
+        self._write(vnode, data)
+        await self.until(lambda: not self.is_full, lambda: "the other worker")
+
+    def _write(self, vnode: int, content: bytes) -> None:
+        if self._stream is not None and not self.error:
+            self._stream.write(_HEADER.pack(vnode, len(content)) + content)
+            self._progress_at = self._runtime.seconds()

@@ -1,0 +1,148 @@
+"""A worker's identity and marks, which are stored beside its data."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from uring.client.named_rings.errors import StepFailed
+from uring.core.recipes.rings import Mark, Memory, RingState, RunLength, compress, expand
+from uring.errors import Conflict
+from uring.utils.runtime.base import Condition, Runtime
+
+if TYPE_CHECKING:
+    from uring.client.named_rings.state_file import StateFile
+
+FORMAT = 1
+_INSTANCE_BYTES = 12
+
+
+class _Content(msgspec.Struct, frozen=True):
+    format: int
+    ring: str
+    worker: str
+    instance: str
+    memory: Memory | None
+    marks: tuple[tuple[RunLength, Mark], ...]
+
+
+class Directory:
+    """The content of a worker's directory.  If ``path`` is None, it is kept only in memory.
+
+    A change takes effect in memory immediately, and may reach the disk even if its write fails.  So
+    every step that relies on a mark must first wait for :meth:`mark` or :meth:`sync`.
+    """
+
+    def __init__(self, runtime: Runtime, path: str | None, ring: str, worker: str) -> None:
+        self.instance = runtime.random_bytes(_INSTANCE_BYTES).hex()
+        self.memory: Memory | None = None
+        self.marks: list[Mark] = []
+        """The mark of each vnode.  The list is empty until the worker has joined once."""
+        self._runtime = runtime
+        self._path = path
+        self._ring = ring
+        self._worker = worker
+        self._file: StateFile | None = None
+        # Begin with one change, because a previous process may have died before syncing the file.
+        self._changes = 1
+        self._synced = 0
+        self._is_writing = False
+        self._written = Condition(runtime)
+
+    @property
+    def is_synced(self) -> bool:
+        return self._synced == self._changes
+
+    async def open(self) -> None:
+        """Lock and read the directory.  Raises Conflict if this worker must not use it."""
+        if self._path is not None:
+            content = await self._runtime.to_thread(partial(self._lock_and_read, self._path))
+            if content is not None:
+                self._load(content)
+            await self._write()
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+            self._file = None
+
+    def _lock_and_read(self, path: str) -> bytes | None:
+        from uring.client.named_rings.state_file import StateFile  # not available on Windows
+
+        try:
+            self._file = StateFile(path)
+        except BlockingIOError:
+            raise Conflict(
+                f"the directory {path} is in use by another worker; each needs its own"
+            ) from None
+        return self._file.read()
+
+    def _load(self, encoded: bytes) -> None:
+        damaged = f"the directory {self._path} is damaged, or was written by a newer uring"
+        advice = "restore it with its data, or delete both and abandon the worker"
+        try:
+            content = msgspec.json.decode(encoded, type=_Content)
+        except (msgspec.DecodeError, UnicodeError) as error:
+            raise Conflict(f"{damaged} ({error}); {advice}") from None
+        size = 0 if content.memory is None else content.memory.size
+        if content.format != FORMAT or sum(length for length, _ in content.marks) != size:
+            raise Conflict(f"{damaged}; {advice}")
+        if (content.ring, content.worker) != (self._ring, self._worker):
+            raise Conflict(
+                f"the directory {self._path} belongs to the worker {content.worker!r} of the ring "
+                f"{content.ring!r}; use those names, or another directory"
+            )
+        self.instance = content.instance
+        self.memory = content.memory
+        self.marks = expand(content.marks)
+
+    def remember(self, state: RingState) -> None:
+        """Note a state of the ring.  A newer revision alone is written only with the next mark."""
+        previous = self.memory
+        self.memory = Memory.of(state)
+        self.marks = self.marks or [Mark()] * self.memory.size
+        is_same = previous is not None and previous.leads_to(state)
+        if not (is_same and previous and previous.members == self.memory.members):
+            self._changes += 1
+
+    async def mark(self, marks: Mapping[int, Mark]) -> None:
+        """Change the marks of some vnodes, and return once all marks are durable."""
+        for number, mark in marks.items():
+            if self.marks[number] != mark:
+                self.marks[number] = mark
+                self._changes += 1
+        await self.sync()
+
+    async def sync(self) -> None:
+        """Return once all changes so far are durable.  Concurrent callers share one write."""
+        wanted = self._changes
+        await self._written.until(lambda: not self._is_writing or self._synced >= wanted)
+        if self._synced < wanted:
+            try:
+                await self._write()
+            except OSError as error:
+                raise StepFailed(
+                    f"the directory {self._path} cannot be written: {error}"
+                ) from error
+
+    async def _write(self) -> None:
+        changes = self._changes
+        self._is_writing = True
+        try:
+            if self._path is not None:
+                if self._file is None:
+                    raise OSError("the worker has exited")
+                marks = compress(self.marks)
+                content = _Content(
+                    FORMAT, self._ring, self._worker, self.instance, self.memory, marks
+                )
+                await self._runtime.to_thread(
+                    partial(self._file.write, msgspec.json.encode(content))
+                )
+            self._synced = changes
+        finally:
+            self._is_writing = False
+            self._written.notify()

@@ -1,0 +1,32 @@
+"""The errors of named rings."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from uring.errors import Conflict
+
+if TYPE_CHECKING:
+    from uring.client.partitions.owner_lookup import Owner
+
+
+class NotOwner(Conflict):
+    """Another worker owns the vnode, so send the request there.
+
+    :ivar owner: The :class:`Owner` of the vnode.  It is never None.
+    """
+
+    def __init__(self, owner: Owner) -> None:
+        super().__init__(f"vnode {owner.number} belongs to the worker {owner.name!r}")
+        self.owner = owner
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.owner,)
+
+
+class StepFailed(Exception):
+    """A step of a worker has failed, and will be retried.  The message says why."""
+
+
+class SessionEnded(Exception):
+    """The lease under which a task began has ended, so the task must not continue."""

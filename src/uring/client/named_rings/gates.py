@@ -1,0 +1,115 @@
+"""Counts the open ``serving`` blocks of each vnode, and keeps new ones out while it moves.
+
+Blocks enter and exit in any thread, without a lock.  A block registers itself before it checks the
+gate, and the event loop closes the gate before it checks for blocks, so at least one of them sees
+the other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from uring.client.context_managers import InLoop
+from uring.client.lease_renewal import HeldLease
+
+
+class Tenure:
+    """A period in which this worker may serve one vnode."""
+
+    __slots__ = ("is_revoked", "lease")
+
+    def __init__(self, lease: HeldLease) -> None:
+        self.lease = lease
+        self.is_revoked = False
+
+
+class Gates:
+    """Each vnode's gate is open, draining or closed.
+
+    A draining gate waits for its blocks to end.  It admits only urgent blocks, for which waiting
+    would mean a deadlock or a failed request.
+    """
+
+    def __init__(self, in_loop: InLoop, on_idle: Callable[[int], None]) -> None:
+        self._in_loop = in_loop
+        self._on_idle = on_idle
+        self._open: dict[int, Tenure] = {}
+        self._draining: dict[int, Tenure] = {}
+        self._blocks: dict[int, set[object]] = {}
+
+    # -- in any thread -----------------------------------------------------------------------------
+
+    def admitting(self, vnode: int, is_urgent: bool) -> Tenure | None:
+        """Return the tenure under which a block could enter now."""
+        tenure = self._open.get(vnode)
+        if tenure is None and is_urgent:
+            tenure = self._draining.get(vnode)
+        return tenure if tenure is not None and tenure.lease.seconds_left else None
+
+    def enter(self, vnode: int, block: object, is_urgent: bool) -> Tenure | None:
+        tenure = self.admitting(vnode, is_urgent)
+        if tenure is None:
+            return None
+        self._blocks[vnode].add(block)
+        if self._open.get(vnode) is tenure or self._draining.get(vnode) is tenure:
+            return tenure
+        self.exit(vnode, block)
+        return None
+
+    def exit(self, vnode: int, block: object) -> None:
+        blocks = self._blocks[vnode]
+        blocks.discard(block)
+        if vnode not in self._open and not blocks:
+            self._in_loop(partial(self._on_idle, vnode))
+
+    def served(self) -> frozenset[int]:
+        tenures = self._draining | self._open
+        return frozenset(vnode for vnode, tenure in tenures.items() if tenure.lease.seconds_left)
+
+    # -- in the event loop -------------------------------------------------------------------------
+
+    def is_open(self, vnode: int) -> bool:
+        return vnode in self._open
+
+    def is_idle(self, vnode: int) -> bool:
+        """Return whether no block is open, not even one whose tenure has ended."""
+        return not self._blocks.get(vnode)
+
+    @property
+    def are_idle(self) -> bool:
+        return not any(self._blocks.values())
+
+    def open(self, vnode: int, lease: HeldLease) -> None:
+        self._blocks.setdefault(vnode, set())
+        self._open.setdefault(vnode, Tenure(lease))
+
+    def drain(self, vnode: int) -> None:
+        if vnode in self._open:
+            self._draining[vnode] = self._open[vnode]
+            del self._open[vnode]
+
+    def reopen(self, vnode: int) -> None:
+        """Stop draining, unless the gate has closed."""
+        if vnode in self._draining:
+            self._open[vnode] = self._draining[vnode]
+            del self._draining[vnode]
+
+    def close_if_drained(self, vnode: int) -> bool:
+        if vnode not in self._draining or not self.is_idle(vnode):
+            return False
+        tenure = self._draining.pop(vnode)
+        if self.is_idle(vnode):
+            return True
+        self._draining[vnode] = tenure  # another thread has just entered
+        return False
+
+    def revoke(self, vnode: int) -> None:
+        """Close a gate immediately.  Its open blocks will fail."""
+        tenure = self._open.pop(vnode, None) or self._draining.pop(vnode, None)
+        if tenure is not None:
+            tenure.is_revoked = True
+
+    def revoke_all(self) -> None:
+        for vnode in [*self._open, *self._draining]:
+            self.revoke(vnode)

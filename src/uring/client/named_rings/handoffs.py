@@ -1,0 +1,151 @@
+"""Decides which vnodes a worker sends next, and how many at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from uring.client.named_rings.channel import BATCH_MAX
+from uring.client.named_rings.errors import StepFailed
+from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.retries import Retries
+from uring.client.named_rings.sender import Transfer
+from uring.client.named_rings.session import Session
+
+CLOSED_SECONDS = 0.1
+"""Batches grow while sending one takes less than this, because its vnodes are closed meanwhile."""
+STALL_SECONDS = 8.0
+DRAIN_SECONDS = 1.0
+"""How long the first attempt for a single vnode waits for progress, and for open blocks."""
+BATCH_STALL_SECONDS = 2.0
+BATCH_DRAIN_SECONDS = 0.1
+"""A batch gives up sooner, so that one vnode does not keep the others closed."""
+
+
+class Handoffs:
+    """Sends vnodes in batches, which share their syncs, reads and commits.
+
+    After a failure, a vnode is sent alone, and only when no other one is ready.
+    """
+
+    def __init__(self, resources: Resources) -> None:
+        self._resources = resources
+        self._retries = Retries(resources.runtime, resources.problems("has a stuck handoff"))
+        self._outgoing: dict[int, None] = {}
+        self._transfers: dict[Transfer, str] = {}
+        """The target of each running transfer."""
+        self._batch_size = 1
+        self._attempts = 0
+
+    def consider(self, number: int, is_outgoing: bool) -> None:
+        if is_outgoing:
+            self._outgoing[number] = None
+        else:
+            self._outgoing.pop(number, None)
+            self._retries.forget(number)
+            if not self._outgoing:
+                self._retries.clear()
+
+    def next_retry(self, after: float) -> float:
+        return self._retries.next_retry(after)
+
+    def clear(self) -> None:
+        self._outgoing.clear()
+        self._retries.clear()
+
+    def start(self, session: Session) -> None:
+        """Start as many transfers as ``parallel`` allows."""
+        resources = self._resources
+        while len(self._transfers) < resources.options.parallel:
+            target, batch = self._next_batch(session)
+            if not batch:
+                return
+            transfer = Transfer(resources, session, target, batch)
+            self._transfers[transfer] = target
+            resources.start(batch, partial(self._run, transfer, target, batch))
+
+    def _next_batch(self, session: Session) -> tuple[str, list[int]]:
+        resources = self._resources
+        state = session.state
+        ready = {
+            slot: name
+            for slot, name in state.names.items()
+            if slot != session.slot and name in state.processes and self._is_reachable(name)
+        }
+        chosen = ""
+        batch: list[int] = []
+        retry: tuple[str, list[int]] = "", []
+        for number in self._outgoing if ready else ():
+            target = ready.get(state.vnodes[number].target)
+            if target is None or not (
+                resources.is_free(number) and resources.gates.is_open(number)
+            ):
+                continue
+            if self._retries.has_failed(number) or self._retries.has_failed(target):
+                if not retry[1] and self._retries.is_due(number):
+                    retry = target, [number]
+            elif chosen in ("", target):
+                chosen = target
+                batch.append(number)
+                if len(batch) == self._batch_size:
+                    break
+        return (chosen, batch) if batch else retry
+
+    def _is_reachable(self, target: str) -> bool:
+        """After a failed connection, allow only one attempt at a time."""
+        if not self._retries.has_failed(target):
+            return True
+        return self._retries.is_due(target) and target not in self._transfers.values()
+
+    async def _run(self, transfer: Transfer, target: str, batch: Sequence[int]) -> None:
+        resources = self._resources
+        resources.on_new_state.append(transfer.abort_if_pointless)
+        try:
+            transfer.abort_if_pointless()
+            await transfer.connect()
+            self._retries.forget(target)
+            await self._hand_over(transfer, target, batch)
+        except StepFailed as error:
+            self._retries.fail(target, f"no vnode can be sent to {target!r}: {error}")
+        finally:
+            resources.on_new_state.remove(transfer.abort_if_pointless)
+            del self._transfers[transfer]
+            transfer.close()
+
+    async def _hand_over(self, transfer: Transfer, target: str, batch: Sequence[int]) -> None:
+        seconds = self._resources.runtime.seconds
+        patience = BATCH_STALL_SECONDS
+        drain_seconds = BATCH_DRAIN_SECONDS
+        if len(batch) == 1:
+            patience = self._retries.patience(batch[0], STALL_SECONDS)
+            drain_seconds = self._retries.patience(batch[0], DRAIN_SECONDS)
+
+        def fail(number: int, reason: str) -> None:
+            # In a batch, most vnodes fail only because of one, which its own attempt will report.
+            text = f"vnode {number} cannot be sent to {target!r}: {reason}"
+            self._retries.fail(number, text, is_certain=seconds() - began >= STALL_SECONDS)
+            if number in self._outgoing:  # let the other retries go first
+                self._outgoing[number] = self._outgoing.pop(number)
+
+        self._attempts += 1
+        began = seconds()
+        failed = transfer.failed
+        try:
+            sent = await transfer.send(self._attempts, patience, drain_seconds)
+            sent_at = seconds()
+            if sent:
+                await transfer.commit(sent, partial(fail, sent[0]))
+                self._resize(len(batch), sent_at - began, seconds() - sent_at)
+        except StepFailed as error:
+            failed = dict.fromkeys(batch, str(error))
+            self._batch_size = 1
+        for number, reason in failed.items():
+            fail(number, reason)
+
+    def _resize(self, size: int, send_seconds: float, commit_seconds: float) -> None:
+        # With slow disks, even empty vnodes take long, and only larger batches help.
+        wanted_seconds = max(CLOSED_SECONDS, 3 * commit_seconds)
+        if send_seconds > 2 * wanted_seconds:
+            self._batch_size = max(1, min(self._batch_size, size // 2))
+        elif send_seconds < wanted_seconds:
+            self._batch_size = min(max(self._batch_size, 2 * size), BATCH_MAX)

@@ -1,0 +1,274 @@
+"""The receiving end of transfers: the handoff port, and each connection to it."""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from uring.client.named_rings import rules
+from uring.client.named_rings.channel import (
+    BATCH_MAX,
+    HANDSHAKE_SECONDS,
+    NONCE_BYTES,
+    PEER_BYTES,
+    Accepted,
+    Challenge,
+    Channel,
+    End,
+    Hello,
+    Loaded,
+    Offer,
+    Piece,
+    Received,
+    Refusal,
+    Welcome,
+    frame_size,
+    proof,
+)
+from uring.client.named_rings.errors import SessionEnded, StepFailed
+from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.session import Session
+from uring.client.problems import LOG_SECONDS
+from uring.core.recipes.rings import Mark, Parties
+from uring.errors import UringError
+from uring.utils.runtime.base import Task
+from uring.utils.runtime.network import Acceptor, Listener
+
+if TYPE_CHECKING:
+    import ssl
+
+    from uring.utils.inputs.certificate_renewal import Renewable
+
+STRANGERS_MAX = 128
+"""How many connections may be in their handshake.  A further one replaces the oldest."""
+BUSY_SECONDS = 1.0
+"""How long a transfer waits for the other tasks of its vnodes, and for this worker to join."""
+
+
+class HandoffPort:
+    def __init__(self, resources: Resources) -> None:
+        self._resources = resources
+        self._listener: Listener | None = None
+        self._contexts: Renewable[ssl.SSLContext] | None = None
+        self._strangers: dict[Channel, None] = {}
+        self._attempts: dict[int, tuple[int, int]] = {}
+        """For each vnode, the sender's lease and the number of its newest attempt."""
+        self._logged_at = -LOG_SECONDS
+
+    async def open(self) -> str:
+        """Start listening, and return the address to advertise."""
+        options = self._resources.options
+        if options.certificate is not None:
+            from uring.utils.runtime.tls_contexts import server_context
+
+            self._contexts = server_context(*options.certificate)
+        host, port = options.listen
+        try:
+            self._listener = await self._resources.network.listen(host, port, self._accept)
+        except OSError as error:
+            text = f"cannot listen on {host}:{port} ({error.strerror or error}); change listen="
+            raise OSError(error.errno, text) from error
+        return options.address(self._listener.port)
+
+    def close(self) -> None:
+        if self._listener is not None:
+            self._listener.close()
+        for channel in list(self._strangers):
+            channel.abort()
+
+    def _accept(self) -> Acceptor:
+        runtime = self._resources.runtime
+        if len(self._strangers) >= STRANGERS_MAX:
+            oldest = next(iter(self._strangers))
+            del self._strangers[oldest]
+            oldest.abort("too many connections are open")
+        channel = Channel(runtime)
+        self._strangers[channel] = None
+        runtime.spawn(self._serve(channel))
+        if self._contexts is None:
+            return channel
+        from uring.utils.runtime.tls_stream import TlsAcceptor
+
+        return TlsAcceptor(self._contexts.current(), channel)
+
+    async def _serve(self, channel: Channel) -> None:
+        try:
+            session, parties = await self._shake_hands(channel)
+            del self._strangers[channel]
+            await Arrival(self._resources, session, parties, channel, self._attempts).run()
+        except (StepFailed, SessionEnded, UringError) as error:
+            reason = str(error) or "it has lost its lease"
+            if channel in self._strangers:
+                self._log_stranger(reason)
+            channel.send(Refusal(reason))
+            # Let the sender close the connection, or a reset could overtake the reason.
+            channel.patience = BUSY_SECONDS
+            with suppress(StepFailed):
+                await channel.until(lambda: False, str)
+        finally:
+            self._strangers.pop(channel, None)
+            channel.abort()
+
+    async def _shake_hands(self, channel: Channel) -> tuple[Session, Parties]:
+        resources = self._resources
+        nonce = resources.runtime.random_bytes(NONCE_BYTES)
+        await channel.until_connected()
+        channel.send(Challenge(nonce))
+        hello = await channel.receive(Hello)
+        parties = hello.parties
+        if (hello.ring, parties.receiver) != (resources.ring, resources.name):
+            raise StepFailed("its address leads to another worker; check advertise=")
+        # The sender may have learnt of this worker's join before the worker itself has.
+        await resources.changed.until(lambda: resources.session is not None, HANDSHAKE_SECONDS / 2)
+        session = resources.session
+        if session is None or session.lease.id != parties.receiver_lease:
+            raise SessionEnded
+        prove = partial(proof, session.secret)
+        expected = prove("sender", resources.ring, parties, nonce, hello.nonce)
+        if not hmac.compare_digest(hello.proof, expected):
+            raise StepFailed("the sender does not know the ring's secret")
+        channel.limit = PEER_BYTES
+        channel.send(Welcome(prove("receiver", resources.ring, parties, nonce, hello.nonce)))
+        return session, parties
+
+    def _log_stranger(self, reason: str) -> None:
+        runtime = self._resources.runtime
+        if runtime.seconds() >= self._logged_at + LOG_SECONDS:
+            self._logged_at = runtime.seconds()
+            text = "{subject} has refused a connection to its handoff port: {reason}"
+            runtime.log.warn(text, subject=self._resources.subject, reason=reason)
+
+
+class Arrival:
+    """One incoming transfer, from a sender that has proved who it is."""
+
+    def __init__(
+        self,
+        resources: Resources,
+        session: Session,
+        parties: Parties,
+        channel: Channel,
+        attempts: dict[int, tuple[int, int]],
+    ) -> None:
+        self._resources = resources
+        self._session = session
+        self._parties = parties
+        self._channel = channel
+        self._attempts = attempts
+        self._generations: dict[int, int] = {}
+        """The vnodes that are being received."""
+        self._failed: dict[int, str] = {}
+
+    async def run(self) -> None:
+        resources = self._resources
+        offer = await self._channel.receive(Offer)
+        numbers = list(offer.generations)
+        size = len(resources.directory.marks)
+        if len(numbers) > BATCH_MAX or not all(0 <= number < size for number in numbers):
+            raise StepFailed("the offer has too many vnodes, or unknown ones")
+        self._channel.patience = 2 * offer.patience
+        await resources.changed.until(lambda: all(map(self._is_idle, numbers)), BUSY_SECONDS)
+        self._session.check()
+        claimed = [number for number in numbers if self._is_idle(number)]
+        for number in set(numbers).difference(claimed):
+            self._failed[number] = self._why_busy(number)
+        resources.claim(claimed)
+        resources.on_new_state.append(self._abort_if_pointless)
+        try:
+            await self._receive(offer, claimed)
+        finally:
+            resources.on_new_state.remove(self._abort_if_pointless)
+            resources.release(claimed)
+
+    def _is_idle(self, number: int) -> bool:
+        gates = self._resources.gates
+        return (
+            self._resources.is_free(number) and gates.is_idle(number) and not gates.is_open(number)
+        )
+
+    def _why_busy(self, number: int) -> str:
+        method = self._resources.storage.busy.get(number)
+        return "the vnode is still in use" if method is None else f"{method} has not returned"
+
+    def _abort_if_pointless(self) -> None:
+        state = self._session.state
+        may_commit = all(self._parties.may_commit(state, *it) for it in self._generations.items())
+        if not (self._session.is_active and may_commit):
+            self._channel.abort()
+
+    async def _receive(self, offer: Offer, claimed: Sequence[int]) -> None:
+        resources = self._resources
+        channel = self._channel
+        state = await self._session.read()
+        if not self._parties.are_alive(state):
+            raise StepFailed("the sender has lost its lease")
+        for number in claimed:
+            if reason := self._refusal(offer, number):
+                self._failed[number] = reason
+            else:
+                self._generations[number] = offer.generations[number]
+                self._attempts[number] = self._parties.sender_lease, offer.attempt
+        resources.arriving.update(self._generations)
+        sender = state.members[self._parties.sender].instance
+        await resources.directory.mark(
+            {
+                it: Mark("arriving", generation, sender)
+                for it, generation in self._generations.items()
+            }
+        )
+        for number in self._generations:
+            await self._call(number, partial(resources.storage.drop, number))
+        channel.send(Accepted(self._failed))
+        end = await self._load_pieces()
+        complete = self._intact(end.complete)
+        resources.received.update(dict.fromkeys(complete, self._parties))
+        await resources.directory.mark(
+            {it: Mark("received", generation, sender) for it, generation in complete.items()}
+        )
+        channel.send(Received(self._failed))
+        resources.arriving.difference_update(self._generations.keys() - complete.keys())
+        resources.notify()
+        # Requests for these vnodes wait here until the sender has committed, or has given up.
+        with suppress(StepFailed):
+            await channel.next_frame()
+
+    def _refusal(self, offer: Offer, number: int) -> str:
+        state = self._session.state
+        vnode = state.vnodes[number]
+        lease, attempt = self._attempts.get(number, (0, 0))
+        if not state.is_owner(self._parties.sender, number, offer.generations[number]):
+            return "the vnode has another owner"
+        if vnode.target != self._session.slot:
+            return "the vnode has another target"
+        # The copy from a newer attempt may be about to be committed, and must not be overwritten.
+        if lease == self._parties.sender_lease and offer.attempt <= attempt:
+            return "a newer attempt has arrived"
+        if state.record.hold and rules.is_rival(vnode, self._resources.directory.marks[number]):
+            return "a rival copy of the vnode is in the way"
+        return ""
+
+    async def _load_pieces(self) -> End:
+        channel = self._channel
+        while isinstance(frame := await channel.next_frame(), Piece):
+            if self._intact([frame.vnode]):
+                await self._call(frame.vnode, partial(self._resources.storage.load, *frame))
+            channel.send(Loaded(frame_size(frame.data)))
+        if not isinstance(frame, End):
+            raise StepFailed(f"the sender has sent {type(frame).__name__} instead of a piece")
+        return frame
+
+    def _intact(self, numbers: Sequence[int]) -> Mapping[int, int]:
+        """Return the generations of those vnodes that were accepted, and have not failed."""
+        accepted = (number for number in numbers if number in self._generations)
+        return {it: self._generations[it] for it in accepted if it not in self._failed}
+
+    async def _call(self, number: int, start: Callable[[Callable[[], None]], Task[None]]) -> None:
+        if self._channel.error:
+            raise StepFailed(self._channel.error)
+        calling = start(self._channel.note_progress)
+        await self._channel.until(lambda: calling.is_done, lambda: "the storage")
+        if calling.error is not None:
+            self._failed[number] = str(calling.error)

@@ -1,0 +1,261 @@
+"""A named ring: its creation, its owners, and the actions of operators."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from datetime import timedelta
+from os import PathLike
+from typing import TYPE_CHECKING
+
+from attrs import define, field
+
+from uring.client.argument_checks import (
+    TTL_SECONDS,
+    check_flag,
+    check_number,
+    check_text,
+    check_timeout,
+)
+from uring.client.errors import RETRY_SECONDS, InvalidValue
+from uring.client.named_rings.calls import RingCalls
+from uring.client.named_rings.follower import OwnerTable, RingFollower
+from uring.client.named_rings.options import check_options, check_worker_name
+from uring.client.named_rings.storage import VnodeStorage, check_storage
+from uring.client.named_rings.worker import RingWorker, vnode_of
+from uring.client.partitions.owner_lookup import Owner
+from uring.core.recipes.partitions import partition_number
+from uring.core.recipes.rings import SIZE_MAX, RingState, name_problem
+from uring.errors import NotFound
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+RETURN_SECONDS = 12.0
+"""How long a recovery waits for absent workers.  A client takes up to eight seconds to switch to
+a new cluster."""
+
+
+def _check_name(name: str) -> str:
+    if problem := name_problem(check_text("the name of a ring", name)):
+        raise InvalidValue(problem)
+    return name
+
+
+@define(eq=False)
+class Ring:
+    """A ring of vnodes whose workers store their own data; see :meth:`uring.client.Client.ring`.
+
+    Call :meth:`create` once.  Each worker then calls :meth:`join`, and any process can look up a
+    key's :meth:`owner`.
+    """
+
+    _can_fork = True
+
+    _context: Context
+    name: str = field(converter=_check_name)
+    """The name of the ring."""
+    _size: int = field(default=0, init=False)
+    _followed: RingFollower | None = field(default=None, init=False)
+
+    @property
+    def _follower(self) -> RingFollower:
+        self._followed = RingFollower.of(self._context, self.name)
+        return self._followed
+
+    @property
+    def _calls(self) -> RingCalls:
+        return RingCalls(self._context, self.name)
+
+    async def create(self, size: int, hold: bool = True) -> None:
+        """Create the ring with ``size`` vnodes, unless it exists.
+
+        Raises Conflict if the ring exists with another ``size`` or ``hold``.
+
+        :param size: The number of vnodes, at most 16,384.  It can never change.
+        :param hold: If True, a dead worker keeps its vnodes until it returns or is abandoned.  If
+            False, other workers take them over without their data, which suits a cache.
+        """
+        size = check_number("size", size, 1, SIZE_MAX)
+        await self._calls.change("CreateRing", size=size, hold=check_flag("hold", hold))
+        self._size = size
+
+    # -- owners ------------------------------------------------------------------------------------
+
+    @property
+    def size(self) -> int:
+        """The number of vnodes.
+
+        The blocking client fetches the number on first use.  In asyncio and Twisted, you must first
+        create or join the ring, or call :meth:`read_size` or :meth:`owner`; otherwise this property
+        raises RuntimeError.
+        """
+        if self._followed is not None and (owners := self._followed.owners) is not None:
+            self._size = owners.size
+        if not self._size:
+            raise RuntimeError(
+                "the size of the ring is known after `await read_size()`, create() or owner(), "
+                "and within `async with ring.join(...)`"
+            )
+        return self._size
+
+    async def read_size(self) -> int:
+        """Fetch and return the number of vnodes.  Raises NotFound if the ring does not exist."""
+        self._size = len((await self._follower.read()).vnodes)
+        return self._size
+
+    def _loading(self) -> Awaitable[object] | None:
+        """Return an awaitable that the blocking client needs before reading ``size``, or None."""
+        return None if self._size else self.read_size()
+
+    def number(self, key: str) -> int:
+        """Return the number of the vnode that ``key`` belongs to.  See also :attr:`size`."""
+        return partition_number(check_text("key", key), self.size)
+
+    async def owner(self, key: str | None = None, *, vnode: int | None = None) -> Owner | None:
+        """Return the :class:`Owner` of a key or a vnode, or None if no running worker owns it.
+
+        Only the first call sends a request.  After that, a watch keeps the result up to date.
+        Raises NotFound if the ring does not exist.
+        """
+        owners = self._watched_owners()
+        if owners is None:
+            owners = OwnerTable(await self._follower.read())
+        return owners[vnode_of(key, vnode, owners.size)]
+
+    def _owner_here(self, key: str | None, *, vnode: int | None) -> Owner | None:
+        owners = self._watched_owners()
+        if owners is None:
+            from uring.utils.runtime.threaded import run
+
+            return run(self.owner(key, vnode=vnode))
+        return owners[vnode_of(key, vnode, owners.size)]
+
+    def _watched_owners(self) -> OwnerTable | None:
+        follower = self._followed
+        if follower is None or self._context.runtime.has_ended(follower.loop):
+            return None
+        return follower.owners
+
+    # -- workers -----------------------------------------------------------------------------------
+
+    def join(
+        self,
+        storage: VnodeStorage,
+        *,
+        worker: str,
+        directory: str | PathLike[str] | None,
+        listen: str = "127.0.0.1:0",
+        advertise: str | None = None,
+        value: str = "",
+        ttl: float | timedelta = TTL_SECONDS,
+        weight: int = 1,
+        parallel: int = 2,
+        cert: str | PathLike[str] | None = None,
+        key: str | PathLike[str] | None = None,
+        plaintext: bool = False,
+    ) -> RingWorker:
+        """Return a :class:`RingWorker`, which joins the ring when you enter it by ``async with``.
+
+        After a crash, entering waits until the previous process's lease has expired.  It raises
+        Conflict if that process is still running, or if ``directory`` is in use or is not this
+        worker's.  Raises ValueError or TypeError for an invalid argument.
+
+        :param storage: Your data, as a :class:`VnodeStorage`.
+        :param worker: This worker's name, which must stay the same across restarts.
+        :param directory: Where uring records which vnodes this worker has.  It must be on the
+            data's volume.  For data in memory, use a new directory at each start, or None if the
+            ring has ``hold=False``.
+        :param listen: The ``host:port`` on which other workers send vnodes.  The port can be 0.
+        :param advertise: The ``host:port`` at which other workers reach this one, if it differs
+            from ``listen``.  It is required if ``listen`` is a wildcard, such as ``0.0.0.0``.
+        :param value: Any string, such as your server's URL, which others see in :class:`Owner`.
+        :param ttl: If this worker is cut off, it stops serving within this many seconds.
+        :param weight: The size of this worker's share, relative to other workers.
+        :param parallel: How many transfers this worker sends at a time.
+        :param cert: The file of a certificate for the advertised host, with which this worker
+            receives vnodes by TLS.  Senders verify it with their client's ``ca``.
+        :param key: The file of the certificate's private key, unless ``cert`` contains it.
+        :param plaintext: Pass True to receive vnodes without TLS, although the cluster uses it.
+        """
+        check_storage(self._context.runtime, storage)
+        options = check_options(
+            self._context.configuration,
+            worker=worker,
+            directory=directory,
+            listen=listen,
+            advertise=advertise,
+            value=value,
+            ttl=ttl,
+            weight=weight,
+            parallel=parallel,
+            cert=cert,
+            key=key,
+            plaintext=plaintext,
+        )
+        return RingWorker(self._context, self.name, options, storage, self._joined)
+
+    def _joined(self, follower: RingFollower, size: int) -> None:
+        self._followed = follower
+        self._size = size
+
+    # -- operations --------------------------------------------------------------------------------
+
+    async def wait(self, timeout: float | timedelta | None = None) -> bool:
+        """Wait until no vnode has to move, and all are served.
+
+        Returns False if ``timeout`` seconds pass first.
+        """
+        seconds = check_timeout("timeout", timeout)
+        follower = self._follower
+        await follower.read()
+        return await follower.changed.until(
+            lambda: follower.state is not None and follower.state.is_settled, seconds
+        )
+
+    async def abandon(self, worker: str) -> int:
+        """Remove a dead worker, and give its vnodes to others **without their data**.
+
+        Returns the number of those vnodes.  The worker's directory can never join again.  Raises
+        Conflict if the worker's lease is still valid, and NotFound if there is no such worker.
+        """
+        return await self._calls.abandon(check_worker_name(worker))
+
+    async def recover(self, force: bool = False) -> bool:
+        """Resume the vnodes that were suspended when the cluster was restored or replaced.
+
+        Waits for the previous cluster's leases to end, and for the workers to report their data.
+        Returns whether all vnodes are served.  If not, start or abandon the missing workers, and
+        call it again.
+
+        :param force: Also resume the vnodes whose newest copy is uncertain or lost.  This can give
+            up acknowledged writes.
+        """
+        force = check_flag("force", force)
+        seconds = self._context.runtime.seconds
+        deadline = seconds() + RETURN_SECONDS
+        follower = self._follower
+        while True:
+            state = await self._read_by(deadline)
+            is_ready = not (state.is_waiting or (state.suspended and state.unreported))
+            if state.is_waiting:
+                deadline = max(deadline, seconds() + RETURN_SECONDS / 4)
+            # The request also starts the wait in a restored ring that no worker has rejoined.
+            if not state.is_served and (is_ready or not state.processes):
+                await self._calls.change("RecoverRing", force=force)
+                if await follower.read() is not state:
+                    continue
+            is_final = is_ready and state.members and not state.absent
+            if state.is_served or is_final or seconds() >= deadline:
+                return state.is_served
+            await follower.until_changed(state, min(1.0, deadline - seconds()))
+
+    async def _read_by(self, deadline: float) -> RingState:
+        """Read the ring.  In an empty cluster, wait for a returning worker to create it."""
+        runtime = self._context.runtime
+        while True:
+            try:
+                return await self._follower.read()
+            except NotFound:
+                if runtime.seconds() >= deadline:
+                    raise
+            await runtime.sleep(RETRY_SECONDS)

@@ -1,0 +1,154 @@
+"""Calls the program's storage, and tracks the calls that have not returned."""
+
+from __future__ import annotations
+
+import inspect
+import math
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from typing import Any, Protocol, TypeAlias
+
+from uring.client.errors import InvalidType
+from uring.client.named_rings.errors import StepFailed
+from uring.utils.runtime.base import Runtime, Task
+from uring.utils.runtime.thread_pool import ReusedThreads
+
+PIECE_BYTES_MAX = 16 << 20
+LOG_SECONDS = 60.0
+"""The minimum interval between two tracebacks of a storage that keeps failing."""
+REASON_LENGTH = 300
+
+Emit: TypeAlias = Callable[[bytes], Awaitable[None]]
+
+
+class VnodeStorage(Protocol):
+    """The three methods through which uring moves your data.
+
+    In asyncio and Twisted, define them with ``async def``.  In blocking code, they run in uring's
+    threads.  Calls for different vnodes can overlap, but a call never overlaps another call or a
+    ``serving`` block of the same vnode.  uring never interrupts a call, and retries if one raises.
+    """
+
+    def dump(self, vnode: int, /) -> Any:
+        """Yield all data of ``vnode`` as pieces of bytes, each of at most 16 MiB."""
+
+    def load(self, vnode: int, piece: bytes, /) -> Any:
+        """Add a piece, exactly as :meth:`dump` has yielded it.  Return once it is durable."""
+
+    def drop(self, vnode: int, /) -> Any:
+        """Delete all data of ``vnode``, if there is any.  Return once that is durable."""
+
+
+def check_storage(runtime: Runtime, storage: object) -> None:
+    """Raise InvalidType unless this kind of client can call the methods of ``storage``."""
+    if isinstance(storage, type):
+        raise InvalidType(f"pass an instance of the storage, as in {storage.__name__}()")
+    for name in ("dump", "load", "drop"):
+        method = getattr(storage, name, None)
+        title = f"{type(storage).__name__}.{name}"
+        if not callable(method):
+            raise InvalidType(
+                f"a storage needs the methods dump, load and drop; {title} is missing"
+            )
+        is_generator = inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method)
+        is_async = inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method)
+        if runtime.has_blocking_work and is_async:
+            raise InvalidType(f"{title} must not be `async def` with uring.client.sync")
+        if name != "dump" and is_generator:
+            raise InvalidType(f"{title} must not yield")
+        if not runtime.has_blocking_work and inspect.isgeneratorfunction(method):
+            raise InvalidType(f"{title} must be `async def`; or use uring.client.sync")
+
+
+class Storage:
+    """Runs each call as a task, whose error is a StepFailed.
+
+    A call is never cancelled, because it might continue in a thread of its own.  Whoever waits for
+    it can give up, but the vnode stays in :attr:`busy` until the call has returned.
+    """
+
+    def __init__(
+        self, runtime: Runtime, storage: VnodeStorage, on_return: Callable[[int], None]
+    ) -> None:
+        self.busy: dict[int, str] = {}
+        """The name of the running method, for each vnode that has one."""
+        self._runtime = runtime
+        self._storage = storage
+        self._on_return = on_return
+        self._threads = ReusedThreads(lambda run: runtime.start_thread(run, lambda *ended: None))
+        self._logged_at = -math.inf
+
+    def dump(self, vnode: int, emit: Emit, on_end: Callable[[], None]) -> Task[None]:
+        """Pass each piece to ``emit``, which ends the dump by raising StepFailed."""
+        method = self._dump_blocking if self._runtime.has_blocking_work else self._dump
+        return self._start("dump", vnode, partial(method, vnode, emit), on_end)
+
+    def load(self, vnode: int, piece: bytes, on_end: Callable[[], None]) -> Task[None]:
+        return self._start("load", vnode, partial(self._storage.load, vnode, piece), on_end)
+
+    def drop(self, vnode: int, on_end: Callable[[], None]) -> Task[None]:
+        return self._start("drop", vnode, partial(self._storage.drop, vnode), on_end)
+
+    def _start(
+        self, name: str, vnode: int, call: Callable[[], Any], on_end: Callable[[], None]
+    ) -> Task[None]:
+        def ended() -> None:
+            del self.busy[vnode]
+            self._on_return(vnode)
+            on_end()
+
+        self.busy[vnode] = name
+        return self._runtime.start(self._call(name, vnode, call), ended)
+
+    async def _call(self, name: str, vnode: int, call: Callable[[], Any]) -> None:
+        runtime = self._runtime
+        try:
+            if runtime.has_blocking_work:
+                await runtime.to_thread(call, self._threads.run)
+            elif inspect.isawaitable(running := call()):
+                await running
+        except (StepFailed, GeneratorExit):
+            raise
+        except BaseException as error:
+            if runtime.is_cancelling():
+                raise
+            if runtime.seconds() >= self._logged_at + LOG_SECONDS:
+                self._logged_at = runtime.seconds()
+                text = "the storage's {name} of vnode {vnode} has failed"
+                runtime.log.failure(text, name=name, vnode=vnode)
+            raise StepFailed(f"{name} has raised {error!r}"[:REASON_LENGTH]) from error
+
+    async def _dump(self, vnode: int, emit: Emit) -> None:
+        pieces = self._storage.dump(vnode)
+        if not hasattr(pieces, "__aiter__"):
+            getattr(pieces, "close", lambda: None)()
+            raise StepFailed("dump must be an `async def` function that yields its pieces")
+        try:
+            async for piece in pieces:
+                await emit(_checked(piece))
+        finally:
+            if hasattr(pieces, "aclose"):
+                await pieces.aclose()
+
+    def _dump_blocking(self, vnode: int, emit: Emit) -> None:
+        """Run the whole generator in one thread, as a database cursor requires."""
+        from uring.utils.runtime.threaded import run
+
+        pieces: Iterable[object] = self._storage.dump(vnode)
+        try:
+            for piece in pieces:
+                run(emit(_checked(piece)))
+        finally:
+            getattr(pieces, "close", lambda: None)()
+
+
+def _checked(piece: object) -> bytes:
+    if not isinstance(piece, bytes | bytearray | memoryview):
+        raise StepFailed(f"dump must yield bytes, not {type(piece).__name__}")
+    data = bytes(piece)
+    if len(data) > PIECE_BYTES_MAX:
+        raise StepFailed(
+            f"dump has yielded a piece of {len(data)} bytes, which is too large; split the data "
+            f"into pieces of at most {PIECE_BYTES_MAX >> 20} MiB"
+        )
+    return data

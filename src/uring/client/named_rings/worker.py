@@ -1,0 +1,240 @@
+"""A worker of a named ring."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Self
+
+from attrs import define, field
+
+from uring.client.argument_checks import check_number, check_seconds, check_text, check_timeout
+from uring.client.context_managers import InLoop, end_block
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.named_rings.follower import RingFollower
+from uring.client.named_rings.membership import Membership
+from uring.client.named_rings.options import JoinOptions
+from uring.client.named_rings.receiver import HandoffPort
+from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.serving import Admission, AsyncBlock, BlockingBlock
+from uring.client.named_rings.session import Session
+from uring.client.named_rings.storage import VnodeStorage
+from uring.core.recipes.partitions import partition_number
+from uring.errors import Unavailable, UringError
+from uring.utils.runtime.base import Task
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+BLOCKS_SECONDS = 1.0
+"""How long an exiting worker lets its open blocks finish, and then its storage's calls."""
+
+
+def vnode_of(key: str | None, vnode: int | None, size: int) -> int:
+    """Return the vnode that the arguments of ``serving`` or ``owner`` name."""
+    if vnode is None:
+        if type(key) is str:
+            return partition_number(key, size)
+        if key is not None:
+            return partition_number(check_text("key", key), size)
+    elif key is None:
+        return check_number("vnode", vnode, 0, size - 1)
+    raise InvalidType("pass either a key or vnode=")
+
+
+@define(eq=False)
+class RingWorker:
+    """A worker that stores the data of some vnodes, returned by :meth:`Ring.join`.
+
+    The worker is in the ring while its ``async with`` block runs.  After the block, it keeps its
+    vnodes for its restart, unless you have called :meth:`leave`.
+    """
+
+    _context: Context
+    _ring: str
+    _options: JoinOptions
+    _storage: VnodeStorage
+    _on_joined: Callable[[RingFollower, int], None]
+    _resources: Resources = field(init=False)
+    _port: HandoffPort | None = field(default=None, init=False)
+    _membership: Membership | None = field(default=None, init=False)
+    _admission: Admission | None = field(default=None, init=False)
+    _running: Task[None] | None = field(default=None, init=False)
+    _exiting: Task[None] | None = field(default=None, init=False)
+    _in_loop: InLoop = field(init=False)
+
+    @property
+    def name(self) -> str:
+        """The worker's name."""
+        return self._options.name
+
+    @property
+    def vnodes(self) -> frozenset[int]:
+        """The vnodes that this worker serves now."""
+        return frozenset() if self._admission is None else self._admission.gates.served()
+
+    def serving(
+        self,
+        key: str | None = None,
+        *,
+        vnode: int | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> AbstractAsyncContextManager[int]:
+        """Return a context manager that keeps a vnode on this worker, and yields its number.
+
+        Name the vnode by a ``key``, or by its number.  Access its data only inside the block, and
+        acknowledge a request only after the block.  Many blocks of one vnode can run at a time.
+
+        Entering waits while the vnode moves, for at most ``timeout`` seconds (by default, the
+        client's timeout).  It raises :class:`NotOwner` if another worker owns the vnode, and
+        Unavailable if nobody can serve it.  The end of the block raises LockLost if this worker
+        has lost the vnode meanwhile.  The block's writes then may or may not persist.
+        """
+        admission = self._admission or self._not_joined()
+        seconds = None if timeout is None else check_seconds("timeout", timeout)
+        return AsyncBlock(admission, vnode_of(key, vnode, admission.size), seconds)
+
+    def _serving_here(
+        self, key: str | None, *, vnode: int | None, timeout: float | timedelta | None
+    ) -> AbstractContextManager[int]:
+        admission = self._admission or self._not_joined()
+        seconds = None if timeout is None else check_seconds("timeout", timeout)
+        return BlockingBlock(admission, vnode_of(key, vnode, admission.size), seconds)
+
+    def _not_joined(self) -> Admission:
+        if self._port is None:
+            raise RuntimeError("this worker has not joined; use it in a `with` block")
+        raise Unavailable(f"the worker {self.name!r} has not joined yet")
+
+    async def leave(self, timeout: float | timedelta | None = None) -> bool:
+        """Hand all vnodes over to other workers, and leave the ring.
+
+        Returns True once that is done.  After ``timeout`` seconds, returns False, and the handoffs
+        continue.  Afterwards, :meth:`serving` still raises NotOwner with the current owner.  Raises
+        Conflict, and changes nothing, if no other worker is running.
+        """
+        seconds = check_timeout("timeout", timeout)
+        membership = self._membership
+        if membership is not None and membership.has_left:
+            return True
+        if self._admission is None or self._admission.is_closed or membership is None:
+            raise RuntimeError("only a running worker can leave; call this inside its `with` block")
+        return await self._leave(membership, self._admission, seconds)
+
+    async def _leave(
+        self, membership: Membership, admission: Admission, timeout: float | None
+    ) -> bool:
+        await membership.begin_leaving()
+        changed = self._resources.changed
+        await changed.until(lambda: membership.has_left or admission.is_closed, timeout)
+        return membership.has_left
+
+    # -- joining -----------------------------------------------------------------------------------
+
+    async def __aenter__(self) -> Self:
+        if self._port is not None:
+            raise RuntimeError("this worker has already been used; call ring.join() again")
+        runtime = self._context.runtime
+        self._in_loop = runtime.threadsafe()
+        self._resources = Resources(self._context, self._ring, self._options, self._storage)
+        self._port = HandoffPort(self._resources)
+        try:
+            await self._join(self._port)
+        except GeneratorExit:
+            raise
+        except BaseException:
+            await self._abandon()
+            raise
+        return self
+
+    async def _join(self, port: HandoffPort) -> None:
+        resources = self._resources
+        await resources.directory.open()
+        if self._options.directory is None and (await resources.follower.read()).record.hold:
+            raise InvalidValue(
+                f"the ring {self._ring!r} holds the data of exited workers, so it needs a "
+                "directory; directory=None is for a ring that was created with hold=False"
+            )
+        membership = Membership(resources, await port.open())
+        self._membership = membership
+        resources.follower.observers.append(membership.observe)
+        self._context.state.resources[self] = None
+        await membership.wait_for_previous_process()
+        await membership.join()
+        self._admission = Admission(resources, membership)
+        self._on_joined(resources.follower, self._admission.size)
+        self._running = resources.runtime.start(membership.run(), self._check_running)
+        await resources.changed.until(membership.custodian.has_opened, self._context.timeout)
+
+    def _check_running(self) -> None:
+        running = self._running
+        if running is not None and running.error is not None and not running.is_cancelled:
+            resources = self._resources
+            resources.runtime.log_error("a ring's worker has failed", running.error)
+            self._context.state.failures[f"the ring {self._ring!r}"] = repr(running.error)
+            resources.runtime.spawn(self._abandon())
+
+    # -- exiting -----------------------------------------------------------------------------------
+
+    async def __aexit__(self, kind: Any, *raised: object) -> None:
+        await end_block(self._context.runtime, self._in_loop, self._exit_block, kind, raised)
+
+    async def _exit_block(self) -> None:
+        membership = self._membership
+        admission = self._admission
+        try:
+            is_running = admission is not None and not admission.is_closed
+            if membership and admission and is_running and self._options.directory is None:
+                with suppress(UringError, TimeoutError):
+                    leaving = self._leave(membership, admission, None)
+                    await self._context.runtime.timeout(self._options.ttl, leaving)
+        finally:
+            await self._abandon()
+
+    async def _abandon(self) -> None:
+        if self._exiting is None:
+            self._exiting = self._context.runtime.start(self._exit())
+        await self._exiting.finish()
+
+    async def _exit(self) -> None:
+        resources = self._resources
+        if self._admission is not None:
+            self._admission.is_closed = True
+        if self._running is not None:
+            self._running.cancel()
+        if self._port is not None:
+            self._port.close()
+        if self._membership is not None:
+            await self._end_membership(self._membership)
+        # Keep the directory locked while anything could still change the data or the marks.
+        unlocking = resources.runtime.start(self._unlock())
+        await unlocking.wait(BLOCKS_SECONDS)
+
+    async def _end_membership(self, membership: Membership) -> None:
+        resources = self._resources
+        for vnode in resources.gates.served():
+            resources.gates.drain(vnode)
+        await resources.changed.until(lambda: resources.gates.are_idle, BLOCKS_SECONDS)
+        session = resources.session
+        membership.end_session("")
+        resources.follower.observers.remove(membership.observe)
+        if session is not None:
+            with suppress(UringError, TimeoutError):
+                await resources.runtime.timeout(RELEASE_SECONDS, self._revoke(session))
+        membership.withdraw_problems()
+
+    async def _revoke(self, session: Session) -> None:
+        await session.lease.end()
+        if self._options.directory is None:
+            await self._resources.calls.abandon(self.name)
+
+    async def _unlock(self) -> None:
+        resources = self._resources
+        await resources.changed.until(
+            lambda: resources.gates.are_idle and not (resources.tasks or resources.storage.busy)
+        )
+        if self._membership is not None:
+            self._membership.withdraw_problems()
+        resources.directory.close()

@@ -1,0 +1,252 @@
+"""Reads and changes named rings through a storage engine.
+
+The keys of ring R are in the system key space, under ``ring/R/``:
+
+- ``record``: the workers and the vnodes.  Every change rewrites this key and compares its revision,
+  so the changes to a ring happen one after the other.
+- ``worker/NAME``: a running worker.  The key is attached to its lease.
+- ``report/EPOCH/NAME``: the marks of a worker, while vnodes are suspended.
+- ``wait``: exists while a lease from a previous cluster may be valid.  It has a lease of its own.
+
+The secret that workers prove to each other is in ``ring-secret/R``, because clients can read and
+watch the keys under ``ring/``.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
+from itertools import groupby
+from typing import TypeVar
+
+import msgspec
+from attrs import frozen
+from msgspec.structs import replace
+from twisted.internet.defer import DeferredLock
+
+from uring.core.engine.interface import Engine, Position
+from uring.core.engine.requests import ATTEMPTS, compute, read, write
+from uring.core.keyspace.commands import Compare, DeleteRange, Grant, Op, Put, Range, Txn
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import SYSTEM, KeyValue
+from uring.core.named_rings import changes
+from uring.core.named_rings.draft import Draft
+from uring.core.recipes.rings import ID_END, RESERVED_NAME, Process, Record, RingState, origin_of
+from uring.core.ring.model import NAMED_RINGS_VERSION, ring_range
+from uring.errors import Conflict, NotFound, Overloaded, PreconditionFailed
+
+T = TypeVar("T")
+PREFIX = SYSTEM + b"ring/"
+LARGE_VNODES = 4096
+"""A change to a ring of this size takes several milliseconds, so it is computed in a thread."""
+_SECRET_BYTES = 32
+_ENCODE = msgspec.msgpack.encode
+_RECORD = msgspec.msgpack.Decoder(Record)
+_PROCESS = msgspec.msgpack.Decoder(Process)
+
+
+@frozen
+class _Stored:
+    """A ring's keys.  The record in ``state`` may come from another cluster."""
+
+    state: RingState
+    reports: dict[str, bytes]
+
+    def draft(self, cluster: str) -> Draft:
+        """Return a draft for this cluster.
+
+        A ring that was restored or copied is adopted here, whatever tool has brought it.  The first
+        change makes the adoption permanent.
+        """
+        record = self.state.record
+        if record.cluster == cluster:
+            return Draft(self.state, self.reports)
+        draft = Draft(replace(self.state, record=replace(record, cluster=cluster)), {})
+        changes.adopt(draft, origin_of(record), _new_id())
+        return draft
+
+    def current(self, cluster: str) -> RingState:
+        if self.state.record.cluster == cluster:
+            return self.state
+        draft = self.draft(cluster)
+        return replace(draft.state, record=draft.record(), reported=(), is_waiting=True)
+
+
+@frozen
+class NamedRing:
+    """Reads and changes one ring, with the permissions that ``engine`` has."""
+
+    engine: Engine
+    name: str
+
+    @property
+    def cluster(self) -> str:
+        return self.engine.position().cluster_id.hex()
+
+    async def read(self, stale: bool = False) -> RingState:
+        (found,) = await read(self.engine, ring_range(self.name), stale=stale)
+        stored = _load(self.name, found.revision, found.items, self.engine.position())
+        if stored is None:
+            raise self._not_found()
+        return stored.current(self.cluster)
+
+    async def secret(self) -> str:
+        (found,) = await read(self.engine, Range(self._secret_key))
+        if not found.items:
+            raise self._not_found()
+        secret: str = found.items[0].value.hex()
+        return secret
+
+    async def change(self, work: Callable[[Draft], T], create: tuple[int, bool] | None = None) -> T:
+        """Pass a draft of the ring to ``work``, commit the draft, and return the result.
+
+        If the ring changes before the commit, retry.  ``create`` has the size and the ``hold``
+        setting with which a missing ring is created.
+        """
+        async with self.engine.locks.setdefault(f"ring/{self.name}", DeferredLock()):
+            for _ in range(ATTEMPTS):
+                stored, has_secret = await self._read_for_change(create)
+                is_large = len(stored.state.vnodes) >= LARGE_VNODES
+                edit = partial(self._edit, stored, self.cluster, work)
+                result, draft, ops = await compute(self.engine, edit, is_large)
+                if not has_secret:
+                    ops.append(Put(self._secret_key, os.urandom(_SECRET_BYTES)))
+                if not ops or await self._commit(draft, ops):
+                    return result
+            raise Overloaded("the ring is changing too often; try again later")
+
+    async def _read_for_change(self, create: tuple[int, bool] | None) -> tuple[_Stored, bool]:
+        found, secret = await read(self.engine, ring_range(self.name), Range(self._secret_key))
+        # Check after the read, which has brought this node up to date.
+        if not self.engine.has_cluster_version(NAMED_RINGS_VERSION):
+            raise PreconditionFailed(
+                "named rings need uring 0.9.0 on all nodes; upgrade them first"
+            )
+        position = self.engine.position()
+        stored = _load(self.name, found.revision, found.items, position)
+        if stored is None:
+            if create is None:
+                raise self._not_found()
+            record = changes.new_record(_new_id(), self.cluster, *create)
+            state = RingState(self.name, record, 0, found.revision, position.term, {}, (), False)
+            stored = _Stored(state, {})
+        return stored, bool(secret.items)
+
+    def _edit(
+        self, stored: _Stored, cluster: str, work: Callable[[Draft], T]
+    ) -> tuple[T, Draft, list[Op]]:
+        """Return the result of ``work``, the draft, and the operations that store the draft."""
+        before = stored.state
+        draft = stored.draft(cluster)
+        result = work(draft)
+        record = draft.record()
+        ops = [
+            *self._process_ops(before.processes, draft.processes),
+            *self._report_ops(stored, draft),
+        ]
+        if ops or draft.wait_seconds or record != before.record or not before.revision:
+            ops.append(Put(self._key("record"), _ENCODE(record)))
+        return result, draft, ops
+
+    def _process_ops(self, old: Mapping[str, Process], new: Mapping[str, Process]) -> Iterator[Op]:
+        for name in old:
+            if name not in new:
+                yield DeleteRange(self._key("worker", name))
+        for name, process in new.items():
+            if process != old.get(name):
+                yield Put(self._key("worker", name), _ENCODE(process), process.lease)
+
+    def _report_ops(self, stored: _Stored, draft: Draft) -> Iterator[Op]:
+        old = stored.reports
+        epoch = stored.state.record.epoch
+        if epoch != draft.epoch:
+            prefix = self._key("report", str(epoch), "")
+            yield DeleteRange(prefix, after(prefix))
+            old = {}
+        for name in old:
+            if name not in draft.reports:
+                yield DeleteRange(self._key("report", str(draft.epoch), name))
+        for name, report in draft.reports.items():
+            if report != old.get(name):
+                yield Put(self._key("report", str(draft.epoch), name), report)
+
+    async def _commit(self, draft: Draft, ops: list[Op]) -> bool:
+        state = draft.state
+        if draft.wait_seconds:
+            seconds = max(draft.wait_seconds, draft.longest_ttl())
+            (lease,) = await write(self.engine, Grant(round(seconds * 1000)))
+            ops.append(Put(self._key("wait"), b"", lease.id))
+        # A process that appears rewrites the record, but one whose lease expires does not.
+        leases = [
+            Compare(self._key("worker", name), "lease", "=", state.processes[name].lease)
+            for name in draft.relies_on
+            if name in state.processes
+        ]
+        unchanged = Compare(self._key("record"), "mod", "=", state.revision)
+        (result,) = await write(self.engine, Txn((unchanged, *leases), tuple(ops)))
+        return bool(result.succeeded)
+
+    def _key(self, *parts: str) -> bytes:
+        return ring_range(self.name).key + "/".join(parts).encode()
+
+    @property
+    def _secret_key(self) -> bytes:
+        return SYSTEM + f"ring-secret/{self.name}".encode()
+
+    def _not_found(self) -> NotFound:
+        return NotFound(
+            f"there is no ring {self.name!r}; create it with client.ring({self.name!r}).create(64)"
+        )
+
+
+async def read_all(engine: Engine, stale: bool = False) -> list[RingState]:
+    """Return all named rings."""
+    reserved = ring_range(RESERVED_NAME)
+    ranges = Range(PREFIX, reserved.key), Range(reserved.end, after(PREFIX))
+    before, behind = await read(engine, *ranges, stale=stale)
+    position = engine.position()
+    rings = []
+    for name, items in groupby([*before.items, *behind.items], _ring_name):
+        if (stored := _load(name, before.revision, items, position)) is not None:
+            rings.append(stored.current(position.cluster_id.hex()))
+    return rings
+
+
+def _ring_name(item: KeyValue) -> str:
+    return item.name.removeprefix(PREFIX).partition(b"/")[0].decode(errors="replace")
+
+
+def _load(name: str, read_at: int, items: Iterable[KeyValue], position: Position) -> _Stored | None:
+    start = len(ring_range(name).key)
+    keys = {item.name[start:].decode(errors="replace"): item for item in items}
+    if "record" not in keys:
+        return None
+    try:
+        record = _RECORD.decode(keys["record"].value)
+        processes = {it: _PROCESS.decode(value) for it, value in _below(keys, "worker/").items()}
+    except msgspec.DecodeError as error:
+        raise Conflict(f"the keys of the ring {name!r} are damaged: {error}") from None
+    if record.format > 1:
+        raise Conflict(f"the ring {name!r} was changed by a newer uring; upgrade this node")
+    # A backup has the keys of processes whose leases nobody renews in this cluster.
+    cluster = position.cluster_id.hex()
+    processes = {it: process for it, process in processes.items() if process.cluster == cluster}
+    reports = _below(keys, f"report/{record.epoch}/")
+    revision = keys["record"].mod_revision
+    state = RingState(
+        name, record, revision, read_at, position.term, processes, tuple(reports), "wait" in keys
+    )
+    return _Stored(state, reports)
+
+
+def _below(keys: Mapping[str, KeyValue], prefix: str) -> dict[str, bytes]:
+    return {
+        name.removeprefix(prefix): item.value
+        for name, item in keys.items()
+        if name.startswith(prefix)
+    }
+
+
+def _new_id() -> int:
+    return int.from_bytes(os.urandom(4)) % ID_END

@@ -1,0 +1,282 @@
+"""The state of a named ring, and the marks of its workers.  Nodes and clients share these types.
+
+See docs/internals/rings.md for the protocol that uses them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+from functools import cached_property
+from itertools import groupby
+from typing import Annotated, Literal, TypeAlias, TypeVar
+
+from msgspec import Meta, Struct
+
+T = TypeVar("T")
+
+SIZE_MAX = 1 << 14
+"""The maximum number of vnodes.  It is limited because each change rewrites the ring's record."""
+NAME_BYTES_MAX = 200
+VALUE_BYTES_MAX = 1024
+RESERVED_NAME = "mring"
+NOBODY = 0xFFFF
+"""The slot of a vnode's owner or target, if it has none."""
+_COUNTER_BITS = 32
+ID_END = 1 << 30
+
+RunLength: TypeAlias = Annotated[int, Meta(ge=1, le=SIZE_MAX)]
+Generation: TypeAlias = Annotated[int, Meta(ge=0, lt=ID_END << _COUNTER_BITS)]
+Instance: TypeAlias = Annotated[str, Meta(max_length=64)]
+WorkerName: TypeAlias = Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
+Seconds: TypeAlias = Annotated[float, Meta(ge=1, le=30 * 24 * 3600)]
+
+
+def name_problem(name: str) -> str:
+    """Return why ``name`` cannot be the name of a ring, or "" if it can."""
+    if name == RESERVED_NAME:
+        return f"the ring {name!r} is reserved for RingMember and /mring; choose another name"
+    if name in ("", ".", "..") or "/" in name or not name.isprintable():
+        return f"{name[:64]!r}: a ring's name must be printable, and contain no /"
+    if len(name.encode()) > NAME_BYTES_MAX:
+        return f"a ring's name can have at most {NAME_BYTES_MAX} bytes"
+    return ""
+
+
+def base_generation(ring_id: int) -> int:
+    """Return the generation of a vnode that has never had an owner.
+
+    A generation rises by one with each change of owner.  Its high bits are the random ID of the
+    ring that first assigned the vnode, so copies from two creations of a ring never match.
+    """
+    return ring_id << _COUNTER_BITS
+
+
+def lineage(generation: int) -> int:
+    """Return the ID of the ring in which a generation's history began."""
+    return generation >> _COUNTER_BITS
+
+
+def is_first(generation: int) -> bool:
+    return generation == base_generation(lineage(generation)) + 1
+
+
+def compress(items: Iterable[T]) -> tuple[tuple[int, T], ...]:
+    """Return a (length, item) pair for each run of equal items."""
+    return tuple((len(list(run)), item) for item, run in groupby(items))
+
+
+def expand(runs: Iterable[tuple[int, T]]) -> list[T]:
+    items: list[T] = []
+    for length, item in runs:
+        items += [item] * length
+    return items
+
+
+class Vnode(Struct, frozen=True, array_like=True, gc=False):
+    """What the cluster knows about one vnode.  Workers are identified by their slots."""
+
+    generation: int
+    phase: Literal["new", "begun", "suspended"] = "new"
+    """A "new" vnode has no data that its owner must keep.  A "suspended" one has no known owner."""
+    owner: int = NOBODY
+    target: int = NOBODY
+    token: int = 0
+
+
+class Member(Struct, frozen=True):
+    """A worker, whether or not its process is running."""
+
+    name: WorkerName
+    instance: Instance
+    """The ID of the worker's directory."""
+    slot: int
+    weight: int
+    """0 if the worker is leaving, or has not returned since the cluster was replaced."""
+    ttl: Seconds
+
+
+class Process(Struct, frozen=True):
+    """A running worker.  Its key is attached to its lease."""
+
+    cluster: str
+    lease: int
+    address: str
+    value: str
+    missing: tuple[tuple[int, int], ...] = ()
+    """The number and generation of each vnode that the worker owns, but has no data for."""
+    settled: int = 0
+    """The worker has opened or dropped its vnodes after all changes of owner up to this token."""
+
+
+class Record(Struct, frozen=True):
+    """The part of a ring's state that is stored in one key."""
+
+    id: int
+    cluster: str
+    """The ID of the cluster that has written this record."""
+    hold: bool
+    runs: tuple[tuple[int, Vnode], ...]
+    members: tuple[Member, ...] = ()
+    epoch: int = 0
+    """Rises with each suspension, which invalidates all earlier reports."""
+    predecessors: tuple[str, ...] = ()
+    """The origins of earlier histories, whose end this ring has already taken into account."""
+    abandoned: tuple[str, ...] = ()
+    """The instances that must not join again."""
+    format: int = 1
+
+
+class RingState(Struct, frozen=True, dict=True):
+    """A ring at the revision ``read_at``."""
+
+    name: str
+    record: Record
+    revision: int
+    """The revision of the record's last change."""
+    read_at: int
+    term: int
+    processes: dict[str, Process]
+    reported: tuple[str, ...]
+    """The workers that have reported their marks in the current epoch."""
+    is_waiting: bool
+    """Whether a lease from a previous cluster may still be valid."""
+
+    @property
+    def version(self) -> Hashable:
+        """A value that differs whenever anything but ``read_at`` differs."""
+        return self.origin, self.revision, self.term, self.is_waiting, tuple(self.processes)
+
+    @property
+    def origin(self) -> str:
+        return origin_of(self.record)
+
+    @cached_property
+    def vnodes(self) -> list[Vnode]:
+        return expand(self.record.runs)
+
+    @cached_property
+    def members(self) -> dict[str, Member]:
+        return {each.name: each for each in self.record.members}
+
+    @cached_property
+    def names(self) -> dict[int, str]:
+        """Maps each slot to its worker's name."""
+        return {each.slot: each.name for each in self.record.members}
+
+    @cached_property
+    def suspended(self) -> int:
+        return sum(length for length, vnode in self.record.runs if vnode.phase == "suspended")
+
+    @cached_property
+    def pending(self) -> int:
+        """The number of vnodes that still have to move."""
+        return sum(
+            length
+            for length, vnode in self.record.runs
+            if vnode.phase != "suspended" and vnode.owner != vnode.target
+        )
+
+    @cached_property
+    def newest_token(self) -> int:
+        return max(vnode.token for _, vnode in self.record.runs)
+
+    @property
+    def absent(self) -> list[str]:
+        """The workers that are not running."""
+        return [name for name in self.members if name not in self.processes]
+
+    @property
+    def unreported(self) -> list[str]:
+        """The running workers whose reports a recovery needs."""
+        return [name for name in self.processes if name not in self.reported]
+
+    @property
+    def is_served(self) -> bool:
+        """Whether each vnode has a running owner that has its data."""
+        has_owners = all(self.names.get(it.owner) in self.processes for _, it in self.record.runs)
+        return has_owners and not any(map(self.missing, self.processes))
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether all vnodes are served by their targets, and their previous copies are dropped."""
+        have_caught_up = all(each.settled >= self.newest_token for each in self.processes.values())
+        return self.is_served and not self.pending and have_caught_up
+
+    def count_owned(self, name: str) -> int:
+        runs = self.record.runs
+        return sum(length for length, vnode in runs if self.names.get(vnode.owner) == name)
+
+    def missing(self, name: str) -> list[int]:
+        """Return the vnodes that a running worker owns, but has no data for."""
+        return [
+            number
+            for number, generation in self.processes[name].missing
+            if self.is_owner(name, number, generation)
+        ]
+
+    def has_lease(self, name: str, lease: int) -> bool:
+        process = self.processes.get(name)
+        return process is not None and process.lease == lease
+
+    def is_owner(self, name: str, number: int, generation: int) -> bool:
+        vnode = self.vnodes[number]
+        return vnode.generation == generation and self.names.get(vnode.owner) == name
+
+
+def origin_of(record: Record) -> str:
+    """Return a name for the history to which a record belongs."""
+    return f"{record.cluster}/{record.id}"
+
+
+class Parties(Struct, frozen=True):
+    """The two processes between which a transfer began."""
+
+    sender: WorkerName
+    sender_lease: int
+    receiver: WorkerName
+    receiver_lease: int
+
+    def are_alive(self, state: RingState) -> bool:
+        has_sender = state.has_lease(self.sender, self.sender_lease)
+        return has_sender and state.has_lease(self.receiver, self.receiver_lease)
+
+    def may_commit(self, state: RingState, number: int, generation: int) -> bool:
+        """Return whether the handoff of a vnode can take effect.
+
+        Once the result is False, it stays False, so a sender can then trust the state.  That is why
+        the vnode's target is not compared: it can change, and change back.
+        """
+        return self.are_alive(state) and state.is_owner(self.sender, number, generation)
+
+
+class Mark(Struct, frozen=True, array_like=True, gc=False):
+    """What a worker's directory says about its copy of one vnode."""
+
+    kind: Literal["none", "arriving", "received", "held", "sent", "dropping", "dropped"] = "none"
+    generation: Generation = 0
+    counterpart: Instance = ""
+    """The instance at the other end of the transfer."""
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether the worker has the vnode's complete data, as of the mark's generation."""
+        return self.kind in ("received", "held", "sent")
+
+
+class Memory(Struct, frozen=True):
+    """What a worker's directory remembers about the ring, in case the cluster forgets it."""
+
+    origin: Annotated[str, Meta(max_length=100)]
+    revision: int
+    size: RunLength
+    hold: bool
+    members: tuple[Member, ...]
+
+    @classmethod
+    def of(cls, state: RingState) -> Memory:
+        record = state.record
+        return cls(state.origin, state.revision, len(state.vnodes), record.hold, record.members)
+
+    def leads_to(self, state: RingState) -> bool:
+        """Return whether ``state`` continues the history that this memory comes from."""
+        return state.origin == self.origin and state.revision >= self.revision

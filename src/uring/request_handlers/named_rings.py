@@ -1,0 +1,216 @@
+"""Requests for named rings: those of operators, and those that ``client.ring``'s workers send."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, TypeAlias
+
+from msgspec import Meta
+
+from uring.core.auth.permissions import ADMIN, Permission
+from uring.core.engine.interface import Engine
+from uring.core.named_rings import changes, recovery
+from uring.core.named_rings.draft import Draft
+from uring.core.named_rings.store import PREFIX, NamedRing, read_all
+from uring.core.recipes import rings
+from uring.core.recipes.rings import (
+    SIZE_MAX,
+    VALUE_BYTES_MAX,
+    Generation,
+    Instance,
+    Mark,
+    Memory,
+    Parties,
+    Process,
+    RingState,
+    RunLength,
+    WorkerName,
+)
+from uring.core.ring.plans import WEIGHT_MAX
+from uring.errors import BadRequest
+from uring.request_handlers.arguments import (
+    Arguments,
+    ChangingTask,
+    Id,
+    LeaseId,
+    Outcome,
+    ReadingTask,
+    Revision,
+    Ttl,
+)
+
+Number: TypeAlias = Annotated[int, Meta(ge=0, lt=SIZE_MAX)]
+Vnodes: TypeAlias = Annotated[list[tuple[Number, Generation]], Meta(max_length=SIZE_MAX)]
+CHANGE = Permission("write", ((PREFIX, b""),))
+
+
+class OfRing(Arguments, frozen=True, kw_only=True):
+    ring: str = ""
+    """The ring's name.  In REST, it is a part of the path."""
+
+    def open(self, engine: Engine) -> NamedRing:
+        if problem := rings.name_problem(self.ring):
+            raise BadRequest(problem)
+        return NamedRing(engine, self.ring)
+
+
+class GetRings(ReadingTask, frozen=True):
+    """Summarize each named ring."""
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        return 200, [_summary(each) for each in await read_all(engine, is_stale)], None
+
+
+def _summary(state: RingState) -> dict[str, Any]:
+    return {
+        "name": state.name,
+        "size": len(state.vnodes),
+        "hold": state.record.hold,
+        "suspended": state.suspended,
+        "pending": state.pending,
+        "workers": [
+            {
+                "name": name,
+                "weight": member.weight,
+                "alive": name in state.processes,
+                "vnodes": state.count_owned(name),
+                "missing": len(state.missing(name)) if name in state.processes else 0,
+            }
+            for name, member in state.members.items()
+        ],
+    }
+
+
+class GetRingState(OfRing, ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        return 200, await self.open(engine).read(is_stale), None
+
+
+class RingChange(OfRing, ChangingTask, frozen=True):
+    """A request that changes an existing ring."""
+
+    def apply(self, draft: Draft) -> dict[str, Any] | None:
+        raise NotImplementedError
+
+    async def run(self, engine: Engine) -> Outcome:
+        engine.require(CHANGE)
+        return 200, await self.open(engine).change(self.apply) or {}, None
+
+
+class CreateRing(OfRing, ChangingTask, frozen=True):
+    size: RunLength
+    hold: bool = True
+
+    async def run(self, engine: Engine) -> Outcome:
+        def check(draft: Draft) -> None:
+            changes.check_definition(draft, self.size, self.hold, "neither can be changed")
+
+        engine.require(CHANGE)
+        await self.open(engine).change(check, create=(self.size, self.hold))
+        return 200, {"size": self.size, "hold": self.hold}, None
+
+
+class AbandonWorker(OfRing, ChangingTask, frozen=True):
+    worker: WorkerName
+
+    async def run(self, engine: Engine) -> Outcome:
+        engine.require(CHANGE)
+        ring = self.open(engine)
+        # Without hold, the workers abandon their dead peers themselves.
+        if (await ring.read()).record.hold:
+            engine.require(ADMIN)
+        count = await ring.change(lambda draft: changes.abandon(draft, self.worker))
+        return 200, {"vnodes": count}, None
+
+
+class RecoverRing(RingChange, frozen=True):
+    force: bool = False
+
+    def apply(self, draft: Draft) -> dict[str, Any]:
+        recovery.recover(draft, self.force)
+        return {"suspended": len(draft.suspended())}
+
+    async def run(self, engine: Engine) -> Outcome:
+        engine.require(ADMIN)
+        return await super().run(engine)
+
+
+class JoinRing(OfRing, ChangingTask, frozen=True):
+    worker: WorkerName
+    instance: Instance
+    lease: Id
+    ttl: Ttl
+    weight: Annotated[int, Meta(ge=0, le=WEIGHT_MAX)]
+    address: Annotated[str, Meta(min_length=1, max_length=300)]
+    value: Annotated[str, Meta(max_length=VALUE_BYTES_MAX)] = ""
+    memory: Memory | None = None
+    held: Annotated[list[Number], Meta(max_length=SIZE_MAX)] = []
+
+    async def run(self, engine: Engine) -> Outcome:
+        def join(draft: Draft) -> None:
+            process = Process(draft.state.record.cluster, self.lease, self.address, self.value)
+            applicant = changes.Applicant(
+                self.worker, self.instance, self.weight, self.ttl, process, self.memory, self.held
+            )
+            changes.join(draft, applicant)
+
+        engine.require(CHANGE)
+        ring = self.open(engine)
+        await ring.change(join, create=self.memory and (self.memory.size, self.memory.hold))
+        return 200, {"secret": await ring.secret()}, None
+
+
+class LeaveRing(RingChange, frozen=True):
+    worker: WorkerName
+    instance: Instance
+    lease: LeaseId = 0
+
+    def apply(self, draft: Draft) -> dict[str, Any]:
+        return {"left": changes.leave(draft, self.worker, self.instance, self.lease)}
+
+
+class BeginVnodes(RingChange, frozen=True):
+    worker: WorkerName
+    lease: Id
+    vnodes: Vnodes
+
+    def apply(self, draft: Draft) -> None:
+        changes.begin(draft, self.worker, self.lease, self.vnodes)
+
+
+class CommitHandoffs(RingChange, frozen=True):
+    parties: Parties
+    vnodes: Vnodes
+
+    def apply(self, draft: Draft) -> None:
+        changes.commit(draft, self.parties, self.vnodes)
+
+
+class AnnounceProgress(RingChange, frozen=True):
+    worker: WorkerName
+    lease: Id
+    missing: Vnodes
+    settled: Revision
+
+    def apply(self, draft: Draft) -> None:
+        changes.announce(draft, self.worker, self.lease, self.missing, self.settled)
+
+
+class ReportMarks(RingChange, frozen=True):
+    worker: WorkerName
+    lease: Id
+    epoch: Revision
+    marks: Annotated[list[tuple[RunLength, Mark]], Meta(max_length=SIZE_MAX)]
+
+    def apply(self, draft: Draft) -> None:
+        recovery.report(draft, self.worker, self.lease, self.epoch, self.marks)
+
+
+WORKER_REQUESTS: dict[str, type[OfRing]] = {
+    "join": JoinRing,
+    "leave": LeaveRing,
+    "begin": BeginVnodes,
+    "commit": CommitHandoffs,
+    "announce": AnnounceProgress,
+    "report": ReportMarks,
+}
+"""The requests that only workers send, by the last segment of their route."""

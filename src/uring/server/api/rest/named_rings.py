@@ -1,0 +1,52 @@
+"""The REST routes for named rings."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import define
+from msgspec.structs import replace
+from twisted.web.http import Request
+
+from uring.errors import BadRequest, NotFound
+from uring.request_handlers import named_rings
+from uring.server.api.rest.base_routes import Routes, body
+from uring.server.api.rest.parameters import name_in, refuse_query
+
+
+@define(eq=False, slots=False)
+class NamedRingRoutes(Routes):
+    app = Routes.app
+
+    @app.route("/rings", methods=["GET"])
+    async def all_rings(self, request: Request) -> bytes:
+        return await self.run(request, named_rings.GetRings())
+
+    @app.route("/rings/<name>", methods=["POST"])
+    async def create_ring(self, request: Request, name: str) -> bytes:
+        return await self._change_ring(request, named_rings.CreateRing)
+
+    @app.route("/rings/<name>/abandon", methods=["POST"])
+    async def abandon_worker(self, request: Request, name: str) -> bytes:
+        return await self._change_ring(request, named_rings.AbandonWorker)
+
+    @app.route("/rings/<name>/recover", methods=["POST"])
+    async def recover_ring(self, request: Request, name: str) -> bytes:
+        return await self._change_ring(request, named_rings.RecoverRing)
+
+    @app.route("/rings/<name>/state", methods=["GET"])
+    async def ring_state(self, request: Request, name: str) -> bytes:
+        return await self.run(request, named_rings.GetRingState(ring=name_in(request)))
+
+    @app.route("/rings/<name>/worker/<step>", methods=["POST"])
+    async def worker_step(self, request: Request, name: str, step: str) -> bytes:
+        if step not in named_rings.WORKER_REQUESTS:
+            raise NotFound(f"unknown step; use one of {', '.join(named_rings.WORKER_REQUESTS)}")
+        return await self._change_ring(request, named_rings.WORKER_REQUESTS[step])
+
+    async def _change_ring(self, request: Request, shape: Any) -> bytes:
+        refuse_query(request.uri)
+        task = body(request, shape)
+        if task.ring:
+            raise BadRequest("the ring's name belongs in the path, not in the body")
+        return await self.run(request, replace(task, ring=name_in(request)))
