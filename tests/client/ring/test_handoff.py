@@ -15,7 +15,7 @@ from uring.client.ring.handoff import FRAME_BYTES_MAX, Receiver, factory, send_v
 from uring.errors import Unavailable
 
 
-async def refuse_others(vnode: int, target: str | None) -> str | None:
+async def refuse_others(vnode: int, target: object) -> str | None:
     return None if target in (None, "n2") else "this is n2"
 
 

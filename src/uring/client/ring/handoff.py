@@ -92,7 +92,7 @@ class Receiver(Int32StringReceiver):
     MAX_LENGTH = FRAME_BYTES_MAX
 
     def __init__(
-        self, vnodes: Vnodes, refusal: Callable[[int, str | None], Awaitable[str | None]]
+        self, vnodes: Vnodes, refusal: Callable[[int, object], Awaitable[str | None]]
     ) -> None:
         self._vnodes = vnodes
         self._refusal = refusal

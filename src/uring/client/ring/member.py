@@ -412,7 +412,7 @@ class RingMember:
         for vnode in self._backoffs.keys() - {handoff["vnode"] for handoff in self._pending}:
             del self._backoffs[vnode]
 
-    async def _refusal(self, vnode: int, target: str | None) -> str | None:
+    async def _refusal(self, vnode: int, target: object) -> str | None:
         """Return the reason to refuse a transfer of ``vnode`` to ``target``, or None."""
         if target is None:  # senders up to 0.8.0 do not name the target
             target = (await self._ask("GetVnode", vnode=vnode))["target"]
