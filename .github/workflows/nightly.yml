@@ -53,6 +53,8 @@ jobs:
             arguments: -- --seeds 1000 --start ${{ github.run_number }}000
           - environment: sim-jobs
             arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
+          - environment: sim-rings
+            arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
           - environment: faults
             root: true
           - environment: protections

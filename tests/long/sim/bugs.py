@@ -70,8 +70,12 @@ def read_all(folder: Path) -> dict[str, list[Edit]]:
 
 
 _PLANTED = Path(__file__).with_name("planted")
-LAYER_BUGS = {"nodes": read_all(_PLANTED), "jobs": read_all(_PLANTED / "jobs")}
-BUGS = LAYER_BUGS["nodes"] | LAYER_BUGS["jobs"]
+LAYER_BUGS = {
+    "nodes": read_all(_PLANTED),
+    "jobs": read_all(_PLANTED / "jobs"),
+    "rings": read_all(_PLANTED / "rings"),
+}
+BUGS = LAYER_BUGS["nodes"] | LAYER_BUGS["jobs"] | LAYER_BUGS["rings"]
 """Every planted bug by its name."""
 
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import gc
 
 from tests.long.sim.jobs.world import JobWorld
+from tests.long.sim.rings.world import RingWorld
 from tests.long.sim.world import Options, Outcome, World
 
-LAYERS = {"nodes": World, "jobs": JobWorld}
+LAYERS = {"nodes": World, "jobs": JobWorld, "rings": RingWorld}
 
 
 def simulate(seed: int, options: Options | None = None) -> Outcome:

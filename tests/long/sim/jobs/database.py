@@ -157,7 +157,7 @@ class SimConnection(Connection):
 
     def _try(self, statement, parameters):
         fault = self._database.fault
-        faults = self._database.world.job_faults
+        faults = self._database.world.worker_faults
         is_write = not statement.startswith("SELECT")
         if fault == "away" or self._driver in self._database.interrupted:
             self._driver.rollback()
@@ -191,7 +191,7 @@ class SimConnection(Connection):
         self._hooks = []
         while self.when_committed:
             self.when_committed.pop(0)()
-        if self._database.world.job_faults.strikes("lost commit"):
+        if self._database.world.worker_faults.strikes("lost commit"):
             raise _error("SQLITE_IOERR")
         for hook in hooks:
             try:

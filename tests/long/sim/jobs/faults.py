@@ -27,17 +27,20 @@ FAR_AHEAD_SECONDS = 90.0
 
 
 class JobFaults:
+    rates = RATES
+    of_operations = OF_OPERATIONS
+
     def __init__(self, world, amount):
         self.world = world
-        self._randoms = {kind: world.random(f"fault {kind}") for kind in RATES}
+        self._randoms = {kind: world.random(f"fault {kind}") for kind in self.rates}
         mood = world.random("job mood")
-        kinds = [kind for kind in RATES if mood.random() < 0.55]
+        kinds = [kind for kind in self.rates if mood.random() < 0.55]
         self._kinds = [kind for kind in kinds if kind not in world.options.without]
         self._amount = 10 ** mood.uniform(-0.3, 0.3) * amount
 
     def begin(self):
         for kind in self._kinds:
-            if kind not in OF_OPERATIONS:
+            if kind not in self.of_operations:
                 self._plan(kind)
 
     def end(self):
@@ -51,7 +54,7 @@ class JobFaults:
         """Return whether a fault hits the current operation."""
         if not self.world.faults.active or kind not in self._kinds:
             return False
-        is_hit = self._randoms[kind].random() < RATES[kind] * self._amount
+        is_hit = self._randoms[kind].random() < self.rates[kind] * self._amount
         if is_hit:
             self._count(kind, "now")
         return is_hit
@@ -61,7 +64,7 @@ class JobFaults:
         self.world.note(None, f"fault: {kind}: {text}")
 
     def _plan(self, kind):
-        wait = self._randoms[kind].expovariate(RATES[kind] * self._amount)
+        wait = self._randoms[kind].expovariate(self.rates[kind] * self._amount)
         self.world.schedule(wait, "", partial(self._strike, kind))
 
     def _strike(self, kind):

@@ -23,7 +23,7 @@ class UnreliableSocket(Socket):
 
     def write(self, data):
         super().write(data)
-        faults = self.program.world.job_faults
+        faults = self.program.world.worker_faults
         if not self.is_open or data.startswith(b"GET "):
             return
         if faults.strikes("lost reply"):
@@ -38,7 +38,7 @@ class UnreliableSocket(Socket):
             super().to_client(data)
 
     def _at_client(self, work):
-        is_late = self.program.world.job_faults.strikes("late reply")
+        is_late = self.program.world.worker_faults.strikes("late reply")
         self._for_client.append(work)
         now = self.life.world.now
         delay = self.program.random.uniform(0.1, 1.5) if is_late else DELAY

@@ -82,7 +82,7 @@ class JobWorld(World):
         self.faults_ended_at = None
         self.workload = WORKLOADS[seed % len(WORKLOADS)](self)
         self.has_keepers = self.workload.needs_keepers
-        self.job_faults = JobFaults(self, options.amount * self.workload.fault_share)
+        self.worker_faults = JobFaults(self, options.amount * self.workload.fault_share)
         self.machines = [Machine(self, number) for number in range(choices.choice((2, 2, 3)))]
         self.replicas.compare = lambda life: None  # the runs of the nodes' layer do that
 
@@ -90,7 +90,7 @@ class JobWorld(World):
         return [it.process for it in self.machines if not it.process.has_ended]
 
     def users(self):
-        return [*self.machines, self.job_faults]
+        return [*self.machines, self.worker_faults]
 
     def applied(self, changes):
         values = {}
@@ -150,7 +150,7 @@ class JobWorld(World):
 
     def _finish(self):
         self.faults.end()
-        self.job_faults.end()
+        self.worker_faults.end()
         self.faults_ended_at = self.now
         self.run_until(self.now + 5.0)  # pauses and late copies end by themselves
         operator = JobProcess(self, "operator")

@@ -1,0 +1,108 @@
+"""A worker's process: its threads, its connections, and the ways in which it can die."""
+
+from __future__ import annotations
+
+from collections import Counter
+from functools import partial
+from types import SimpleNamespace
+
+from twisted.logger import formatEvent
+
+from tests.long.sim.actors import violated
+from tests.long.sim.jobs.process import JobProcess, UnreliableSocket
+from tests.long.sim.rings.files import Killed
+from tests.long.sim.rings.peers import WorkerNetwork
+from tests.long.sim.rings.storage import Storage, StorageFailed
+from tests.long.sim.sockets import LATE_SECONDS, Socket
+
+NOBODY = SimpleNamespace(data_received=lambda data: None, connection_lost=lambda error: None)
+
+
+class RestSocket(UnreliableSocket):
+    """Can also deliver a request again, later and on another connection, as a proxy may."""
+
+    def write(self, data):
+        process = self.program
+        if self.is_open and data.startswith((b"POST ", b"PUT ", b"DELETE ")):
+            request = data.partition(b" HTTP/")[0].decode()
+            if "/rings" in request:
+                process.note(request)
+                process.reached(request.rpartition("/")[2])
+            if process.world.worker_faults.strikes("replayed request"):
+                delay = process.random.uniform(0.0, LATE_SECONDS[1])
+                process.world.schedule(delay, "", partial(self._replay, data))
+        super().write(data)
+
+    def _replay(self, data):
+        if self.life.alive and self.life.world.faults.active:
+            socket = Socket(self.program, self.life, NOBODY)
+            self.program.sockets.append(socket)
+            socket.write(data)
+
+
+class WorkerProcess(JobProcess):
+    socket_class = RestSocket
+
+    def __init__(self, machine, name):
+        super().__init__(machine.world, name)
+        self.machine = machine
+        self.disk = machine.disk
+        self.storage = Storage(self)
+        self.ring = self.client.ring(self.world.ring_name)
+        self.worker = None
+        """The result of ``join``, while its ``with`` block lasts."""
+        self.streams = []
+        self.open_blocks = Counter()
+        self.blocks_entered = Counter()
+        network = WorkerNetwork(self, self.runtime.network(None))
+        self.runtime.network = lambda *_: network
+        self.runtime.start_thread = self._start_thread
+
+    def _logged(self, event):
+        text = formatEvent(event)
+        self.note(text)
+        failure = event.get("log_failure")
+        if failure is not None and not failure.check(StorageFailed):
+            violated(self.world, f"{self.name}: {text}\n{failure.getTraceback()}")
+
+    def _start_thread(self, function, ended, start=None):
+        def run():
+            changes = self.disk.volume.changes
+            try:
+                finish = partial(ended, function(), None)
+            except Killed:
+                self.crash(loses_power=self.random.random() < 0.7)
+                return
+            except Exception as error:
+                finish = partial(ended, None, error)
+            if self.disk.volume.changes > changes:
+                self.reached("mark")
+            self.schedule(self.random.uniform(0.0, 0.005), finish)
+
+        is_slow = self.world.worker_faults.strikes("slow directory")
+        self.schedule(self.random.uniform(0.0, 2.0 if is_slow else 0.005), run)
+
+    def reached(self, step):
+        """Let a fault strike that waits for this step of a handoff."""
+        self.world.worker_faults.reached(self, step)
+
+    def crash(self, loses_power):
+        if self.has_ended:
+            return
+        self.kill()
+        if loses_power:
+            self.note("loses power")
+            self.disk.lose_power()
+            self.world.guarantees.check_all_copies(f"{self.name} loses power")
+        else:
+            self.hang_up()
+
+    def hang_up(self):
+        """Close the connections to other workers, as the kernel does when a process exits."""
+        for stream in self.streams:
+            stream.hang_up()
+
+    def kill(self, has_witness=False):
+        if not self.has_ended:
+            self.disk.volume.end_process()
+        super().kill()

@@ -1,0 +1,93 @@
+"""Restores the cluster or replaces it with an empty one, while the workers keep running."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from unittest.mock import patch
+
+from tests.long.sim.jobs.replacement import KIND
+from tests.long.sim.jobs.rewinds import SingleReplica
+from tests.long.sim.migrations import Operator, UncheckedReplicas
+from tests.long.sim.rings.machine import TTL
+from tests.long.sim.versions import NEWER
+from uring.server import new_cluster
+
+AIMING_SECONDS = 1.0
+
+
+class Replacement(Operator):
+    kind = KIND
+
+    def __init__(self, world):
+        super().__init__(world, world.random(KIND))
+
+    def run(self):
+        world = self.world
+        self._wait_for_a_handoff(self.random.uniform(0.0, 0.5))
+        self._back_up()
+        self._replace_during_a_handoff()
+        if self.random.random() < 0.2:
+            world.run_until(world.now + self.random.uniform(0.0, 2 * TTL))
+            self._back_up()
+            self._replace_during_a_handoff()
+
+    def _replace_during_a_handoff(self):
+        self._wait_for_a_handoff(self.random.uniform(0.0, 2.0))
+        self._replace(self.random.choice(("restored", "empty")))
+
+    def _wait_for_a_handoff(self, seconds):
+        """Wait for so long, and then until a worker reaches some step of a handoff."""
+        world = self.world
+        world.run_until(world.now + seconds)
+        reached = []
+        world.worker_faults.aim(self.random, reached.append)
+        deadline = world.now + AIMING_SECONDS
+        while not reached and world.now < deadline:
+            world.step()
+        world.run_until(world.now + self.random.choice((0.0, 0.005, 0.02)))
+
+    def _replace(self, way):
+        world = self.world
+        self._until(world.leader, "the cluster has no leader")
+        world.note(None, f"{KIND}: {way} cluster")
+        world.faults.counts[f"{KIND}: {way} cluster"] += 1
+        self._strike_a_worker()
+        self._stop_cluster()
+        world.replicas = UncheckedReplicas(world)
+        world.guarantees.cluster_replaced(keeps_tokens=way == "restored")
+        with (
+            patch.object(new_cluster, "time", SimpleNamespace(time=world.wall_time)),
+            patch.object(new_cluster, "os", SimpleNamespace(urandom=self.random.randbytes)),
+        ):
+            if way == "restored":
+                self._start_restored(self.random.choice(self.backups))
+            else:
+                self._start_empty()
+        world.replicas = SingleReplica(world)
+        world.operator.recover()
+
+    def _stop_cluster(self):
+        """Stop the node, and rarely wait until the workers' leases have expired."""
+        world = self.world
+        world.entrance = world.leader().host
+        world.turn_off(world.entrance.id)
+        world.run_until(world.now + self.random.choice((0.01, 0.01, 0.3, TTL)))
+
+    def _start_empty(self):
+        world = self.world
+        world.cluster = self.random.randbytes(16)
+        files = world.hosts[1].files.empty()
+        world.bootstrap({1: files}, NEWER)
+        world.entrance = self._start_node(1, files)
+
+    def _strike_a_worker(self):
+        """Often keep a worker down during the recovery, or keep the news from it."""
+        running = [each for each in self.world.machines if each.is_running]
+        if not running or self.random.random() < 0.4:
+            return
+        machine = self.random.choice(running)
+        if self.random.random() < 0.6:
+            machine.down_until = self.world.now + self.random.uniform(TTL, 4 * TTL)
+            machine.process.crash(loses_power=self.random.random() < 0.5)
+        else:
+            machine.process.cut_off(self.random.uniform(TTL, 2 * TTL))

@@ -1,0 +1,111 @@
+"""The program's storage, in which a vnode's data is a list of numbered writes."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from contextlib import contextmanager
+
+from tests.long.sim.rings.files import Volume
+
+PIECES_MAX = 3
+
+
+class StorageFailed(Exception):
+    """An injected failure of a storage method."""
+
+
+class Disk:
+    """A worker's data and its directory, which are only lost together."""
+
+    def __init__(self, root, random):
+        self.random = random
+        self.volume = Volume(root, random)
+        self.data = defaultdict(tuple)
+        self.synced = defaultdict(tuple)
+
+    def sync(self, vnode):
+        self.synced[vnode] = self.data[vnode]
+
+    def lose_power(self):
+        self.volume.lose_power()
+        for vnode in sorted(self.data):
+            if self.random.random() < 0.75:
+                self.data[vnode] = self.synced[vnode]
+            self.sync(vnode)
+
+
+class Storage:
+    """The ``VnodeStorage`` of one process.  A change is durable only when its call returns."""
+
+    def __init__(self, process):
+        self.process = process
+        self.disk = process.disk
+        self.guarantees = process.world.guarantees
+        self.calls = Counter()
+        """The number of calls in progress for each vnode."""
+
+    def dump(self, vnode):
+        return Dump(self, vnode)
+
+    async def load(self, vnode, piece):
+        with self.call("load", vnode):
+            await self.work()
+            self.disk.data[vnode] += tuple(map(int, piece.split()))
+            await self.work()
+            self.disk.sync(vnode)
+
+    async def drop(self, vnode):
+        with self.call("drop", vnode):
+            await self.work()
+            self.disk.data[vnode] = self.disk.data[vnode][1::2]
+            self.guarantees.check_copies(vnode, f"{self.process.name} drops it")
+            await self.work()
+            self.disk.data[vnode] = ()
+            self.disk.sync(vnode)
+            self.guarantees.check_copies(vnode, f"{self.process.name} drops it")
+
+    @contextmanager
+    def call(self, method, vnode):
+        process = self.process
+        process.note(f"{method}({vnode})")
+        process.world.operations[method] += 1
+        self.guarantees.storage_called(process, method, vnode)
+        process.reached(method)
+        self.calls[vnode] += 1
+        try:
+            yield
+        finally:
+            self.calls[vnode] -= 1
+
+    async def work(self):
+        random = self.process.random
+        faults = self.process.world.worker_faults
+        is_slow = faults.strikes("slow storage")
+        await self.process.sleep(random.uniform(0.0, 3.0 if is_slow else 0.01))
+        if faults.strikes("failing storage"):
+            raise StorageFailed
+
+
+class Dump:
+    """The pieces of a vnode.  A generator would complain when its killed process is collected."""
+
+    def __init__(self, storage, vnode):
+        self._storage = storage
+        self._vnode = vnode
+        self._blocks_entered = storage.process.blocks_entered[vnode]
+        self._position = 0
+
+    def __aiter__(self):
+        return self
+
+    async def __anext__(self):
+        storage = self._storage
+        with storage.call("dump", self._vnode):
+            await storage.work()
+            storage.guarantees.dump_continues(storage.process, self._vnode, self._blocks_entered)
+        data = storage.disk.data[self._vnode]
+        writes = data[self._position : self._position + len(data) // PIECES_MAX + 1]
+        if not writes:
+            raise StopAsyncIteration
+        self._position += len(writes)
+        return " ".join(map(str, writes)).encode()

@@ -1,0 +1,57 @@
+"""A few seeds of the ring layer, and the bugs that they must find."""
+
+import gc
+import hashlib
+import os
+import subprocess
+import sys
+from collections import Counter
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.long.sim.__main__ import command
+from tests.long.sim.bugs import LAYER_BUGS, find
+from tests.long.sim.runs import simulate
+from tests.long.sim.world import Options
+from tests.selection import slow
+
+RINGS = Options(layer="rings")
+SEEDS = range(8)
+
+
+def digest_of_traces():
+    traces = [simulate(seed, Options(layer="rings", trace=True)).trace for seed in SEEDS]
+    return hashlib.sha256(repr(traces).encode()).hexdigest()
+
+
+class RingSeedTests(SynchronousTestCase):
+    def tearDown(self):
+        """Ignore the errors of coroutines that are discarded with their killed processes."""
+        gc.collect()
+        self.flushLoggedErrors()
+
+    def test_workers_keep_their_guarantees_under_faults(self):
+        operations = Counter()
+        faults = Counter()
+        for seed in SEEDS:
+            outcome = simulate(seed, RINGS)
+            self.assertEqual(outcome.problem, "", command(seed, RINGS))
+            operations += outcome.operations
+            faults += outcome.faults
+        for kind in ("writes", "load", "NotOwner", "recover"):
+            self.assertGreater(operations[kind], 0, kind)
+        for kind in ("fault in handoff", "lost reply", "failing storage", "change weight"):
+            self.assertGreater(faults[kind], 0, kind)
+
+    @slow
+    def test_seed_gives_the_same_trace_in_another_process(self):
+        program = f"import {__name__} as tests; print(tests.digest_of_traces())"
+        path = os.pathsep.join(filter(None, sys.path))
+        environment = {**os.environ, "PYTHONHASHSEED": "17", "PYTHONPATH": path}
+        other = subprocess.check_output([sys.executable, "-c", program], env=environment, text=True)
+        self.assertEqual(other.strip(), digest_of_traces())
+
+    @slow
+    def test_planted_bugs_are_found(self):
+        for name in list(LAYER_BUGS["rings"])[:3]:
+            self.assertIsNotNone(find(name, RINGS, range(200)), name)
