@@ -1,0 +1,40 @@
+"""A worker's data, in one SQLite file."""
+
+import sqlite3
+
+from msgspec import msgpack
+
+MAX_VALUE_BYTES = 100_000  # so that a piece of 100 rows stays below uring's limit of 16 MiB
+
+
+class Storage:
+    def __init__(self, path):
+        self.db = sqlite3.connect(path)
+        self.db.executescript("""
+            PRAGMA journal_mode = WAL;
+            PRAGMA synchronous = FULL;
+            CREATE TABLE IF NOT EXISTS items (vnode, key, value, PRIMARY KEY (vnode, key));
+        """)
+
+    def get(self, vnode, key):
+        query = "SELECT value FROM items WHERE vnode = ? AND key = ?"
+        row = self.db.execute(query, (vnode, key)).fetchone()
+        return row[0] if row else None
+
+    def put(self, rows):
+        with self.db:
+            self.db.executemany("REPLACE INTO items VALUES (?, ?, ?)", rows)
+
+    # uring calls these three methods to move a vnode.
+
+    async def dump(self, vnode):
+        rows = self.db.execute("SELECT * FROM items WHERE vnode = ?", (vnode,)).fetchall()
+        for start in range(0, len(rows), 100):
+            yield msgpack.encode(rows[start : start + 100])
+
+    async def load(self, vnode, piece):
+        self.put(msgpack.decode(piece))
+
+    async def drop(self, vnode):
+        with self.db:
+            self.db.execute("DELETE FROM items WHERE vnode = ?", (vnode,))
