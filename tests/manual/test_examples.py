@@ -22,7 +22,9 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.testing.node import fresh_node
 
-NODE_PORTS, WEB_PORT = (8081, 8082, 8083), 8000
+NODE_PORTS = (8081, 8082, 8083)
+WEB_PORT = 8000
+SECOND_WEB_PORT = 8002
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
 
 
@@ -30,7 +32,7 @@ class ReaderTestCase(SynchronousTestCase):
     def reader(self, has_node=True):
         """Return a reader in a folder that stands for a checkout, with free ports."""
         folder = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="page-")))
-        ports = dict(zip((*NODE_PORTS, WEB_PORT), free_ports(4), strict=True))
+        ports = dict(zip((*NODE_PORTS, WEB_PORT, SECOND_WEB_PORT), free_ports(5), strict=True))
         environment = {
             "HOME": str(folder),
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
