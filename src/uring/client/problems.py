@@ -15,7 +15,7 @@ from uring.core.recipes.problems import (
     ProcessProblems,
     Report,
 )
-from uring.utils.runtime.base import Cancellable
+from uring.utils.runtime.base import Cancellable, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context, LoopState
@@ -183,7 +183,7 @@ class _Board:
             session.publish_soon()
         elif session is not None:
             self._session = None
-            self._context.runtime.spawn(session.close())
+            session.close_soon()
         # Do not open a new session once the client has been closed.
         elif self._reports and self._state in self._context.states:
             self._session = _ProblemSession(self._context, self)
@@ -200,9 +200,15 @@ class _ProblemSession(Session):
     def __init__(self, context: Context, board: _Board) -> None:
         super().__init__(context, PREFIX, TTL, uses_witness=False)
         self._board = board
+        self._closing: Task[None] | None = None
 
     def _value(self) -> str:
         return ProcessProblems(process_name(), tuple(self._board.reports[:PROBLEMS_MAX])).encode()
 
+    def close_soon(self) -> Task[None]:
+        if self._closing is None:
+            self._closing = self.runtime.start(self.close())
+        return self._closing
+
     async def _abandon(self) -> None:
-        await self.close()  # revoke the lease immediately, because no work relies on it
+        await self.close_soon().join()  # revoke the lease immediately, because no work relies on it
