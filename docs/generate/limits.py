@@ -14,7 +14,7 @@ from uring.core.auth import tokens
 from uring.core.engine.timer_activity import CHARTED_SETS_MAX
 from uring.core.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.core.keyspace import limits as keyspace
-from uring.core.recipes import assignments, keyed_timers, partitions, timer_history, timers
+from uring.core.recipes import assignments, keyed_timers, partitions, rings, timer_history, timers
 from uring.core.recipes.schedules.history import HISTORY_LENGTH
 from uring.core.ring import model as ring
 from uring.core.ring import plans, transfers
@@ -96,6 +96,7 @@ _FIXED = {
         "a timer worker's `concurrency`": number(CONCURRENCY_MAX),
         "a timer worker's `per_key`": number(PER_KEY_MAX),
         "ring vnodes": number(ring.SIZE_MAX),
+        "vnodes of a named ring": number(rings.SIZE_MAX),
         "ring nodes": number(ring.NODES_MAX),
         "replicas per vnode": number(plans.REPLICAS_MAX),
         "a ring node's weight": number(plans.WEIGHT_MAX),

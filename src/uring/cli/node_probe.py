@@ -143,6 +143,8 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(client.page(problems.PREFIX, None, problems.PROCESSES_MAX)),
             _attempt(client.probe_disk()),
         )
+        # Ask afterwards, so that the doctor needs no further connection.
+        rings, rings_error = (None, "") if answers[0][1] else await _attempt(client.all_rings())
         if refusal := next((error for _, error in answers if _FULL in error), None):
             # Report the node as overloaded, because it is at its connection limit.  The earlier
             # requests succeeded only because they got its last free connection.
@@ -155,8 +157,11 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
         unchecked = process_gaps(reports_error, bool(reports and reports.cursor))
         if partitions_error:
             unchecked += (("partitions", partitions_error),)
+        if rings_error:
+            unchecked += (("rings", rings_error),)
         return evolve(
             result,
+            rings=tuple(rings or ()),
             read_error=read_error,
             writes_ms=tuple(writes_ms or ()),
             write_error=write_error,

@@ -249,6 +249,14 @@ class ClusterCalls:
         """
         return int(field(await self._do("Abandon", {"node": node}), "vnodes"))
 
+    async def all_rings(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all named rings, each with its workers, and its pending and suspended vnodes.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
+        answer = (await self._ask("GetRings", stale=stale)).expect(200, 404)
+        return [] if answer.code == 404 else answer.data  # nodes up to 0.8.0 have no named rings
+
     async def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
         """Return all held locks and elections with their holders and waiters, sorted by name.
 

@@ -155,7 +155,9 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
 
         engine.require(CHANGE)
         ring = self.open(engine)
-        await ring.change(join, create=self.memory and (self.memory.size, self.memory.hold))
+        # A worker that remembers the ring creates it again in an empty cluster.
+        create = None if self.memory is None else (self.memory.size, self.memory.hold)
+        await ring.change(join, create)
         return 200, {"secret": await ring.secret()}, None
 
 

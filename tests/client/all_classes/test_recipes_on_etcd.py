@@ -5,6 +5,7 @@ from tests.client.all_classes import test_background as background
 from tests.client.all_classes import test_jobs as jobs
 from tests.client.all_classes import test_partitions as partitions
 from tests.client.all_classes import test_recipes as recipes
+from tests.client.all_classes import test_rings as rings
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.client.locks import test_blocks as blocks
 from tests.selection import slow
@@ -48,3 +49,9 @@ class AssignmentTests(assignments.AssignmentTests):
     test_start = background.BackgroundTests.test_closing_the_client_stops_them
     start_all = background.BackgroundTests.start_all
     take = background.BackgroundTests.take
+
+
+@for_all_classes(base=OnEtcd)
+class RingTests(rings.RingFixture):
+    test_data_moves = rings.RingTests.test_data_follows_its_vnodes_through_a_join_and_a_departure
+    test_abandon = rings.RingTests.test_an_abandoned_worker_loses_its_vnodes_and_cannot_return

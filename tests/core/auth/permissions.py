@@ -150,6 +150,13 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("POST", "/mring/commit", {"plan": PLAN}, WRITE, False),
     ("POST", "/mring/handoff/limits", {"per_node": 4, "in_all": 64}, ADMIN, False),
     ("POST", "/mring/abandon", {"node": "n9"}, ADMIN, False),
+    ("GET", "/rings", None, READ, True),
+    ("POST", "/rings/users", {"size": 8}, WRITE, False),
+    ("GET", "/rings/users/state", None, READ, True),
+    ("GET", "/watch?channel=ring&prefix=users", None, READ, True),
+    ("POST", "/rings/users/worker/leave", {"worker": "w", "instance": "i"}, WRITE, False),
+    ("POST", "/rings/users/abandon", {"worker": "w"}, ADMIN, False),
+    ("POST", "/rings/users/recover", {}, ADMIN, False),
 ]
 
 COMMANDS: list[tuple[str, str, dict[str, Any], str, bool]] = [

@@ -156,6 +156,16 @@ CASES: dict[tuple[str, str], list[Case]] = {
         case(201, "/kv/other", VALUE, **ONCE),
         case(422, "/txn", TXN, **ONCE),
     ],
+    ("post", "/rings/{name}"): [
+        case(200, "/rings/users", SIZE),
+        case(409, "/rings/users", {"size": 9}),
+        case(400, "/rings/mring", SIZE),
+    ],
+    ("get", "/rings"): [case(200, "/rings")],
+    ("get", "/rings/{name}/state"): [case(404, "/rings/none/state")],
+    ("post", "/rings/{name}/abandon"): [case(404, "/rings/none/abandon", {"worker": "w"})],
+    ("post", "/rings/{name}/recover"): [case(404, "/rings/none/recover", {})],
+    ("post", "/rings/{name}/worker/{step}"): [case(400, "/rings/none/worker/join", {})],
     ("post", "/locks/break"): [case(404, "/locks/break", {"name": "jobs"})],
     ("get", "/partitions/{name}"): [case(200, "/partitions/jobs"), case(404, "/partitions/none")],
     **{

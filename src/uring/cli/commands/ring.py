@@ -20,8 +20,10 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import RingNode
 from uring.client.sync import Client
+from uring.core.diagnosis.named_rings import check_named_ring
 from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.recipes.partitions import count_in, ranges
+from uring.core.recipes.rings import RESERVED_NAME
 from uring.errors import NotFound
 from uring.utils.inputs.files import InputError
 
@@ -87,9 +89,18 @@ def remove(client: Client, settings: Settings, node: str) -> None:
 
 @ring.command()
 @click.argument("node")
+@click.option("--ring", "name", default=RESERVED_NAME, metavar="NAME", help="The ring's name.")
 @with_client
-def abandon(client: Client, settings: Settings, node: str) -> None:
+def abandon(client: Client, settings: Settings, node: str, name: str) -> None:
     """Remove a dead node and reassign its vnodes without their data."""
+    if name == RESERVED_NAME:
+        taken = _abandon_in_default_ring(client, node)
+    else:
+        taken = client.ring(name).abandon(node)
+    show(settings, {"node": node, "vnodes": taken}, f"{taken} vnodes have a new owner")
+
+
+def _abandon_in_default_ring(client: Client, node: str) -> int:
     # Abandon the node before removing it.  If the node is still running, abandon_ring_node() fails,
     # and the ring is left unchanged.  The removal is for a node that never had a process, and for
     # servers up to 0.8.0, which do not remove an abandoned worker themselves.
@@ -97,7 +108,37 @@ def abandon(client: Client, settings: Settings, node: str) -> None:
     with suppress(NotFound):  # The node may already be removed, or have no vnodes left.
         client.remove_ring_node(node)
         taken += client.abandon_ring_node(node)
-    show(settings, {"node": node, "vnodes": taken}, f"{taken} vnodes have a new owner")
+    return taken
+
+
+@ring.command()
+@click.option("--ring", "name", required=True, metavar="NAME", help="The ring's name.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Also resume vnodes whose newest copy is uncertain or lost.  This can give up writes.",
+)
+@with_client
+def recover(client: Client, settings: Settings, name: str, force: bool) -> None:
+    """Resume a named ring after the cluster was restored or replaced.
+
+    Start all of the ring's workers first.  The command waits for the previous cluster's leases to
+    end, and gives each vnode to the worker that has its data.  If some vnodes are still not served,
+    it says why, and the exit code is 3.  It is safe to run it again.
+    """
+    is_served = client.ring(name).recover(force)
+    summaries = [each for each in client.all_rings() if each["name"] == name]
+    if settings.json:
+        show_json({"ring": name, "served": is_served, "state": next(iter(summaries), None)})
+    elif is_served:
+        show_text(f"all vnodes of the ring {name!r} are served")
+    else:
+        for finding in (each for summary in summaries for each in check_named_ring(summary)):
+            show_text(f"{finding.subject}: {finding.text}")
+            for step in finding.next:
+                show_text(f"  {step}")
+    if not is_served:
+        raise Stop(exit_codes.CONFLICT, f"some vnodes of the ring {name!r} are not served")
 
 
 def _show_ring(client: Client, settings: Settings, nodes: Sequence[RingNode]) -> None:

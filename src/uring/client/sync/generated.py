@@ -1979,6 +1979,13 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """
         return self._wait(self._core.abandon_ring_node, node)
 
+    def all_rings(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all named rings, each with its workers, and its pending and suspended vnodes.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
+        return self._wait(self._core.all_rings, stale)
+
     def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
         """Return all held locks and elections with their holders and waiters, sorted by name.
 

@@ -97,6 +97,8 @@ class ProbeResult:
     """The problems that client processes have published."""
     ring_nodes: tuple[Mapping[str, Any], ...] = ()
     """The workers of the hash ring, from GET /mring/handoff."""
+    rings: tuple[Mapping[str, Any], ...] = ()
+    """The response of GET /rings."""
     unchecked: tuple[tuple[str, str], ...] = ()
     """The parts that could not be read, or not completely, as (subject, reason) pairs."""
     checks: tuple[str, ...] = ()

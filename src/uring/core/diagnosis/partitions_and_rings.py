@@ -10,6 +10,7 @@ from typing import Any
 from uring.core.diagnosis.cluster_view import ProbeResult
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.diagnosis.jobs import check_processes, check_schedules, check_timers
+from uring.core.diagnosis.named_rings import check_named_ring
 from uring.core.recipes.assignments import PARTITIONS_PREFIX, Keys
 from uring.core.recipes.partitions import COUNT_MAX, count_in
 
@@ -37,6 +38,8 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
                 yield from _check_crashes(each)
                 yield from _check_steering(each)
                 yield from _check_load(each)
+        for each in result.rings:
+            yield from check_named_ring(each)
         for node in result.ring_nodes:
             if node["vnodes"] and not node["alive"]:
                 yield _check_ring(node["node"], node["vnodes"])

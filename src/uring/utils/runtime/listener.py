@@ -38,6 +38,7 @@ class SocketListener:
             self._socket.close()
             raise
         self.port: int = self._socket.getsockname()[1]
+        self._stop: Callable[[], object] = lambda: None
         self._resume()
 
     def close(self) -> None:

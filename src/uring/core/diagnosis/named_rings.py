@@ -1,0 +1,63 @@
+"""Findings about named rings, based on the response of GET /rings."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from uring.core.diagnosis.findings import Finding, Kind
+
+
+def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
+    if ring["suspended"]:
+        yield _suspended(ring)
+    for worker in ring["workers"]:
+        subject = f"worker {worker['name']!r} of the ring {ring['name']!r}"
+        restart = ["start it again", f"{_abandon(ring, worker)}  # only if its data is lost"]
+        if worker["missing"]:
+            yield Finding(
+                Kind.UNSERVED,
+                subject,
+                f"{worker['missing']} of its vnodes are not served: its disk is an old copy, and "
+                "lacks their data",
+                next=[
+                    "start it with its current disk",
+                    f"{_command('recover', ring, '--force')}  # only if that disk is lost",
+                ],
+            )
+        elif not worker["alive"] and worker["vnodes"]:
+            text = f"its {worker['vnodes']} vnodes are not served: their process has exited"
+            yield Finding(Kind.UNSERVED, subject, text, next=restart)
+        elif not worker["alive"] and worker["weight"] and ring["pending"]:
+            text = "vnodes cannot move to it, because its process has exited"
+            yield Finding(Kind.NO_PROGRESS, subject, text, next=restart)
+
+
+def _suspended(ring: Mapping[str, Any]) -> Finding:
+    absent = [each for each in ring["workers"] if not each["alive"]]
+    advice = [
+        f"start the worker {each['name']!r}, or give up its data: {_abandon(ring, each)}"
+        for each in absent
+    ]
+    advice.append(_command("recover", ring))
+    if not absent:
+        advice.append(
+            f"{_command('recover', ring, '--force')}  # only if that leaves vnodes suspended; "
+            "this can give up writes"
+        )
+    return Finding(
+        Kind.UNSERVED,
+        f"ring {ring['name']!r}",
+        f"{ring['suspended']} of {ring['size']} vnodes are suspended: the cluster was restored or "
+        "replaced, and does not know which worker has their data",
+        next=advice,
+    )
+
+
+def _abandon(ring: Mapping[str, Any], worker: Mapping[str, Any]) -> str:
+    return _command("abandon", ring, worker["name"])
+
+
+def _command(name: str, ring: Mapping[str, Any], *arguments: str) -> str:
+    return shlex.join(["uring", "ring", name, "--ring", ring["name"], *arguments])

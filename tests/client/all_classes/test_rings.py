@@ -1,0 +1,325 @@
+"""Named rings, with each class of the client."""
+
+import asyncio
+import contextlib
+import socket
+import tempfile
+import threading
+from functools import partial
+from pathlib import Path
+
+from twisted.internet.threads import deferToThread
+
+from contrib.certificates import Authority
+from contrib.cluster import free_ports
+from tests.client.all_classes.base import for_all_classes
+from tests.client.all_classes.flavours import Asyncio, Sync
+from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
+from uring.client import Conflict, LockLost, NotFound, NotOwner, Unavailable
+from uring.client.named_rings.storage import PIECE_BYTES_MAX
+from uring.core.recipes.partitions import partition_number
+
+SIZE = 8
+ALL = frozenset(range(SIZE))
+
+
+class Pieces:
+    """Blocking storage in memory.  ``before`` is called with each method's name and vnode."""
+
+    def __init__(self):
+        self.data = {}
+        self.before = lambda method, vnode: None
+
+    def dump(self, vnode):
+        self.before("dump", vnode)
+        yield from self.data.get(vnode, ())
+
+    def load(self, vnode, piece):
+        self.before("load", vnode)
+        self.data.setdefault(vnode, []).append(piece)
+
+    def drop(self, vnode):
+        self.before("drop", vnode)
+        self.data.pop(vnode, None)
+
+
+class AsyncPieces:
+    def __init__(self, pieces, to_thread):
+        self._pieces = pieces
+        self._to_thread = to_thread
+
+    async def dump(self, vnode):
+        for piece in await self._to_thread(list, self._pieces.dump(vnode)):
+            yield piece
+
+    async def load(self, vnode, piece):
+        await self._to_thread(self._pieces.load, vnode, piece)
+
+    async def drop(self, vnode):
+        await self._to_thread(self._pieces.drop, vnode)
+
+
+def content(vnode):
+    return [b"vnode %d" % vnode, b"", bytes([vnode]) * 70_000]
+
+
+class RingFixture:
+    def new_ring(self, hold=True):
+        self.volume = Path(self.stack.enter_context(tempfile.TemporaryDirectory()))
+        self.ring_name = f"ring of {self.volume.name}"
+        self.ring = self.new_client().ring(self.ring_name)
+        self.ring.create(SIZE, hold=hold)
+
+    def storage(self, pieces):
+        if isinstance(self.flavour, Sync):
+            return pieces
+        is_asyncio = isinstance(self.flavour, Asyncio)
+        return AsyncPieces(pieces, asyncio.to_thread if is_asyncio else deferToThread)
+
+    def join(self, name, pieces=None, client=None, **options):
+        options = {"directory": self.volume / name, "value": f"at {name}", **options}
+        ring = (client or self.new_client()).ring(self.ring_name)
+        return ring.join(self.storage(pieces or Pieces()), worker=name, **options)
+
+    def start_worker(self, name, pieces=None, client=None, **options):
+        return self.stack.enter_context(self.join(name, pieces, client, **options))
+
+    def start_filled(self, name="a", **options):
+        pieces = Pieces()
+        pieces.data = {vnode: content(vnode) for vnode in ALL}
+        return self.start_worker(name, pieces, **options), pieces
+
+    def enter(self, worker, **arguments):
+        with worker.serving(**arguments) as vnode:
+            return vnode
+
+    def assert_intact(self, *storages):
+        found = [item for each in storages for item in each.data.items()]
+        self.assertEqual(sorted(found), [(vnode, content(vnode)) for vnode in sorted(ALL)])
+
+    def wait_for_notice(self, client, text):
+        self.wait_until(lambda: any(text in each for each in client.health().notices))
+
+    def blocked_until(self, event, wanted):
+        """Return a hook that blocks one call of the storage, and an event that shows it."""
+        entered = threading.Event()
+
+        def before(*call):
+            if call == wanted:
+                entered.set()
+                event.wait(WAIT_SECONDS * 3)
+
+        self.stack.callback(event.set)
+        return before, entered
+
+
+@for_all_classes()
+class RingTests(RingFixture):
+    def test_data_follows_its_vnodes_through_a_join_and_a_departure(self):
+        self.new_ring()
+        first, first_data = self.start_filled()
+        self.assertEqual(first.vnodes, ALL)
+        token = self.ring.owner(vnode=SIZE - 1).token
+        second_data = Pieces()
+        second = self.start_worker("b", second_data)
+        self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assertEqual((len(first.vnodes), first.vnodes | second.vnodes), (SIZE // 2, ALL))
+        self.assertEqual(
+            (set(first_data.data), set(second_data.data)), (first.vnodes, second.vnodes)
+        )
+        owner = self.assertRaises(NotOwner, self.enter, first, vnode=SIZE - 1).owner
+        self.assertEqual((owner.name, owner.value, owner.number), ("b", "at b", SIZE - 1))
+        self.assertGreater(owner.token, token)
+        self.assertEqual(self.ring.owner(vnode=SIZE - 1), owner)
+
+        self.assertTrue(first.leave(WAIT_SECONDS))
+        self.assert_intact(second_data)
+        self.assertEqual(first_data.data, {})
+        self.assertEqual(self.assertRaises(NotOwner, self.enter, first, key="k").owner.name, "b")
+        self.assertEqual(self.enter(second, key="k"), partition_number("k", SIZE))
+        self.assertRaises(Conflict, second.leave)
+        self.assertEqual(self.enter(second, vnode=0), 0)
+
+    def test_a_ring_is_created_once_and_keeps_its_settings(self):
+        self.assertRaises(NotFound, self.client.ring("none").owner, "key")
+        self.new_ring()
+        self.ring.create(SIZE)
+        self.assertRaises(Conflict, self.ring.create, SIZE + 1)
+        self.assertRaises(Conflict, self.ring.create, SIZE, hold=False)
+        self.assertEqual((self.ring.size, self.ring.owner("key")), (SIZE, None))
+        self.assertEqual(self.ring.number("key"), partition_number("key", SIZE))
+
+    def test_invalid_arguments_are_refused_before_anything_is_stored(self):
+        self.new_ring()
+        for name in ("mring", "", "a/b"):
+            self.assertRaises(ValueError, self.client.ring, name)
+        for address in ("0.0.0.0:9001", "[::]:9001", "0:9001"):
+            self.assertIn(
+                "advertise", str(self.assertRaises(ValueError, self.join, "a", listen=address))
+            )
+            self.assertRaises(ValueError, self.join, "a", advertise=address)
+        self.assertRaises(ValueError, self.join, "a", listen="9001")
+        self.assertRaises(ValueError, self.join, "a", client=self.new_client("https://localhost:1"))
+        self.assertRaises(ValueError, self.start_worker, "a", directory=None)
+        other_kind = AsyncPieces(None, None) if isinstance(self.flavour, Sync) else Pieces()
+        for storage in (object(), other_kind):
+            self.assertRaises(TypeError, self.ring.join, storage, worker="a", directory="d")
+        (summary,) = [each for each in self.client.all_rings() if each["name"] == self.ring_name]
+        self.assertEqual((summary["workers"], list(self.volume.iterdir())), ([], []))
+
+    def test_a_directory_serves_only_its_own_worker(self):
+        self.new_ring()
+        directory = self.volume / "a"
+        with self.join("a") as worker:
+            self.assertIn(
+                "in use",
+                str(self.assertRaises(Conflict, self.start_worker, "b", directory=directory)),
+            )
+            self.assertEqual(self.enter(worker, vnode=0), 0)
+        self.assertRaises(Unavailable, self.enter, worker, vnode=0)
+        self.assertIn(
+            "belongs to",
+            str(self.assertRaises(Conflict, self.start_worker, "b", directory=directory)),
+        )
+        error = self.assertRaises(Conflict, self.start_worker, "a", directory=self.volume / "empty")
+        self.assertIn("uring ring abandon", str(error))
+        self.assertEqual(self.start_worker("a").vnodes, ALL)
+
+    def test_an_abandoned_worker_loses_its_vnodes_and_cannot_return(self):
+        self.new_ring()
+        first, first_data = self.start_filled()
+        with self.join("b") as second:
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+            moved = second.vnodes
+            self.assertRaises(Conflict, self.ring.abandon, "b")
+        self.wait_until(lambda: self.ring.owner(vnode=min(moved)) is None)
+        first_data.data[min(moved)] = [b"stale"]
+        self.assertEqual(self.ring.abandon("b"), len(moved))
+        self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assertEqual((first.vnodes, set(first_data.data)), (ALL, ALL - moved))
+        self.assertIn("abandoned", str(self.assertRaises(Conflict, self.start_worker, "b")))
+
+    def test_a_block_fails_if_the_lease_ends_while_it_is_open(self):
+        self.new_ring()
+        before = {each["id"] for each in self.client.all_leases()}
+        worker = self.start_worker("a")
+        (lease,) = {each["id"] for each in self.client.all_leases()} - before
+        with self.assertRaises(LockLost), worker.serving(vnode=0):
+            self.client.revoke(lease)
+            self.wait_until(lambda: {each["id"] for each in self.client.all_leases()} - before)
+        self.assertEqual(self.enter(worker, vnode=0), 0)
+
+    def test_a_vnode_that_cannot_be_sent_is_reported_and_holds_up_no_other(self):
+        self.new_ring()
+        client = self.new_client()
+        first, first_data = self.start_filled(client=client, parallel=1)
+        stuck = SIZE // 2
+        first_data.data[stuck] = [bytes(PIECE_BYTES_MAX + 1)]
+        second_data = Pieces()
+        second = self.start_worker("b", second_data)
+        self.wait_for_notice(client, "too large")
+        self.wait_until(lambda: len(second.vnodes) == SIZE // 2 - 1)
+        self.assertFalse(self.ring.wait(0))
+        with first.serving(vnode=stuck):
+            first_data.data[stuck] = content(stuck)
+        self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assert_intact(first_data, second_data)
+        self.wait_until(lambda: not client.health().notices)
+
+    def test_both_ends_make_requests_wait_while_a_vnode_moves(self):
+        self.new_ring()
+        first, _ = self.start_filled()
+        second_data = Pieces()
+        may_load = threading.Event()
+        second_data.before, loading = self.blocked_until(may_load, ("load", SIZE // 2))
+        second = self.start_worker("b", second_data)
+        self.assertTrue(loading.wait(WAIT_SECONDS))
+        for worker in (first, second):
+            self.assertRaises(Unavailable, self.enter, worker, vnode=SIZE // 2, timeout=0.05)
+        at_sender = self.in_thread(partial(self.enter, first, vnode=SIZE // 2))
+        at_target = self.in_thread(partial(self.enter, second, vnode=SIZE // 2))
+        may_load.set()
+        self.assertEqual(at_sender.exception(WAIT_SECONDS).owner.name, "b")
+        self.assertEqual(at_target.result(WAIT_SECONDS), SIZE // 2)
+
+    def test_an_open_block_delays_its_handoff_and_admits_further_blocks(self):
+        self.new_ring()
+        first, first_data = self.start_filled()
+        second_data = Pieces()
+        with first.serving(vnode=SIZE - 1):
+            second = self.start_worker("b", second_data)
+            self.wait_until(lambda: len(second.vnodes) == SIZE // 2 - 1)
+            self.assertEqual(self.enter(first, vnode=SIZE - 1, timeout=0.2), SIZE - 1)
+        self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assert_intact(first_data, second_data)
+
+    def test_data_never_goes_to_an_address_that_leads_to_another_worker(self):
+        self.new_ring()
+        client = self.new_client()
+        (port,) = free_ports(1)
+        address = f"127.0.0.1:{port}"
+        first, first_data = self.start_filled(client=client, listen=address)
+        self.start_worker("b", advertise=address)
+        self.wait_for_notice(client, "leads to another worker")
+        for junk in (b"GET / HTTP/1.1\r\n\r\n", b"\xff" * 64, b"\xff\xff\xff\xff\0\0\0\1\xc1"):
+            with socket.create_connection(("127.0.0.1", port), WAIT_SECONDS) as stranger:
+                stranger.sendall(junk)
+                with contextlib.suppress(ConnectionResetError):
+                    self.assertLess(len(stranger.makefile("rb").read()), 100)
+        self.assertEqual(first.vnodes, ALL)
+        self.assert_intact(first_data)
+
+    def test_vnodes_move_over_tls(self):
+        self.new_ring()
+        authority = Authority.create(self.volume / "authority")
+        cert = authority.issue("worker", "127.0.0.1")
+        options = {"cert": cert, "key": cert.with_suffix(".key")}
+        _, first_data = self.start_filled(client=self.new_client(ca=str(authority.path)), **options)
+        second_data = Pieces()
+        self.start_worker("b", second_data, self.new_client(ca=str(authority.path)), **options)
+        self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assertEqual(len(second_data.data), SIZE // 2)
+        self.assert_intact(first_data, second_data)
+
+    def test_a_worker_without_a_directory_hands_over_as_it_exits(self):
+        self.new_ring(hold=False)
+        second_data = Pieces()
+        first_data = Pieces()
+        first_data.data = {vnode: content(vnode) for vnode in ALL}
+        with self.join("a", first_data, directory=None):
+            second = self.start_worker("b", second_data, directory=None)
+        self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assertEqual(second.vnodes, ALL)
+        self.assert_intact(second_data)
+
+    @slow
+    def test_without_hold_the_others_take_over_from_a_dead_worker(self):
+        self.new_ring(hold=False)
+        with self.join("a"):
+            second = self.start_worker("b")
+        self.wait_until(lambda: second.vnodes == ALL)
+
+    @slow
+    def test_a_name_that_is_in_use_is_refused_after_its_ttl(self):
+        self.new_ring()
+        first = self.start_worker("a", ttl=3)
+        error = self.assertRaises(Conflict, self.start_worker, "a", directory=self.volume / "other")
+        self.assertIn("another process", str(error))
+        self.assertEqual(self.enter(first, vnode=0), 0)
+
+    @slow
+    def test_a_hanging_load_is_reported_and_holds_up_no_other_vnode(self):
+        self.new_ring()
+        client = self.new_client()
+        first, first_data = self.start_filled(client=client, parallel=1)
+        second_data = Pieces()
+        may_load = threading.Event()
+        second_data.before, _ = self.blocked_until(may_load, ("load", SIZE - 2))
+        second = self.start_worker("b", second_data)
+        self.wait_until(lambda: len(second.vnodes) == SIZE // 2 - 1)
+        self.wait_for_notice(client, "load has not returned")
+        self.assertEqual(self.enter(first, vnode=SIZE - 2), SIZE - 2)
+        may_load.set()
+        self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assert_intact(first_data, second_data)

@@ -1,0 +1,198 @@
+"""Suspensions and recoveries of a named ring, on a state machine in memory."""
+
+import msgspec
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.python.failure import Failure
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.fake_engine import FakeEngine
+from uring.core.engine.interface import Position
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import Grant, Range, Revoke
+from uring.core.keyspace.keys import after
+from uring.core.named_rings.recovery import certain_owner, likely_owner
+from uring.core.named_rings.store import PREFIX, NamedRing
+from uring.core.recipes.rings import Mark, Memory, Parties, base_generation, compress
+from uring.errors import Conflict, PreconditionFailed
+from uring.request_handlers import named_rings as requests
+
+FIRST = base_generation(1) + 1
+OTHER_RING = base_generation(2) + 1
+NONE = Mark()
+
+
+class ChoiceTests(SynchronousTestCase):
+    def test_a_sole_held_copy_wins_over_any_other(self):
+        marks = {"a": Mark("sent", FIRST + 5, "c"), "b": Mark("held", FIRST), "c": NONE}
+        self.assertEqual(certain_owner(marks), "b")
+
+    def test_two_held_copies_are_decided_only_by_force(self):
+        marks = {"a": Mark("held", FIRST), "b": Mark("held", FIRST + 1)}
+        self.assertEqual((certain_owner(marks), likely_owner(marks, 1)), (None, "b"))
+
+    def test_force_prefers_the_copy_from_before_the_ring_was_created_again(self):
+        marks = {"old": Mark("held", FIRST), "new": Mark("held", OTHER_RING + 3)}
+        self.assertEqual(likely_owner(marks, 2), "old")
+
+    def test_a_sent_copy_wins_only_if_its_receiver_has_not_gone_further(self):
+        for theirs, winner in (
+            (Mark("received", FIRST, "a"), "a"),
+            (Mark("dropped", FIRST, "a"), "a"),
+            (Mark("dropped", FIRST + 1, "c"), None),
+            (Mark("dropped", base_generation(0), "c"), None),
+        ):
+            self.assertEqual(certain_owner({"a": Mark("sent", FIRST, "b"), "b": theirs}), winner)
+        self.assertIsNone(certain_owner({"a": Mark("sent", FIRST, "b")}))
+
+    def test_a_received_copy_wins_only_if_its_sender_has_dropped_the_vnode_for_it(self):
+        for theirs, winner in (
+            (Mark("dropped", FIRST, "b"), "b"),
+            (Mark("dropping", FIRST, "b"), "b"),
+            (Mark("dropped", FIRST, "c"), None),
+            (Mark("dropped", FIRST + 2, "b"), None),
+        ):
+            self.assertEqual(
+                certain_owner({"a": theirs, "b": Mark("received", FIRST, "a")}), winner
+            )
+
+
+class ReplacedClusterTests(SynchronousTestCase):
+    """The worker "a" has vnode 0, and "b" has vnode 1, when the cluster is replaced."""
+
+    def setUp(self):
+        self.engine = FakeEngine(clock=Clock())
+        self.leases = {}
+        self.send(requests.CreateRing, size=2)
+        self.join("a")
+        self.join("b")
+        generation = self.state().vnodes[1].generation
+        self.parties = Parties("a", self.leases["a"], "b", self.leases["b"])
+        self.send(requests.CommitHandoffs, parties=self.parties, vnodes=[(1, generation)])
+        self.memory = Memory.of(self.state())
+        self.marks = {
+            "a": [Mark("held", generation), Mark("dropped", generation, "disk b")],
+            "b": [NONE, Mark("held", generation + 1)],
+        }
+
+    def result(self, coroutine):
+        outcomes = []
+        Deferred.fromCoroutine(coroutine).addBoth(outcomes.append)
+        while not outcomes:
+            self.engine.clock.advance(0.01)
+        if isinstance(outcomes[0], Failure):
+            outcomes[0].raiseException()
+        return outcomes[0]
+
+    def send(self, kind, **fields):
+        return self.result(kind(ring="users", **fields).run(self.engine))[1]
+
+    def state(self):
+        return self.result(NamedRing(self.engine, "users").read())
+
+    def join(self, name, **fields):
+        (lease,) = self.result(write(self.engine, Grant(5000)))
+        self.leases[name] = lease.id
+        fields = {"instance": f"disk {name}", "ttl": 5, "weight": 1, "address": "h:1", **fields}
+        return self.send(requests.JoinRing, worker=name, lease=lease.id, **fields)
+
+    def rejoin(self, name):
+        held = [number for number, mark in enumerate(self.marks[name]) if mark.kind == "held"]
+        self.join(name, memory=self.memory, held=held)
+
+    def report(self, name, epoch=None):
+        epoch = self.state().record.epoch if epoch is None else epoch
+        marks = compress(self.marks[name])
+        self.send(
+            requests.ReportMarks, worker=name, lease=self.leases[name], epoch=epoch, marks=marks
+        )
+
+    def restore(self):
+        self.engine.position = lambda: Position(b"restored", 1, 1, 0, 1)
+
+    def empty(self):
+        self.engine = FakeEngine(clock=Clock())
+
+    def end_wait(self):
+        (found,) = self.result(read(self.engine, Range(PREFIX + b"users/wait")))
+        self.result(write(self.engine, Revoke(found.items[0].lease)))
+
+    def recover(self, force=False):
+        self.send(requests.RecoverRing, force=force)
+        state = self.state()
+        return [state.names.get(vnode.owner) for vnode in state.vnodes]
+
+    def test_a_restored_ring_is_suspended_before_anybody_has_changed_it(self):
+        self.restore()
+        state = self.state()
+        self.assertEqual((state.suspended, state.processes, state.is_waiting), (2, {}, True))
+
+    def test_a_recovery_waits_for_the_previous_leases_and_for_all_running_workers(self):
+        self.restore()
+        self.rejoin("a")
+        self.report("a")
+        self.assertEqual(self.recover(), [None, None])
+        self.rejoin("b")
+        self.end_wait()
+        self.assertEqual(self.recover(), [None, None])
+        self.report("b")
+        self.assertEqual(self.recover(), ["a", "b"])
+        self.assertEqual((self.state().pending, self.state().reported), (0, ()))
+
+    def test_a_late_worker_suspends_none_of_the_recovered_vnodes(self):
+        self.empty()
+        self.rejoin("a")
+        self.report("a")
+        self.end_wait()
+        self.assertEqual((self.recover(), self.state().absent), (["a", None], ["b"]))
+        self.rejoin("b")
+        self.assertEqual((self.state().suspended, self.state().is_waiting), (1, False))
+        self.report("b")
+        self.assertEqual(self.recover(), ["a", "b"])
+
+    def test_force_gives_up_a_vnode_only_after_its_worker_is_abandoned(self):
+        self.empty()
+        self.rejoin("a")
+        self.report("a")
+        self.end_wait()
+        self.assertEqual(self.recover(force=True), ["a", None])
+        self.assertEqual(self.send(requests.AbandonWorker, worker="b"), {"vnodes": 0})
+        self.assertEqual(self.recover(), ["a", None])
+        self.assertEqual(self.recover(force=True), ["a", "a"])
+        self.assertEqual(self.state().vnodes[1].phase, "new")
+        self.assertRaises(Conflict, self.rejoin, "b")
+
+    def test_a_report_from_before_a_suspension_is_ignored(self):
+        epoch = self.state().record.epoch
+        self.restore()
+        self.rejoin("a")
+        self.report("a", epoch)
+        self.assertEqual(self.state().reported, ())
+
+    def test_a_ring_that_went_back_in_the_same_cluster_is_suspended(self):
+        self.result(write(self.engine, Revoke(self.leases["a"])))
+        self.memory = msgspec.structs.replace(self.memory, revision=self.memory.revision + 1)
+        self.rejoin("a")
+        self.assertEqual((self.state().suspended, self.state().is_waiting), (2, True))
+
+    def test_a_commit_has_no_effect_after_its_receiver_has_joined_again(self):
+        self.result(write(self.engine, Revoke(self.leases["b"])))
+        self.join("b")
+        vnodes = [(0, self.state().vnodes[0].generation)]
+        self.send(requests.CommitHandoffs, parties=self.parties, vnodes=vnodes)
+        self.assertEqual(self.state().count_owned("a"), 1)
+
+    def test_no_key_that_clients_can_read_has_the_secret(self):
+        secret = self.join("c")["secret"]
+        (found,) = self.result(read(self.engine, Range(PREFIX, after(PREFIX))))
+        stored = b"".join(each.value for each in found.items)
+        self.assertNotIn(bytes.fromhex(secret), stored)
+        self.assertNotIn(secret.encode(), stored)
+
+    def test_no_ring_is_created_until_all_nodes_are_upgraded(self):
+        self.empty()
+        self.engine.has_cluster_version = lambda version: version <= 4
+        self.assertIn(
+            "upgrade",
+            str(self.assertRaises(PreconditionFailed, self.send, requests.CreateRing, size=2)),
+        )
