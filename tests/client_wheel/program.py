@@ -84,6 +84,33 @@ def use_blocking(endpoint):
         raise AssertionError("etcd:// needs the whole project")
 
 
+class Pieces(dict):
+    def dump(self, vnode):
+        yield self[vnode]
+
+    def load(self, vnode, piece):
+        self[vnode] = piece
+
+    def drop(self, vnode):
+        self.pop(vnode, None)
+
+
+def use_ring(endpoint):
+    from uring.client.sync import Client
+
+    first = Pieces({0: b"zero", 1: b"one"})
+    second = Pieces()
+    with Client(endpoint) as client:
+        ring = client.ring(sys.platform)
+        ring.create(2, hold=False)
+        with (
+            ring.join(first, worker="a", directory=None) as leaving,
+            ring.join(second, worker="b", directory=None),
+        ):
+            assert leaving.leave(60)
+    assert second == {0: b"zero", 1: b"one"}, second
+
+
 async def use_asyncio(endpoint):
     from uring.client.asyncio import Client
 
@@ -107,5 +134,6 @@ if __name__ == "__main__":
     assert importlib.util.find_spec("twisted") is None
     imitate(sys.argv[1])
     use_blocking(sys.argv[2])
+    use_ring(sys.argv[2])
     asyncio.run(use_asyncio(sys.argv[2]))
     print("done")

@@ -108,7 +108,7 @@ class ReplacedClusterTests(SynchronousTestCase):
         )
 
     def restore(self):
-        self.engine.position = lambda: Position(b"restored", 1, 1, 0, 1)
+        self.patch(FakeEngine, "position", lambda engine: Position(b"restored", 1, 1, 0, 1))
 
     def empty(self):
         self.engine = FakeEngine(clock=Clock())
@@ -191,7 +191,7 @@ class ReplacedClusterTests(SynchronousTestCase):
 
     def test_no_ring_is_created_until_all_nodes_are_upgraded(self):
         self.empty()
-        self.engine.has_cluster_version = lambda version: version <= 4
+        self.patch(FakeEngine, "has_cluster_version", lambda engine, version: version <= 4)
         self.assertIn(
             "upgrade",
             str(self.assertRaises(PreconditionFailed, self.send, requests.CreateRing, size=2)),

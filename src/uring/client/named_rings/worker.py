@@ -232,6 +232,8 @@ class RingWorker:
 
     async def _unlock(self) -> None:
         resources = self._resources
+        if self._running is not None:
+            await self._running.wait()
         await resources.changed.until(
             lambda: resources.gates.are_idle and not (resources.tasks or resources.storage.busy)
         )
