@@ -43,6 +43,10 @@ class Release:
         return self.is_at_least("0.6.0")
 
     @property
+    def has_named_rings(self):
+        return self.is_at_least("0.9.0")
+
+    @property
     def api_record(self):
         return API_RECORDS / f"{self.name}.txt"
 
@@ -53,6 +57,10 @@ class Release:
     @property
     def application_sample(self):
         return FIXTURES / f"{self.commit}-application.tar.xz"
+
+    @property
+    def ring_sample(self):
+        return FIXTURES / f"{self.commit}-ring.tar.xz"
 
 
 def read_releases(path=LIST):

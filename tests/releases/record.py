@@ -103,6 +103,8 @@ def add_records(release):
     add_file(release.cluster_sample, lambda: sample(samples.write_cluster_sample))
     if release.has_outbox:
         add_file(release.application_sample, lambda: sample(samples.write_application_sample))
+    if release.has_named_rings:
+        add_file(release.ring_sample, lambda: sample(samples.write_ring_sample))
 
 
 def main():

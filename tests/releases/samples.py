@@ -16,6 +16,11 @@ The application sample, ``fixtures/COMMIT-application.tar.xz``, exists from 0.5.
 - ``database``: the SQLite database of ``application_program.py``, with outbox and fence rows
 - ``node``: the only member of the application's cluster
 - ``application.json``: what the release has read from both
+
+The ring sample, ``fixtures/COMMIT-ring.tar.xz``, exists from 0.9.0 on:
+
+- ``node``: the only member of a cluster with a named ring
+- ``a``, ``b``: the data and the directories of ``ring_program.py``'s workers
 """
 
 import io
@@ -211,6 +216,18 @@ def write_application_sample(release):
         application.run(release.python, "crash", database, address, DAYS_BEHIND)
         report = application.run(release.python, "leave", database, address, DAYS_BEHIND)
     (release.folder / "application.json").write_text(json.dumps(report, indent=1))
+
+
+def write_ring_sample(release):
+    with release.node("node", 1, "--bootstrap", end=signal.SIGTERM) as address:
+        run_ring_program(release, "write", address)
+
+
+def run_ring_program(release, action, address):
+    program = Path(__file__).with_name("ring_program.py")
+    command = [release.python, "-P", program, action, release.folder, address]
+    output = subprocess.check_output(command, env=environment_for(release.python))
+    return json.loads(output or "null")
 
 
 def anonymous(member):

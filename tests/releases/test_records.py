@@ -55,6 +55,7 @@ class CompletenessTests(SynchronousTestCase):
         paths = [release.api_record for release in RELEASES]
         paths += [release.cluster_sample for release in RELEASES]
         paths += [release.application_sample for release in COMPLETE]
+        paths += [release.ring_sample for release in RELEASES if release.has_named_rings]
         self.assertEqual([path.name for path in paths if not path.exists()], [], HINT)
 
     def test_each_cluster_sample_has_keys_jobs_and_a_ring_with_handoffs(self):

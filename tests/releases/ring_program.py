@@ -1,0 +1,62 @@
+"""A sharded service with two workers: ``ring_program.py write|read FOLDER ENDPOINT``.
+
+Each release runs it with its own code, so it uses only the public API of 0.9.0.
+"""
+
+import json
+import sys
+from pathlib import Path
+
+from uring.client.sync import Client
+
+SIZE = 8
+WAIT_SECONDS = 60
+
+
+class Files:
+    def __init__(self, folder):
+        self.folder = folder
+        folder.mkdir(parents=True, exist_ok=True)
+
+    def path(self, vnode):
+        return self.folder / str(vnode)
+
+    def dump(self, vnode):
+        yield self.path(vnode).read_bytes()
+
+    def load(self, vnode, piece):
+        self.path(vnode).write_bytes(piece)
+
+    def drop(self, vnode):
+        self.path(vnode).unlink(missing_ok=True)
+
+
+def join(ring, folder, name):
+    return ring.join(Files(folder / name), worker=name, directory=folder / name / "ring")
+
+
+def write(ring, folder):
+    ring.create(SIZE)
+    with join(ring, folder, "a") as first:
+        for vnode in range(SIZE):
+            with first.serving(vnode=vnode):
+                Files(folder / "a").path(vnode).write_text(f"data of {vnode}")
+        with join(ring, folder, "b"):
+            assert ring.wait(WAIT_SECONDS)
+
+
+def read(ring, folder):
+    """Restart both workers, let one leave, and print what the other one serves."""
+    with join(ring, folder, "a") as first, join(ring, folder, "b") as second:
+        assert second.leave(WAIT_SECONDS)
+        found = []
+        for vnode in range(ring.size):
+            with first.serving(vnode=vnode):
+                found.append(Files(folder / "a").path(vnode).read_text())
+    print(json.dumps(found))
+
+
+if __name__ == "__main__":
+    action, folder, endpoint = sys.argv[1:]
+    with Client(endpoint, timeout=WAIT_SECONDS) as client:
+        {"write": write, "read": read}[action](client.ring("stored"), Path(folder))
