@@ -33,7 +33,8 @@ def make_site(worker, storage, left):
     @app.route("/leave", methods=["POST"])
     async def leave(request):
         await worker.leave()
-        left.callback(None)
+        if not left.called:
+            left.callback(None)
         return "left\n"
 
     @app.handle_errors(NotOwner)
