@@ -54,7 +54,7 @@ class AsyncPieces:
             yield piece
 
     async def load(self, vnode, piece):
-        await self._to_thread(self._pieces.load, vnode, piece)
+        return await self._to_thread(self._pieces.load, vnode, piece)
 
     async def drop(self, vnode):
         await self._to_thread(self._pieces.drop, vnode)
@@ -65,11 +65,11 @@ def content(vnode):
 
 
 class RingFixture:
-    def new_ring(self, hold=True):
+    def new_ring(self, hold=True, size=SIZE):
         self.volume = Path(self.stack.enter_context(tempfile.TemporaryDirectory()))
         self.ring_name = f"ring of {self.volume.name}"
         self.ring = self.new_client().ring(self.ring_name)
-        self.ring.create(SIZE, hold=hold)
+        self.ring.create(size, hold=hold)
 
     def storage(self, pieces):
         if isinstance(self.flavour, Sync):
@@ -323,3 +323,28 @@ class RingTests(RingFixture):
         may_load.set()
         self.assertTrue(self.ring.wait(WAIT_SECONDS))
         self.assert_intact(first_data, second_data)
+
+    @slow
+    def test_a_target_whose_storage_hangs_holds_up_no_other_target(self):
+        self.new_ring(size=256)
+        first_data = Pieces()
+        first_data.data = {vnode: [b"data"] for vnode in range(256)}
+        self.start_worker("a", first_data, parallel=1)
+        hanging = Pieces()
+        may_load = threading.Event()
+        hanging.before = lambda method, vnode: method == "load" and may_load.wait()
+        self.start_worker("b", hanging)
+        third = self.start_worker("c")
+        self.stack.callback(may_load.set)
+        self.wait_until(lambda: len(third.vnodes) == 85, "c has its share")
+
+    def test_a_load_that_returns_unfinished_work_costs_no_data(self):
+        self.new_ring()
+        client = self.new_client()
+        first, first_data = self.start_filled(client=client)
+        lazy = Pieces()
+        lazy.load = lambda vnode, piece: (each for each in ())
+        self.start_worker("b", lazy)
+        self.wait_for_notice(client, "its work is not done")
+        self.assertEqual(self.enter(first, vnode=SIZE - 1), SIZE - 1)
+        self.assert_intact(first_data)

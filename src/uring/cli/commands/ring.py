@@ -95,12 +95,17 @@ def abandon(client: Client, settings: Settings, node: str, name: str) -> None:
     """Remove a dead node and reassign its vnodes without their data."""
     if name == RESERVED_NAME:
         taken = _abandon_in_default_ring(client, node)
+        text = f"{taken} vnodes have a new owner"
     else:
         taken = client.ring(name).abandon(node)
-    show(settings, {"node": node, "vnodes": taken}, f"{taken} vnodes have a new owner")
+        text = f"{node} is removed, and the data of its {taken} vnodes is given up"
+    show(settings, {"node": node, "vnodes": taken}, text)
 
 
 def _abandon_in_default_ring(client: Client, node: str) -> int:
+    if client.ring_size() is None and (rings := client.all_rings()):
+        names = ", ".join(each["name"] for each in rings)
+        raise click.UsageError(f"name the ring with --ring; the cluster has: {names}")
     # Abandon the node before removing it.  If the node is still running, abandon_ring_node() fails,
     # and the ring is left unchanged.  The removal is for a node that never had a process, and for
     # servers up to 0.8.0, which do not remove an abandoned worker themselves.

@@ -25,7 +25,8 @@ BATCH_DRAIN_SECONDS = 0.1
 class Handoffs:
     """Sends vnodes in batches, which share their syncs, reads and commits.
 
-    After a failure, a vnode is sent alone, and only when no other one is ready.
+    After a failure, a vnode is sent alone, and only when no other one is ready.  If a whole
+    transfer has failed, the same goes for all vnodes of its target, until one of them arrives.
     """
 
     def __init__(self, resources: Resources) -> None:
@@ -92,7 +93,7 @@ class Handoffs:
         return (chosen, batch) if batch else retry
 
     def _is_reachable(self, target: str) -> bool:
-        """After a failed connection, allow only one attempt at a time."""
+        """After a failed transfer, allow only one attempt at a time."""
         if not self._retries.has_failed(target):
             return True
         return self._retries.is_due(target) and target not in self._transfers.values()
@@ -103,10 +104,11 @@ class Handoffs:
         try:
             transfer.abort_if_pointless()
             await transfer.connect()
-            self._retries.forget(target)
             await self._hand_over(transfer, target, batch)
+            self._retries.forget(target)
         except StepFailed as error:
-            self._retries.fail(target, f"no vnode can be sent to {target!r}: {error}")
+            text = f"transfers to {target!r} at {transfer.address} fail: {error}"
+            self._retries.fail(target, text)
         finally:
             resources.on_new_state.remove(transfer.abort_if_pointless)
             del self._transfers[transfer]
@@ -129,18 +131,19 @@ class Handoffs:
 
         self._attempts += 1
         began = seconds()
-        failed = transfer.failed
         try:
             sent = await transfer.send(self._attempts, patience, drain_seconds)
             sent_at = seconds()
+            for number, reason in transfer.failed.items():
+                fail(number, reason)
             if sent:
                 await transfer.commit(sent, partial(fail, sent[0]))
                 self._resize(len(batch), sent_at - began, seconds() - sent_at)
         except StepFailed as error:
-            failed = dict.fromkeys(batch, str(error))
             self._batch_size = 1
-        for number, reason in failed.items():
-            fail(number, reason)
+            for number in batch:
+                fail(number, transfer.failed.get(number) or str(error))
+            raise
 
     def _resize(self, size: int, send_seconds: float, commit_seconds: float) -> None:
         # With slow disks, even empty vnodes take long, and only larger batches help.

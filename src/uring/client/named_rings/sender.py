@@ -44,7 +44,7 @@ class Transfer:
         """Why each vnode that was left out of the transfer could not be sent."""
         self._resources = resources
         self._session = session
-        self._address = state.processes[target].address
+        self.address = state.processes[target].address
         self._instance = state.members[target].instance
         self._parties = Parties(
             resources.name, session.lease.id, target, state.processes[target].lease
@@ -69,7 +69,7 @@ class Transfer:
         # Do not close any gate if the mark that opens it again could not be written.
         await resources.directory.sync()
         try:
-            stream = await resources.network.connect(self._address, channel, HANDSHAKE_SECONDS)
+            stream = await resources.network.connect(self.address, channel, HANDSHAKE_SECONDS)
         except (UringError, ValueError) as error:
             raise StepFailed(str(error)) from error
         channel.connection_made(stream)
@@ -80,7 +80,7 @@ class Transfer:
         channel.send(Hello(resources.ring, self._parties, nonces[1], own))
         expected = proof(secret, "receiver", resources.ring, self._parties, *nonces)
         if not hmac.compare_digest((await channel.receive(Welcome)).proof, expected):
-            raise StepFailed(f"the process at {self._address} is not a worker of this ring")
+            raise StepFailed(f"the process at {self.address} is not a worker of this ring")
         channel.limit = PEER_BYTES
 
     async def send(self, attempt: int, patience: float, drain_seconds: float) -> list[int]:

@@ -96,9 +96,7 @@ class Admission:
         resources = self._resources
         if resources.session is None or not resources.session.lease.seconds_left:
             return f"{resources.subject} has lost its lease, and has not joined again yet"
-        if (method := resources.storage.busy.get(vnode)) is not None:
-            return f"it is moving, and the storage's {method} has not returned"
-        return "it is moving"
+        return "it is still moving; uring doctor shows whether its handoff is stuck"
 
 
 class Block:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 from collections.abc import Awaitable, Callable, Iterable
+from concurrent.futures import Future
 from functools import partial
 from typing import Any, Protocol, TypeAlias
 
@@ -104,9 +105,10 @@ class Storage:
         runtime = self._runtime
         try:
             if runtime.has_blocking_work:
-                await runtime.to_thread(call, self._threads.run)
-            elif inspect.isawaitable(running := call()):
-                await running
+                result = await runtime.to_thread(call, self._threads.run)
+            elif inspect.isawaitable(result := call()):
+                result = await result
+            _check_finished(name, result)
         except (StepFailed, GeneratorExit):
             raise
         except BaseException as error:
@@ -140,6 +142,17 @@ class Storage:
                 run(emit(_checked(piece)))
         finally:
             getattr(pieces, "close", lambda: None)()
+
+
+def _check_finished(name: str, result: object) -> None:
+    """Raise StepFailed if a method has returned work that nobody runs, as through a decorator."""
+    is_lazy = inspect.isgenerator(result) or inspect.isasyncgen(result)
+    if is_lazy or inspect.isawaitable(result) or isinstance(result, Future):
+        getattr(result, "close", lambda: None)()
+        raise StepFailed(
+            f"{name} has returned a {type(result).__name__}, so its work is not done; it must "
+            "finish before it returns"
+        )
 
 
 def _checked(piece: object) -> bytes:

@@ -36,11 +36,12 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
 
 def _suspended(ring: Mapping[str, Any]) -> Finding:
     absent = [each for each in ring["workers"] if not each["alive"]]
-    advice = [
-        f"start the worker {each['name']!r}, or give up its data: {_abandon(ring, each)}"
+    advice = [_command("recover", ring)]
+    advice += [
+        f"if that leaves vnodes suspended, start the worker {each['name']!r}, or give up its data: "
+        f"{_abandon(ring, each)}"
         for each in absent
     ]
-    advice.append(_command("recover", ring))
     if not absent:
         advice.append(
             f"{_command('recover', ring, '--force')}  # only if that leaves vnodes suspended; "
