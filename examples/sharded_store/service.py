@@ -44,7 +44,7 @@ def make_site(worker, storage, left):
 
     @app.handle_errors(Unavailable, LockLost, Conflict)
     def refuse(request, failure):
-        request.setResponseCode(409 if failure.check(Conflict) else 503)
+        request.setResponseCode(503 if failure.check(Unavailable, LockLost) else 409)
         return f"{failure.value}\n"
 
     return Site(app.resource())
