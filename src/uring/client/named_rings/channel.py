@@ -23,8 +23,9 @@ from typing import NamedTuple, TypeAlias, TypeVar
 import msgspec
 
 from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.storage import PIECE_BYTES_MAX
+from uring.client.named_rings.storage import PIECE_BYTES_MAX, REASON_LENGTH
 from uring.core.recipes.rings import Parties
+from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Condition, Runtime
 from uring.utils.runtime.network import Stream
 
@@ -182,7 +183,7 @@ class Channel:
             self.abort("the peer is not a worker of this ring")
             return
         if isinstance(frame, Refusal):
-            self.abort(frame.reason)
+            self.abort(one_line(frame.reason[:REASON_LENGTH]))  # a stranger's text is logged, too
         elif isinstance(frame, Loaded):
             self._in_flight -= frame.size
         else:
