@@ -19,14 +19,21 @@ OF_PROCESSES = {
     "kill in directory": 0.2,
     "pause worker": 0.15,
     "cut off worker": 0.15,
-    "fault in handoff": 0.9,
     "empty disk": 0.1,
 }
 """How often each kind comes in a second."""
 OF_OPERATIONS = {
+    "fault at dump": 0.02,
+    "fault at load": 0.04,
+    "fault at drop": 0.02,
+    "fault at mark": 0.015,
+    "fault at commit": 0.15,
+    "fault at block": 0.01,
+    "kill before write": 0.03,
     "lost reply": 0.04,
     "late reply": 0.01,
     "replayed request": 0.08,
+    "stuck commit": 0.25,
     "broken connection": 0.02,
     "silent connection": 0.01,
     "late connection": 0.02,
@@ -35,11 +42,11 @@ OF_OPERATIONS = {
     "slow directory": 0.02,
     "long block": 0.03,
     "nested block": 0.1,
+    "reset at commit": 0.2,
+    "pause in block": 0.03,
 }
 """The share of operations that each kind hits."""
 RATES = CHANGES | OF_PROCESSES | OF_OPERATIONS
-STEPS = ("dump", "load", "drop", "mark", "mark", "commit", "commit")
-"""The steps of a handoff at which a fault can aim."""
 
 
 class RingFaults(JobFaults):
@@ -50,29 +57,27 @@ class RingFaults(JobFaults):
         super().__init__(world, amount)
         missing = [kind for kind in CHANGES if kind not in self._kinds]
         self._kinds += [kind for kind in missing if kind not in world.options.without]
-        self._aimed = []
+        self.on_step = lambda process, step: None
+        self._hits = world.random("hits")
         self._has_lost_a_disk = False
 
     def end(self):
-        self._aimed.clear()
         for machine in self.world.machines:
             machine.disk.volume.changes_left = None
             if machine.is_running:
                 machine.process.steps_left = None
 
-    def aim(self, random, strike):
-        """Call ``strike(process)`` when some process reaches a random step of a handoff."""
-        step = random.choice(STEPS)
-        self._aimed += [(step, None)] * random.choice((0, 0, 1, 2))
-        self._aimed.append((step, strike))
-        return f"at {step}"
-
     def reached(self, process, step):
-        aimed = next((each for each in self._aimed if each[0] == step), None)
-        if aimed is not None:
-            self._aimed.remove(aimed)
-            if strike := aimed[1]:
-                strike(process)
+        """Often strike when a process reaches a step of a handoff, which takes milliseconds."""
+        self.on_step(process, step)
+        if self.strikes(f"fault at {step}"):
+            self._hit(self._hits, process)
+        elif step == "commit" and self.strikes("reset at commit"):
+            for stream in process.streams:
+                stream.reset()
+        # Only without ``hold`` can others take a vnode over while its block is paused.
+        elif step == "block" and not self.world.hold and self.strikes("pause in block"):
+            process.pause(3 * TTL)
 
     def _strike(self, kind):
         if not self.world.faults.active:
@@ -110,14 +115,11 @@ class RingFaults(JobFaults):
         machine.disk.volume.changes_left = random.randrange(15)
         return machine.name
 
-    def _fault_in_handoff(self, random, machine):
-        return self.aim(random, partial(self._hit, random))
-
     def _hit(self, random, process):
         """Strike the process within its next few events, or strike another one immediately."""
         running = [each.process for each in self.world.machines if each.is_running]
         victim = process if random.random() < 0.6 else random.choice(running)
-        seconds = random.uniform(0.2, 2 * TTL)
+        seconds = random.uniform(0.2, 3 * TTL)
         victim.steps_left = random.randrange(4) if victim is process else 0
         victim.fate = random.choice(
             (

@@ -150,6 +150,7 @@ class Machine:
     async def _write(self, process, block):
         random = process.random
         faults = self.world.worker_faults
+        process.reached("block")
         with suppress(UringError):  # the cluster was replaced, so the block will fail
             block.owner = await process.ring.owner(vnode=block.vnode)
         await process.sleep(random.uniform(0.0, 3.0 if faults.strikes("long block") else 0.02))

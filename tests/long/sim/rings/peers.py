@@ -40,15 +40,18 @@ class PeerStream:
             return
         faults = self.process.world.worker_faults
         if faults.strikes("broken connection"):
-            self.deliver(partial(self._lose, ConnectionResetError()))
-            self.other.deliver(partial(self.other._lose, ConnectionResetError()))
-            self.is_silent = True
+            self.reset()
         elif faults.strikes("silent connection"):
             self.is_silent = True
         else:
             is_late = faults.strikes("late connection")
             delay = self.process.random.uniform(*LATE_SECONDS) if is_late else DELAY
             self.other.deliver(partial(self.other._read, bytes(data)), delay)
+
+    def reset(self):
+        self.is_silent = True
+        for end in (self, self.other):
+            end.deliver(partial(end._lose, ConnectionResetError()))
 
     def _read(self, data):
         # TCP keeps no boundaries between writes.

@@ -15,26 +15,36 @@ from tests.long.sim.rings.peers import WorkerNetwork
 from tests.long.sim.rings.storage import Storage, StorageFailed
 from tests.long.sim.sockets import LATE_SECONDS, Socket
 
+STUCK_SECONDS = (0.5, 4.0)
+"""How long all commits of a worker are held up, while its reads and renewals pass."""
 NOBODY = SimpleNamespace(data_received=lambda data: None, connection_lost=lambda error: None)
 
 
 class RestSocket(UnreliableSocket):
-    """Can also deliver a request again, later and on another connection, as a proxy may."""
+    """Can also deliver a request later and on another connection, as a proxy may."""
 
     def write(self, data):
+        if self.is_open and data.startswith(b"POST /rings/"):
+            self._post(data)
+        else:
+            super().write(data)
+
+    def _post(self, data):
         process = self.program
-        if self.is_open and data.startswith((b"POST ", b"PUT ", b"DELETE ")):
-            request = data.partition(b" HTTP/")[0].decode()
-            if "/rings" in request:
-                process.note(request)
-                process.reached(request.rpartition("/")[2])
-            if process.world.worker_faults.strikes("replayed request"):
-                delay = process.random.uniform(0.0, LATE_SECONDS[1])
-                process.world.schedule(delay, "", partial(self._replay, data))
+        world = process.world
+        step = data.split()[1].decode().rpartition("/")[2]
+        process.note(f"sends {step}")
+        process.reached(step)
+        if step == "commit" and process.are_commits_stuck():
+            process.stuck_commits.append(partial(self._replay, data))
+            return
+        if world.worker_faults.strikes("replayed request"):
+            delay = process.random.uniform(0.0, LATE_SECONDS[1])
+            world.schedule(delay, "", partial(self._replay, data))
         super().write(data)
 
     def _replay(self, data):
-        if self.life.alive and self.life.world.faults.active:
+        if self.life.alive:
             socket = Socket(self.program, self.life, NOBODY)
             self.program.sockets.append(socket)
             socket.write(data)
@@ -52,6 +62,8 @@ class WorkerProcess(JobProcess):
         self.worker = None
         """The result of ``join``, while its ``with`` block lasts."""
         self.streams = []
+        self.stuck_commits = []
+        self._commits_stuck_until = 0.0
         self.open_blocks = Counter()
         self.blocks_entered = Counter()
         network = WorkerNetwork(self, self.runtime.network(None))
@@ -79,11 +91,29 @@ class WorkerProcess(JobProcess):
                 self.reached("mark")
             self.schedule(self.random.uniform(0.0, 0.005), finish)
 
-        is_slow = self.world.worker_faults.strikes("slow directory")
-        self.schedule(self.random.uniform(0.0, 2.0 if is_slow else 0.005), run)
+        faults = self.world.worker_faults
+        if faults.strikes("kill before write"):
+            # The process runs on for a while, in case it does not wait for its write.
+            self.schedule(self.random.uniform(0.0, 0.2), partial(self.crash, True))
+        else:
+            longest = 2.0 if faults.strikes("slow directory") else 0.005
+            self.schedule(self.random.uniform(0.0, longest), run)
+
+    def are_commits_stuck(self):
+        world = self.world
+        if world.now >= self._commits_stuck_until and world.worker_faults.strikes("stuck commit"):
+            self._commits_stuck_until = world.now + self.random.uniform(*STUCK_SECONDS)
+            world.schedule(self._commits_stuck_until - world.now, "", self._deliver_commits)
+        return world.now < self._commits_stuck_until
+
+    def _deliver_commits(self):
+        while self.stuck_commits:
+            self.stuck_commits.pop()()
 
     def reached(self, step):
-        """Let a fault strike that waits for this step of a handoff."""
+        """Let a fault strike at this step of a handoff."""
+        if step == "dump":  # the worst moment for the commit of an earlier attempt
+            self._deliver_commits()
         self.world.worker_faults.reached(self, step)
 
     def crash(self, loses_power):

@@ -12,7 +12,9 @@ from tests.long.sim.rings.machine import TTL
 from tests.long.sim.versions import NEWER
 from uring.server import new_cluster
 
-AIMING_SECONDS = 1.0
+STEPS = ("dump", "load", "drop", "commit", "commit", "commit", "commit")
+AIMING_SECONDS = 2.5
+PAUSE_SECONDS = 0.8
 
 
 class Replacement(Operator):
@@ -23,7 +25,7 @@ class Replacement(Operator):
 
     def run(self):
         world = self.world
-        self._wait_for_a_handoff(self.random.uniform(0.0, 0.5))
+        world.run_until(world.now + self.random.uniform(0.0, 0.5))
         self._back_up()
         self._replace_during_a_handoff()
         if self.random.random() < 0.2:
@@ -32,26 +34,31 @@ class Replacement(Operator):
             self._replace_during_a_handoff()
 
     def _replace_during_a_handoff(self):
-        self._wait_for_a_handoff(self.random.uniform(0.0, 2.0))
+        world = self.world
+        world.run_until(world.now + self.random.uniform(0.0, 1.0))
+        process = self._wait_for(self.random.choice(STEPS))
+        if process is not None and self.random.random() < 0.5:
+            # It misses the end of its handoff, while the other worker continues.
+            process.pause(PAUSE_SECONDS)
+            world.run_until(world.now + PAUSE_SECONDS - 0.05)
+        self._strike_a_worker(spared=process)
         self._replace(self.random.choice(("restored", "empty")))
 
-    def _wait_for_a_handoff(self, seconds):
-        """Wait for so long, and then until a worker reaches some step of a handoff."""
+    def _wait_for(self, wanted):
+        """Return the next process that reaches a step of a handoff, or None if that takes long."""
         world = self.world
-        world.run_until(world.now + seconds)
-        reached = []
-        world.worker_faults.aim(self.random, reached.append)
+        reached = {}
+        world.worker_faults.on_step = lambda process, step: reached.setdefault(step, process)
         deadline = world.now + AIMING_SECONDS
-        while not reached and world.now < deadline:
+        while wanted not in reached and world.now < deadline:
             world.step()
-        world.run_until(world.now + self.random.choice((0.0, 0.005, 0.02)))
+        return reached.get(wanted)
 
     def _replace(self, way):
         world = self.world
         self._until(world.leader, "the cluster has no leader")
         world.note(None, f"{KIND}: {way} cluster")
         world.faults.counts[f"{KIND}: {way} cluster"] += 1
-        self._strike_a_worker()
         self._stop_cluster()
         world.replicas = UncheckedReplicas(world)
         world.guarantees.cluster_replaced(keeps_tokens=way == "restored")
@@ -80,13 +87,15 @@ class Replacement(Operator):
         world.bootstrap({1: files}, NEWER)
         world.entrance = self._start_node(1, files)
 
-    def _strike_a_worker(self):
+    def _strike_a_worker(self, spared):
         """Often keep a worker down during the recovery, or keep the news from it."""
         running = [each for each in self.world.machines if each.is_running]
+        if self.random.random() < 0.7:
+            running = [each for each in running if each.process is not spared]
         if not running or self.random.random() < 0.4:
             return
         machine = self.random.choice(running)
-        if self.random.random() < 0.6:
+        if self.random.random() < 0.8:
             machine.down_until = self.world.now + self.random.uniform(TTL, 4 * TTL)
             machine.process.crash(loses_power=self.random.random() < 0.5)
         else:

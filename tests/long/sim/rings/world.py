@@ -95,6 +95,8 @@ class RingWorld(World):
         for machine in self.machines[:2]:
             machine.turn_on()
             self._wait_until_nothing(self.absent)
+            if machine is self.machines[0]:  # the loss of an empty vnode would go unnoticed
+                self._visit_every_vnode()
         self.options = evolve(self.options, seconds=self.now + FAULT_SECONDS)
         self.faults.begin()
         self.worker_faults.begin()
@@ -114,7 +116,7 @@ class RingWorld(World):
             if machine.has_started and self.is_replaced:
                 machine.turn_on()
         self._wait_until_nothing(self._unfinished)
-        self._check_every_vnode()
+        self._visit_every_vnode()
         self.is_over = True
         self._wait_until_nothing(self._unfinished)
         self.run_until(self.now + 0.01)  # a violation is raised in a step of its own
@@ -151,8 +153,8 @@ class RingWorld(World):
                 return f"{machine.name} keeps the data of the vnodes {sorted(kept)}"
         return None
 
-    def _check_every_vnode(self):
-        """Let a last block look at the data of each vnode."""
+    def _visit_every_vnode(self):
+        """Let a block check and extend the data of each vnode."""
         left = set(range(self.ring_size))
 
         async def visit(machine, vnode):
