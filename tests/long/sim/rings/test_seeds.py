@@ -40,7 +40,7 @@ class RingSeedTests(SynchronousTestCase):
             faults += outcome.faults
         for kind in ("writes", "load", "NotOwner", "recover"):
             self.assertGreater(operations[kind], 0, kind)
-        for kind in ("fault at commit", "lost reply", "failing storage", "change weight"):
+        for kind in ("fault at commit", "lost reply", "join ring", "change weight"):
             self.assertGreater(faults[kind], 0, kind)
 
     @slow
