@@ -20,7 +20,7 @@ from uring.core.keyspace.keys import AUTH
 from uring.core.keyspace.leases import ID_END
 from uring.errors import Forbidden, NoLeader, OutcomeUnknown
 from uring.raft_node.members import bootstrap
-from uring.raft_node.members.cluster_version import ClusterVersion
+from uring.raft_node.members.cluster_version import VERSION, ClusterVersion
 from uring.raft_node.peers.codec import decode_messages, encode_messages
 from uring.raft_node.peers.messages import RenewalReply, RenewalRequest
 from uring.raft_node.requests.availability import ServingStatus
@@ -286,7 +286,8 @@ class UpgradeTests(RenewalTestCase):
         self.leader.pass_time(0.5)  # without its disk
         self.assertEqual(self.leader.node.proposals.waiting, 1)
         self.pass_time(0.2)
-        self.assertEqual((self.leader.node.cluster_version.current, self.is_alive()), (4, True))
+        current = self.leader.node.cluster_version.current
+        self.assertEqual((current, self.is_alive()), (VERSION, True))
         self.pass_time(1)
         self.assertFalse(self.is_alive())
 

@@ -133,6 +133,9 @@ class Addresses(Connector):
         receiver.data_received(b"hello")
         return address[1]
 
+    async def _attach(self, sock, receiver):
+        raise NotImplementedError
+
 
 class AddressTests(SynchronousTestCase):
     def test_family_that_hangs(self):
