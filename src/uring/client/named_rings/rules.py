@@ -20,8 +20,12 @@ class Action(Enum):
 
 
 def as_owner(vnode: Vnode, mark: Mark, hold: bool, is_waiting: bool) -> Action:
+    # A worker may still serve under a previous cluster's lease.  Suspended vnodes wait for that in
+    # their recovery, but new vnodes and rings without ``hold`` have none.
+    if is_waiting and (vnode.phase == "new" or not hold):
+        return Action.WAIT
     if vnode.phase == "new":
-        return Action.WAIT if is_waiting else Action.BEGIN
+        return Action.BEGIN
     # An unanswered commit can no longer take effect, or the vnode would still be in its handoff.
     if mark.kind in ("held", "sent") and mark.generation == vnode.generation:
         return Action.SERVE

@@ -51,7 +51,10 @@ class Guarantees:
         """The process that has entered each vnode last."""
         self._turns = defaultdict(int)
         self._tokens = Tokens()
-        self._exclusive_from = 0.0
+        self._recorded_from = 0.0
+        """Until this time, a vnode may be served under a lease that the cluster does not know."""
+        self._replaced = defaultdict(set)
+        """The processes that another has followed in each vnode during that time."""
 
     def _require(self, holds, what):
         if not holds:
@@ -63,6 +66,8 @@ class Guarantees:
     def block(self, process, vnode):
         tenure = self.world.ownership.tenure(vnode)
         if self._server.get(vnode) is not process:
+            if not self._is_recorded():
+                self._check_no_return(process, vnode)
             self._server[vnode] = process
             self._turns[vnode] += 1
         block = Block(process, vnode, next(self._writes), self._turns[vnode], tenure, self._tokens)
@@ -71,7 +76,7 @@ class Guarantees:
             not process.storage.calls[vnode],
             f"one owner: {process.name} enters vnode {vnode} during a storage call",
         )
-        if self._is_exclusive():
+        if self._is_recorded():
             self._check_owner(block)
             self._check_data(block)
         process.blocks_entered[vnode] += 1
@@ -87,12 +92,12 @@ class Guarantees:
         name = block.process.name
         block.process.note(f"acknowledges write {block.write}")
         self.world.operations["writes"] += 1
-        if not self._is_exclusive():
-            return
         self._require(
             block.turn == self._turns[vnode],
             f"one owner: a block of {name} succeeds, though another process served vnode {vnode}",
         )
+        if not self._is_recorded():
+            return
         tenure = self.world.ownership.tenure(vnode)
         self._require(
             None in (tenure, block.tenure) or tenure == block.tenure,
@@ -103,8 +108,15 @@ class Guarantees:
         self._orphans.discard(vnode)
         self._check_data(block)
 
-    def _is_exclusive(self):
-        return self.world.now >= self._exclusive_from
+    def _is_recorded(self):
+        return self.world.now >= self._recorded_from
+
+    def _check_no_return(self, process, vnode):
+        self._require(
+            process not in self._replaced[vnode],
+            f"one owner: {process.name} takes turns with another process in vnode {vnode}",
+        )
+        self._replaced[vnode].add(self._server.get(vnode))
 
     def _check_owner(self, block):
         tenure = block.tenure
@@ -204,8 +216,9 @@ class Guarantees:
             self._tokens = Tokens()
         self.world.ownership.forget()
         if not self.world.hold:
-            # Such a ring starts again without a recovery, which would wait for the old leases.
-            self._exclusive_from = self.world.now + TTL
+            # Such a ring is not suspended, and gives up what is written under the old leases.
+            self._recorded_from = self.world.now + TTL
+            self._replaced.clear()
             self._acknowledged.clear()
 
     def allow_force(self, vnodes):
