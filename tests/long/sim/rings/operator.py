@@ -67,6 +67,8 @@ class RingOperator:
         while True:
             await self.process.sleep(self.process.random.uniform(0.0, 2 * RETRY_SECONDS))
             force = failures >= PATIENCE and world.guarantees.allow_force(world.unserved())
+            # A worker that joins later can suspend the ring again.
+            is_final = world.is_calm and not world.absent()
             try:
                 is_done = await self.ring.recover(force=force)
             except UringError as error:
@@ -74,7 +76,7 @@ class RingOperator:
                 continue
             self.process.note(f"recover(force={force}) returns {is_done}")
             world.operations["recover with force" if force else "recover"] += 1
-            if is_done and world.is_calm:
+            if is_done and is_final:
                 return
             if is_done:
                 await self.process.sleep(TTL)
