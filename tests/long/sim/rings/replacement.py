@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -10,6 +11,7 @@ from tests.long.sim.jobs.rewinds import SingleReplica
 from tests.long.sim.migrations import Operator, UncheckedReplicas
 from tests.long.sim.rings.machine import TTL
 from tests.long.sim.versions import NEWER
+from uring.errors import NoLeader
 from uring.server import new_cluster
 
 STEPS = ("dump", "load", "drop", "commit", "commit", "commit", "commit")
@@ -32,6 +34,12 @@ class Replacement(Operator):
             world.run_until(world.now + self.random.uniform(0.0, 2 * TTL))
             self._back_up()
             self._replace_during_a_handoff()
+
+    def _back_up(self):
+        """Retry if the node pauses, and so loses its leadership, during the backup."""
+        while True:
+            with suppress(NoLeader):
+                return super()._back_up()
 
     def _replace_during_a_handoff(self):
         world = self.world
