@@ -17,6 +17,17 @@ expected-statuses = ["2xx", "3xx", 401, 403, 404, 409, 412, 422, 429]
 """
 """A well-formed request may be refused if it depends on the stored data."""
 
+FOR_RINGS = """\
+[[operations]]
+include-path = "/rings/{name}/worker/{step}"
+parameters = { name = "users" }
+checks.positive_data_acceptance.expected-statuses = ["2xx", "4xx"]
+
+[[operations]]
+include-path-regex = "^/rings/(?!.*/worker/)"
+parameters = { name = "users" }
+"""
+"""A schema cannot say that a name must be printable, and the bodies of the steps are internal."""
 
 ALL = "examples,coverage,fuzzing,stateful"
 EACH = "examples,coverage,fuzzing"
@@ -66,7 +77,7 @@ class Run:
     async def findings(self, directory: Path) -> str:
         """Run it in ``directory``; return what it says if it found anything, else nothing."""
         directory.mkdir(parents=True, exist_ok=True)
-        (directory / "schemathesis.toml").write_text(self.config)
+        (directory / "schemathesis.toml").write_text(self.config + FOR_RINGS)
         out, err, code = await getProcessOutputAndValue(
             sys.executable,
             ["-m", "schemathesis.cli", *self.words()],
