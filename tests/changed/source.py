@@ -1,4 +1,4 @@
-"""What a Python file imports, defines and mentions.  The file is parsed, but never imported."""
+"""Finds a Python file's imports, definitions and strings.  It parses the file without importing."""
 
 import ast
 import re

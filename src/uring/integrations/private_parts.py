@@ -33,7 +33,7 @@ class Part:
     """The class or module that has the attribute."""
     name: str
     purpose: str
-    """What uring cannot do without the part."""
+    """The feature that needs the part, as a phrase that can follow "uring cannot"."""
     advice: str = field(
         default="upgrade uring, or install an earlier version of that library", kw_only=True
     )

@@ -207,7 +207,7 @@ class NodeEngine:
         return self.node.cluster_version.current >= version
 
     def stamp(self) -> int | None:
-        has_stamps = self.node.cluster_version.current >= idempotency.STAMPS_VERSION
+        has_stamps = self.has_cluster_version(idempotency.STAMPS_VERSION)
         return idempotency.stamp(self._own_state()) if has_stamps else None
 
     def is_finished(self, call: Call) -> bool:

@@ -85,7 +85,7 @@ class GetRingState(OfRing, ReadingTask, frozen=True):
         return 200, await self.open(engine).read(is_stale), None
 
 
-class RingChange(OfRing, ChangingTask, frozen=True):
+class NamedRingChange(OfRing, ChangingTask, frozen=True):
     """A request that changes an existing ring."""
 
     def apply(self, draft: Draft) -> dict[str, Any] | None:
@@ -122,7 +122,7 @@ class AbandonWorker(OfRing, ChangingTask, frozen=True):
         return 200, {"vnodes": count}, None
 
 
-class RecoverRing(RingChange, frozen=True):
+class RecoverRing(NamedRingChange, frozen=True):
     force: bool = False
 
     def apply(self, draft: Draft) -> dict[str, Any]:
@@ -161,7 +161,7 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
         return 200, {"secret": await ring.secret()}, None
 
 
-class LeaveRing(RingChange, frozen=True):
+class LeaveRing(NamedRingChange, frozen=True):
     worker: WorkerName
     instance: Instance
     lease: LeaseId = 0
@@ -170,7 +170,7 @@ class LeaveRing(RingChange, frozen=True):
         return {"left": changes.leave(draft, self.worker, self.instance, self.lease)}
 
 
-class BeginVnodes(RingChange, frozen=True):
+class BeginVnodes(NamedRingChange, frozen=True):
     worker: WorkerName
     lease: Id
     vnodes: Vnodes
@@ -179,7 +179,7 @@ class BeginVnodes(RingChange, frozen=True):
         changes.begin(draft, self.worker, self.lease, self.vnodes)
 
 
-class CommitHandoffs(RingChange, frozen=True):
+class CommitHandoffs(NamedRingChange, frozen=True):
     parties: Parties
     vnodes: Vnodes
 
@@ -187,7 +187,7 @@ class CommitHandoffs(RingChange, frozen=True):
         changes.commit(draft, self.parties, self.vnodes)
 
 
-class AnnounceProgress(RingChange, frozen=True):
+class AnnounceProgress(NamedRingChange, frozen=True):
     worker: WorkerName
     lease: Id
     missing: Vnodes
@@ -197,7 +197,7 @@ class AnnounceProgress(RingChange, frozen=True):
         changes.announce(draft, self.worker, self.lease, self.missing, self.settled)
 
 
-class ReportMarks(RingChange, frozen=True):
+class ReportMarks(NamedRingChange, frozen=True):
     worker: WorkerName
     lease: Id
     epoch: Revision
@@ -207,7 +207,7 @@ class ReportMarks(RingChange, frozen=True):
         recovery.report(draft, self.worker, self.lease, self.epoch, self.marks)
 
 
-WORKER_REQUESTS: dict[str, type[OfRing]] = {
+WORKER_REQUESTS: dict[str, type[ChangingTask]] = {
     "join": JoinRing,
     "leave": LeaveRing,
     "begin": BeginVnodes,

@@ -18,7 +18,7 @@ class PreviousLeaseTests(SynchronousTestCase):
         for hold in (True, False):
             self.assertEqual(self.decide("new", Mark(), hold), [Action.WAIT, Action.BEGIN])
 
-    def test_a_ring_without_hold_waits_for_a_vnode_that_has_moved_since_the_backup(self):
+    def test_a_ring_without_hold_waits_after_its_cluster_has_gone_back_in_time(self):
         for kind, later in (("dropped", Action.BEGIN), ("sent", Action.SERVE)):
             mark = Mark(kind, GENERATION, "disk b")
             self.assertEqual(self.decide("begun", mark, hold=False), [Action.WAIT, later])

@@ -21,7 +21,7 @@ FOR_RINGS = """\
 [[operations]]
 include-path = "/rings/{name}/worker/{step}"
 parameters = { name = "users" }
-checks.positive_data_acceptance.expected-statuses = ["2xx", "4xx"]
+checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 429]
 
 [[operations]]
 include-path-regex = "^/rings/(?!.*/worker/)"

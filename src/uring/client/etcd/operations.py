@@ -35,7 +35,7 @@ from uring.request_handlers.values import dumps
 from uring.request_handlers.websocket.session import run_commands
 
 
-def _by_name(*tasks: type[Any]) -> dict[str, type[Task]]:
+def _by_name(*tasks: type[Task]) -> dict[str, type[Task]]:
     return {task.__name__: task for task in tasks}
 
 

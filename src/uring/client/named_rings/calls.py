@@ -9,7 +9,7 @@ import msgspec
 from uring.client.cluster_calls import ClusterCalls
 from uring.client.errors import field, parsing
 from uring.client.transport.requests import Answer
-from uring.core.recipes.rings import RingState
+from uring.core.recipes.rings import UPGRADE_NEEDED, RingState
 from uring.errors import NotFound, PreconditionFailed
 
 if TYPE_CHECKING:
@@ -49,7 +49,5 @@ class RingCalls(ClusterCalls):
         answer = await self._ask(operation, body, changes=changes)
         # An older node responds as if the ring did not exist, but does not know /rings either.
         if answer.code == NotFound.status and (await self._ask("GetRings")).code == NotFound.status:
-            raise PreconditionFailed(
-                "named rings need uring 0.9.0 on all nodes; upgrade them first"
-            )
+            raise PreconditionFailed(UPGRADE_NEEDED)
         return answer

@@ -39,7 +39,7 @@ STRANGER_BYTES = 4096
 """How much unread data a connection may have before its peer has proved who it is."""
 PEER_BYTES = WINDOW_BYTES + PIECE_BYTES_MAX + (1 << 20)
 _FRAME_OVERHEAD = 256
-"""What a frame counts beside its content, so that even empty pieces fill the window."""
+"""The bytes added to each frame's size, so that even empty pieces fill the window."""
 _HEADER = struct.Struct(">iI")
 _MESSAGE = -1
 

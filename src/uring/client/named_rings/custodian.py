@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
@@ -16,7 +15,7 @@ from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.retries import Retries
 from uring.client.named_rings.rules import Action
 from uring.client.named_rings.session import Session
-from uring.core.recipes.rings import Mark, RingState, compress
+from uring.core.recipes.rings import Mark, RingState, compress, ring_command
 from uring.errors import UringError
 
 DROP_SECONDS = 8.0
@@ -134,7 +133,7 @@ class Custodian:
         vnode = session.state.vnodes[number]
         if action is Action.MISSING:
             self.missing[number] = vnode.generation
-            command = f"uring ring recover --ring {shlex.quote(resources.ring)} --force"
+            command = ring_command("recover", resources.ring, "--force")
             self._missing_data.report(
                 number,
                 f"it owns vnode {number}, but its directory is older than that vnode's last move; "

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import shlex
 from contextlib import suppress
 from functools import partial
 
@@ -15,7 +14,7 @@ from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.session import Session
 from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
-from uring.core.recipes.rings import Memory, RingState
+from uring.core.recipes.rings import Memory, RingState, ring_command
 from uring.errors import Conflict, NotFound, Unavailable, UringError
 
 REFUSED_SECONDS = 2.0
@@ -265,5 +264,5 @@ class Membership:
 def recovery_advice(state: RingState) -> str:
     return (
         f"{state.suspended} vnodes are suspended, because the cluster was restored or replaced; "
-        f"start all workers, and run: uring ring recover --ring {shlex.quote(state.name)}"
+        f"start all workers, and run: {ring_command('recover', state.name)}"
     )

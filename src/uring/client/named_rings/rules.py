@@ -21,7 +21,8 @@ class Action(Enum):
 
 def as_owner(vnode: Vnode, mark: Mark, hold: bool, is_waiting: bool) -> Action:
     # A worker may still serve under a previous cluster's lease.  Suspended vnodes wait for that in
-    # their recovery, but new vnodes and rings without ``hold`` have none.
+    # their recovery, but new vnodes and rings without ``hold`` have none.  In such a ring, a
+    # restore makes every vnode new, but a cluster that goes back in time under its own ID does not.
     if is_waiting and (vnode.phase == "new" or not hold):
         return Action.WAIT
     if vnode.phase == "new":

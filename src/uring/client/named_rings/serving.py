@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any
@@ -12,6 +11,7 @@ from uring.client.named_rings.errors import NotOwner
 from uring.client.named_rings.gates import Gates, Tenure
 from uring.client.named_rings.membership import Membership, recovery_advice
 from uring.client.named_rings.resources import Resources
+from uring.core.recipes.rings import ring_command
 from uring.errors import Unavailable, UringError
 
 _outermost: ContextVar[Block | None] = ContextVar("uring_serving", default=None)
@@ -77,7 +77,7 @@ class Admission:
             return NotOwner(owner)
         if name is None:
             return Unavailable(f"vnode {vnode} has no owner")
-        command = shlex.join(["uring", "ring", "abandon", "--ring", resources.ring, name])
+        command = ring_command("abandon", resources.ring, name)
         return Unavailable(
             f"vnode {vnode} belongs to {name!r}, which is not running; start it again, or give up "
             f"its data with: {command}"

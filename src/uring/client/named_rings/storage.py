@@ -11,12 +11,11 @@ from typing import Any, Protocol, TypeAlias
 
 from uring.client.errors import InvalidType
 from uring.client.named_rings.errors import StepFailed
+from uring.client.problems import LOG_SECONDS
 from uring.utils.runtime.base import Runtime, Task
 from uring.utils.runtime.thread_pool import ReusedThreads
 
 PIECE_BYTES_MAX = 16 << 20
-LOG_SECONDS = 60.0
-"""The minimum interval between two tracebacks of a storage that keeps failing."""
 REASON_LENGTH = 300
 
 Emit: TypeAlias = Callable[[bytes], Awaitable[None]]

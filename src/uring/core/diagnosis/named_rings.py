@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.recipes.rings import ring_command
 
 
 def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
@@ -23,7 +23,7 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
                 "lacks their data",
                 next=[
                     "start it with its current disk",
-                    f"{_command('recover', ring, '--force')}  # only if that disk is lost",
+                    f"{_force(ring)}  # only if that disk is lost",
                 ],
             )
         elif not worker["alive"] and worker["vnodes"]:
@@ -36,7 +36,7 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
 
 def _suspended(ring: Mapping[str, Any]) -> Finding:
     absent = [each for each in ring["workers"] if not each["alive"]]
-    advice = [_command("recover", ring)]
+    advice = [ring_command("recover", ring["name"])]
     advice += [
         f"if that leaves vnodes suspended, start the worker {each['name']!r}, or give up its data: "
         f"{_abandon(ring, each)}"
@@ -44,8 +44,7 @@ def _suspended(ring: Mapping[str, Any]) -> Finding:
     ]
     if not absent:
         advice.append(
-            f"{_command('recover', ring, '--force')}  # only if that leaves vnodes suspended; "
-            "this can give up writes"
+            f"{_force(ring)}  # only if that leaves vnodes suspended; this can give up writes"
         )
     return Finding(
         Kind.UNSERVED,
@@ -56,9 +55,9 @@ def _suspended(ring: Mapping[str, Any]) -> Finding:
     )
 
 
+def _force(ring: Mapping[str, Any]) -> str:
+    return ring_command("recover", ring["name"], "--force")
+
+
 def _abandon(ring: Mapping[str, Any], worker: Mapping[str, Any]) -> str:
-    return _command("abandon", ring, worker["name"])
-
-
-def _command(name: str, ring: Mapping[str, Any], *arguments: str) -> str:
-    return shlex.join(["uring", "ring", name, "--ring", ring["name"], *arguments])
+    return ring_command("abandon", ring["name"], worker["name"])

@@ -6,7 +6,6 @@ the generations that it has seen, so a late duplicate changes nothing.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Sequence
 
 from attrs import frozen
@@ -22,6 +21,7 @@ from uring.core.recipes.rings import (
     Record,
     Vnode,
     base_generation,
+    ring_command,
 )
 from uring.errors import BadRequest, Conflict, NotFound
 
@@ -116,7 +116,7 @@ def _admit(draft: Draft, applicant: Applicant, is_foreign: bool) -> None:
         if not draft.hold:
             draft.release(owned)
         elif owned and is_other:
-            command = shlex.join(["uring", "ring", "abandon", "--ring", draft.state.name, name])
+            command = ring_command("abandon", draft.state.name, name)
             raise Conflict(
                 f"the worker {name!r} owns {len(owned)} vnodes, whose data is not in this "
                 "directory; start it with its own data and directory.  If they are lost, give "

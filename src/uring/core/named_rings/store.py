@@ -32,7 +32,14 @@ from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import SYSTEM, KeyValue
 from uring.core.named_rings import changes
 from uring.core.named_rings.draft import Draft
-from uring.core.recipes.rings import ID_END, RESERVED_NAME, Process, Record, RingState, origin_of
+from uring.core.recipes.rings import (
+    ID_END,
+    RESERVED_NAME,
+    UPGRADE_NEEDED,
+    Process,
+    Record,
+    RingState,
+)
 from uring.core.ring.model import NAMED_RINGS_VERSION, ring_range
 from uring.errors import Conflict, NotFound, Overloaded, PreconditionFailed
 
@@ -63,7 +70,7 @@ class _Stored:
         if record.cluster == cluster:
             return Draft(self.state, self.reports)
         draft = Draft(replace(self.state, record=replace(record, cluster=cluster)), {})
-        changes.adopt(draft, origin_of(record), _new_id())
+        changes.adopt(draft, self.state.origin, _new_id())
         return draft
 
     def current(self, cluster: str) -> RingState:
@@ -120,9 +127,7 @@ class NamedRing:
         found, secret = await read(self.engine, ring_range(self.name), Range(self._secret_key))
         # Check after the read, which has brought this node up to date.
         if not self.engine.has_cluster_version(NAMED_RINGS_VERSION):
-            raise PreconditionFailed(
-                "named rings need uring 0.9.0 on all nodes; upgrade them first"
-            )
+            raise PreconditionFailed(UPGRADE_NEEDED)
         position = self.engine.position()
         stored = _load(self.name, found.revision, found.items, position)
         if stored is None:

@@ -5,6 +5,7 @@ See docs/internals/rings.md for the protocol that uses them.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Hashable, Iterable
 from functools import cached_property
 from itertools import groupby
@@ -19,8 +20,9 @@ SIZE_MAX = 1 << 14
 NAME_BYTES_MAX = 200
 VALUE_BYTES_MAX = 1024
 RESERVED_NAME = "mring"
+UPGRADE_NEEDED = "named rings need uring 0.9.0 on all nodes; upgrade them first"
 NOBODY = 0xFFFF
-"""The slot of a vnode's owner or target, if it has none."""
+"""The slot of a vnode's owner or target, if it has none.  ``core.placement`` uses the same one."""
 _COUNTER_BITS = 32
 ID_END = 1 << 30
 
@@ -40,6 +42,11 @@ def name_problem(name: str) -> str:
     if len(name.encode()) > NAME_BYTES_MAX:
         return f"a ring's name can have at most {NAME_BYTES_MAX} bytes"
     return ""
+
+
+def ring_command(action: str, ring: str, *arguments: str) -> str:
+    """Return a shell command for an error message or a finding to recommend."""
+    return shlex.join(["uring", "ring", action, "--ring", ring, *arguments])
 
 
 def base_generation(ring_id: int) -> int:
@@ -73,7 +80,7 @@ def expand(runs: Iterable[tuple[int, T]]) -> list[T]:
 
 
 class Vnode(Struct, frozen=True, array_like=True, gc=False):
-    """What the cluster knows about one vnode.  Workers are identified by their slots."""
+    """The cluster's record of one vnode.  Workers are identified by their slots."""
 
     generation: int
     phase: Literal["new", "begun", "suspended"] = "new"
@@ -148,7 +155,8 @@ class RingState(Struct, frozen=True, dict=True):
 
     @property
     def origin(self) -> str:
-        return origin_of(self.record)
+        """A name for the history to which the record belongs."""
+        return f"{self.record.cluster}/{self.record.id}"
 
     @cached_property
     def vnodes(self) -> list[Vnode]:
@@ -223,11 +231,6 @@ class RingState(Struct, frozen=True, dict=True):
         return vnode.generation == generation and self.names.get(vnode.owner) == name
 
 
-def origin_of(record: Record) -> str:
-    """Return a name for the history to which a record belongs."""
-    return f"{record.cluster}/{record.id}"
-
-
 class Parties(Struct, frozen=True):
     """The two processes between which a transfer began."""
 
@@ -250,7 +253,7 @@ class Parties(Struct, frozen=True):
 
 
 class Mark(Struct, frozen=True, array_like=True, gc=False):
-    """What a worker's directory says about its copy of one vnode."""
+    """The state of a worker's copy of one vnode, which its directory stores."""
 
     kind: Literal["none", "arriving", "received", "held", "sent", "dropping", "dropped"] = "none"
     generation: Generation = 0
@@ -264,7 +267,7 @@ class Mark(Struct, frozen=True, array_like=True, gc=False):
 
 
 class Memory(Struct, frozen=True):
-    """What a worker's directory remembers about the ring, in case the cluster forgets it."""
+    """A summary of the ring that a worker's directory stores, in case the cluster loses it."""
 
     origin: Annotated[str, Meta(max_length=100)]
     revision: int
