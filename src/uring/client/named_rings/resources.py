@@ -15,6 +15,7 @@ from uring.client.named_rings.session import Session
 from uring.client.named_rings.storage import Storage, VnodeStorage
 from uring.client.partitions.worker_problems import ProblemGroup
 from uring.client.problems import Problem
+from uring.core.recipes.problems import ring_worker_subject
 from uring.core.recipes.rings import Parties
 from uring.utils.runtime.base import Condition
 
@@ -36,7 +37,7 @@ class Resources:
         self.ring = ring
         self.options = options
         self.name = options.name
-        self.subject = f"the worker {options.name!r} of the ring {ring!r}"
+        self.subject = ring_worker_subject(ring, options.name)
         self.calls = RingCalls(context, ring, options.ttl)
         self.follower = RingFollower.of(context, ring)
         self.network = runtime.network(configuration.ca, configuration.certificate)

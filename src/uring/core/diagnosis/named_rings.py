@@ -6,12 +6,33 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.recipes.problems import ring_worker_subject
 from uring.core.recipes.rings import ring_command
 
 
 def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
+    """Yield a ring's findings.  Nodes of 0.9.0 omit the fields that are read with ``get``."""
+    subject = f"ring {ring['name']!r}"
+    if ring.get("error"):
+        advice = (
+            "upgrade all nodes; if the keys are damaged, restore a backup: uring restore --help"
+        )
+        yield Finding(Kind.NOT_CHECKED, subject, ring["error"], next=[advice])
     if ring["suspended"]:
         yield _suspended(ring)
+    yield from _check_workers(ring)
+    yield from _check_handoffs(ring)
+    if ring.get("unchecked") and ring["pending"]:
+        yield Finding(
+            Kind.NOT_CHECKED,
+            subject,
+            "its handoffs may be stuck, but not all of its workers' reports could be read",
+            [ring["unchecked"]],
+            ["uring --token-file FILE doctor  # a full report needs a read token without prefixes"],
+        )
+
+
+def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
     for worker in ring["workers"]:
         subject = f"worker {worker['name']!r} of the ring {ring['name']!r}"
         restart = ["start it again", f"{_abandon(ring, worker)}  # only if its data is lost"]
@@ -29,9 +50,26 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
         elif not worker["alive"] and worker["vnodes"]:
             text = f"its {worker['vnodes']} vnodes are not served: their process has exited"
             yield Finding(Kind.UNSERVED, subject, text, next=restart)
-        elif not worker["alive"] and worker["weight"] and ring["pending"]:
+        elif not worker["alive"] and worker.get("target", worker["weight"]) and ring["pending"]:
             text = "vnodes cannot move to it, because its process has exited"
             yield Finding(Kind.NO_PROGRESS, subject, text, next=restart)
+
+
+def _check_handoffs(ring: Mapping[str, Any]) -> Iterator[Finding]:
+    """Yield a finding for each running worker that is stuck.  Dead ones have their own findings."""
+    running = {each["name"] for each in ring["workers"] if each["alive"]}
+    texts: dict[str, list[str]] = {}
+    for each in ring.get("stuck", ()):
+        if each["worker"] in running:
+            texts.setdefault(each["worker"], []).append(each["text"])
+    advice = [
+        f"{ring_command('show', ring['name'])}  # shows what still has to move",
+        f"{ring_command('wait', ring['name'])}  # after you fix the cause; the worker retries",
+        "if a storage method or a serving block hangs, restart the worker in which it runs",
+    ]
+    for worker, (text, *others) in texts.items():
+        subject = ring_worker_subject(ring["name"], worker)
+        yield Finding(Kind.NO_PROGRESS, subject, text, others, advice)
 
 
 def _suspended(ring: Mapping[str, Any]) -> Finding:

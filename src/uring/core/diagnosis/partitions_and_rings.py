@@ -27,6 +27,9 @@ _WHY_IDLE = {
 def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
     """Yield findings about schedules, timers, assignments, partitions and rings."""
     for result in results:
+        # These come first, so that they replace the general findings about the same reports.
+        for each in result.rings:
+            yield from check_named_ring(each)
         yield from check_schedules(result.schedules)
         yield from check_timers(result.timers)
         yield from check_processes(result.processes)
@@ -38,8 +41,6 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
                 yield from _check_crashes(each)
                 yield from _check_steering(each)
                 yield from _check_load(each)
-        for each in result.rings:
-            yield from check_named_ring(each)
         for node in result.ring_nodes:
             if node["vnodes"] and not node["alive"]:
                 yield _check_ring(node["node"], node["vnodes"])

@@ -15,6 +15,9 @@ PROBLEMS_MAX = 20
 PROCESSES_MAX = 200
 """The maximum number of client processes whose problem reports are read."""
 TEXT_LENGTH = 500
+STUCK_HANDOFF = "has a stuck handoff"
+FAILING_STEP = "keeps failing"
+"""How a ring worker's report begins if it cannot send a vnode, and if it cannot open or drop one."""
 ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
 
 
@@ -32,3 +35,8 @@ class ProcessProblems(Stored, frozen=True):
 
     process: str
     reports: tuple[Report, ...] = ()
+
+
+def ring_worker_subject(ring: str, worker: str) -> str:
+    """Return the subject of a ring worker's reports.  Nodes find the reports by it."""
+    return f"the worker {worker!r} of the ring {ring!r}"

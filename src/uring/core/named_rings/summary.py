@@ -1,0 +1,197 @@
+"""Summarizes named rings for operators: who holds which vnodes, what moves, and what is stuck."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, TypeAlias
+
+from attrs import Factory, frozen
+
+from uring.core.diagnosis.named_rings import check_named_ring
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.named_rings.store import PREFIX, NamedRing, read_all
+from uring.core.recipes import problems
+from uring.core.recipes.partitions import count_in
+from uring.core.recipes.rings import RESERVED_NAME, RingState
+from uring.errors import Conflict, NotFound, UringError
+
+Summary: TypeAlias = dict[str, Any]
+Ranges: TypeAlias = list[list[int]]
+FEW_ENTRIES = 500
+"""Rings that have more runs and workers than this in total are summarized in a thread."""
+
+
+@frozen
+class _Reports:
+    """What workers report about their stuck work, by subject."""
+
+    texts: Mapping[str, Sequence[str]] = Factory(dict)
+    unchecked: str = ""
+
+
+async def read_summaries(
+    engine: Engine, stale: bool = False, name: str | None = None
+) -> list[Summary]:
+    """Return a summary of each named ring, or only of the ring ``name``.
+
+    A move's "source" or "target" is None if there is no such worker.  In "stuck", the worker's name
+    and the text form a sentence.  "unchecked" says why "stuck" may be incomplete, and "findings"
+    has the doctor's findings.  A damaged ring has an "error" and no vnodes, but if it is requested
+    by name, Conflict is raised.
+    """
+    damaged: list[Summary] = []
+    if name is not None:
+        states = [await NamedRing(engine, name).read(stale)]
+    else:
+        try:
+            states = await read_all(engine, stale)
+        except Conflict:
+            states, damaged = await _read_separately(engine, stale)
+    reports = await _read_reports(engine) if states else _Reports()
+
+    def summarize() -> list[Summary]:
+        summaries = [*(_summarize_safely(each, reports) for each in states), *damaged]
+        for summary in summaries:
+            summary["findings"] = [each.json() for each in check_named_ring(summary)]
+        return sorted(summaries, key=lambda each: each["name"])
+
+    entries = sum(len(each.record.runs) + len(each.record.members) for each in states)
+    found = await compute(engine, summarize, entries > FEW_ENTRIES)
+    if name is not None and found[0]["error"]:
+        raise Conflict(found[0]["error"])
+    return found
+
+
+async def _read_separately(engine: Engine, stale: bool) -> tuple[list[RingState], list[Summary]]:
+    """Return the states of the intact rings, and the summaries of the damaged ones."""
+    (found,) = await read(engine, Range(PREFIX, after(PREFIX), keys_only=True), stale=stale)
+    paths = (item.name.removeprefix(PREFIX).decode(errors="replace") for item in found.items)
+    states = []
+    damaged = []
+    for name in sorted({path.partition("/")[0] for path in paths} - {RESERVED_NAME}):
+        try:
+            states.append(await NamedRing(engine, name).read(stale))
+        except NotFound:
+            continue
+        except Conflict as error:
+            damaged.append(_damaged(name, str(error)))
+    return states, damaged
+
+
+async def _read_reports(engine: Engine) -> _Reports:
+    prefix = CLIENT + problems.PREFIX.encode()
+    query = Range(prefix, after(prefix), limit=problems.PROCESSES_MAX)
+    try:
+        (found,) = await read(engine, query, stale=True)
+    except UringError as error:  # a token with prefixes may read the rings, but not these keys
+        return _Reports(unchecked=str(error))
+    texts = defaultdict(list)
+    for process in filter(None, map(problems.ProcessProblems.of, found.items)):
+        for report in process.reports:
+            if report.text.startswith((problems.STUCK_HANDOFF, problems.FAILING_STEP)):
+                texts[report.subject].append(report.text[: problems.TEXT_LENGTH])
+    limit = f"only the reports of {problems.PROCESSES_MAX} processes were read"
+    return _Reports(texts, limit if found.more else "")
+
+
+def _summarize_safely(state: RingState, reports: _Reports) -> Summary:
+    try:
+        return _summarize(state, reports)
+    except (LookupError, ValueError) as error:  # the keys decode, but contradict each other
+        return _damaged(state.name, f"the keys of the ring {state.name!r} are damaged: {error}")
+
+
+def _summarize(state: RingState, reports: _Reports) -> Summary:
+    held: dict[int, Ranges] = defaultdict(list)
+    moving: dict[tuple[int, int], Ranges] = defaultdict(list)
+    targets: Counter[int] = Counter()
+    size = 0
+    for length, vnode in state.record.runs:
+        _extend(held[vnode.owner], size, length)
+        targets[vnode.target] += length
+        if vnode.owner != vnode.target and vnode.phase != "suspended":
+            _extend(moving[vnode.owner, vnode.target], size, length)
+        size += length
+    moves = [
+        {
+            "source": state.names.get(source),
+            "target": state.names.get(target),
+            "vnodes": count_in(ranges),
+            "ranges": ranges,
+        }
+        for (source, target), ranges in moving.items()
+    ]
+    return {
+        "name": state.name,
+        "size": size,
+        "hold": state.record.hold,
+        "suspended": state.suspended,
+        "pending": state.pending,
+        "settled": state.is_settled,
+        "workers": [
+            _worker(state, name, held[member.slot], targets[member.slot])
+            for name, member in state.members.items()
+        ],
+        "moves": moves,
+        "stuck": list(_stuck(state, moves, reports)),
+        "unchecked": reports.unchecked,
+        "error": "",
+    }
+
+
+def _extend(ranges: Ranges, first: int, length: int) -> None:
+    if ranges and ranges[-1][1] == first - 1:
+        ranges[-1][1] += length
+    else:
+        ranges.append([first, first + length - 1])
+
+
+def _worker(state: RingState, name: str, ranges: Ranges, target: int) -> dict[str, Any]:
+    process = state.processes.get(name)
+    return {
+        "name": name,
+        "weight": state.members[name].weight,
+        "alive": process is not None,
+        "vnodes": count_in(ranges),
+        "missing": len(state.missing(name)) if process else 0,
+        "value": process.value if process else "",
+        "ranges": ranges,
+        "target": target,
+    }
+
+
+def _stuck(
+    state: RingState, moves: Sequence[Mapping[str, Any]], reports: _Reports
+) -> Iterator[dict[str, str]]:
+    targets = {move["target"] for move in moves}
+    stranded = {move["source"] for move in moves if move["target"] is None}
+    for name in state.members:
+        if name in state.processes:
+            subject = problems.ring_worker_subject(state.name, name)
+            for text in dict.fromkeys(reports.texts.get(subject, ())):
+                yield {"worker": name, "text": text}
+            if name in stranded:
+                yield {"worker": name, "text": "cannot leave until another worker joins"}
+        elif name in targets:
+            yield {"worker": name, "text": "cannot receive vnodes, because its process has exited"}
+
+
+def _damaged(name: str, error: str) -> Summary:
+    return {
+        "name": name,
+        "size": 0,
+        "hold": True,
+        "suspended": 0,
+        "pending": 0,
+        "settled": False,
+        "workers": [],
+        "moves": [],
+        "stuck": [],
+        "unchecked": "",
+        "error": error,
+    }
