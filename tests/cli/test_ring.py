@@ -8,9 +8,11 @@ from typing import Any
 from click.testing import CliRunner, Result
 from twisted.trial.unittest import SynchronousTestCase
 
+from uring.cli import ring_wait
 from uring.cli.main import main
 from uring.client import RingNode
 from uring.client.sync import Client
+from uring.errors import Unavailable
 
 
 def uring_ring(*words: str) -> Result:
@@ -21,7 +23,7 @@ class PlanTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.added: list[dict[str, Any]] = []
 
-        def plan_ring(client: Client, add: Any, *changes: Any) -> dict[str, Any]:
+        def plan_ring(client: Client, add: Any, *changes: Any, ring: str) -> dict[str, Any]:
             self.added = list(add)
             return {}
 
@@ -54,10 +56,11 @@ class ShowTests(SynchronousTestCase):
             {"node": "a", "alive": True, "vnodes": 4},
             {"node": "b", "alive": True, "vnodes": 0},
         ]
-        self.handoffs = {"waiting": 2, "nodes": workers}
+        moves = [{"vnode": vnode, "owner": "a", "target": "b"} for vnode in (2, 3)]
+        self.handoffs = {"waiting": 2, "nodes": workers, "handoffs": moves}
         self.patch(Client, "ring_nodes", lambda client: nodes)
-        self.patch(Client, "add_ring_node", lambda client, node: nodes)
-        self.patch(Client, "ring_handoffs", lambda client: self.handoffs)
+        self.patch(Client, "add_ring_node", lambda client, node, ring: nodes)
+        self.patch(Client, "ring_handoffs", lambda client, count: self.handoffs)
 
     def test_pending_moves_are_reported(self) -> None:
         for words in (("show",), ("add", "b")):
@@ -71,5 +74,65 @@ class ShowTests(SynchronousTestCase):
         self.assertEqual([each["owned"] for each in shown], [4, 0])
 
     def test_settled_ring_shows_only_the_table(self) -> None:
-        self.handoffs["waiting"] = 0
+        self.handoffs.update(waiting=0, handoffs=[])
         self.assertEqual(len(uring_ring("show", "--text").output.splitlines()), 3)
+
+    def test_current_holders_are_shown(self) -> None:
+        shown = json.loads(uring_ring("show", "--json").output)
+        self.assertEqual([each["held"] for each in shown], [[0, 1, 2, 3], []])
+        self.assertRegex(uring_ring("--text").output, r"a +2 +0-1 +0-3")
+
+    def test_wait_names_what_is_stuck_at_its_timeout(self) -> None:
+        self.handoffs["nodes"][1]["alive"] = False
+        result = uring_ring("wait", "--timeout", "0")
+        self.assertEqual(result.exit_code, 3)
+        self.assertIn("2 from a to b: 2-3\nvnodes cannot move to b", result.output)
+
+    def test_wait_survives_a_failover(self) -> None:
+        replies = [self.handoffs, None, {**self.handoffs, "waiting": 0, "handoffs": []}]
+
+        def ring_handoffs(client: Client, count: int) -> Any:
+            if reply := replies.pop(0):
+                return reply
+            raise Unavailable("no leader")
+
+        self.patch(Client, "ring_handoffs", ring_handoffs)
+        self.patch(ring_wait, "POLL_SECONDS", 0)
+        result = uring_ring("wait")
+        self.assertEqual(result.exit_code, 0)
+        self.assertIn("2 of 2 vnodes have moved", result.output)
+
+
+class NamedRingTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.summary = {"name": "users", "size": 4, "suspended": 0, "pending": 2, "workers": []}
+        self.patch(Client, "all_rings", lambda client: [self.summary])
+        self.patch(Client, "ring_size", lambda client: None)
+
+    def test_unknown_name_lists_the_rings(self) -> None:
+        for command in ("show", "wait", "size"):
+            result = uring_ring(command, "--ring", "user")
+            self.assertEqual(result.exit_code, 1)
+            self.assertIn("the cluster has: users", result.output)
+
+    def test_older_node_lists_rings_but_needs_an_upgrade_for_progress(self) -> None:
+        self.assertRegex(uring_ring("list", "--text").output, r"users +4 +0 +2 +4")
+        for command in ("show", "wait"):
+            self.assertIn("upgrade all nodes", uring_ring(command, "--ring", "users").output)
+
+    def test_show_has_holders_moves_and_advice(self) -> None:
+        common = {"weight": 1, "missing": 0, "target": 2, "value": ""}
+        self.summary.update(
+            hold=True,
+            settled=False,
+            stuck=[{"worker": "b", "text": "cannot receive vnodes"}],
+            moves=[{"source": "a", "target": "b", "vnodes": 2, "ranges": [[2, 3]]}],
+            workers=[
+                {"name": "a", "alive": True, "vnodes": 4, "ranges": [[0, 3]], **common},
+                {"name": "b", "alive": False, "vnodes": 0, "ranges": [], **common},
+            ],
+        )
+        output = uring_ring("show", "--ring", "users", "--text").output
+        self.assertRegex(output, r"a +sending +1 +4 +2 +- +0-3\nb +down")
+        self.assertIn("2 from a to b: 2-3", output)
+        self.assertIn("--ring users b", output)

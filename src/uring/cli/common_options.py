@@ -144,8 +144,12 @@ def accept_everywhere(command: click.Command) -> None:
     """Add the common options to ``command`` and its subcommands.
 
     This lets users write the options after a command's name, as in ``uring get KEY --json``.
+    A command's own option replaces a common one with the same name.
     """
+    own = {name for each in command.params for name in each.opts}
     for option in OPTIONS:
+        if own.issuperset(option.opts):
+            continue
         hidden = copy.copy(option)
         hidden.hidden = True  # List the common options only in "uring --help".
         command.params.append(hidden)

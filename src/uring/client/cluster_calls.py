@@ -16,7 +16,7 @@ from uring.client.errors import field, parsing
 from uring.client.transport.failover import Limits, Transport
 from uring.client.transport.requests import Answer
 from uring.client.transport.rest_operations import Operation
-from uring.errors import Conflict, NotFound, OutcomeUnknown
+from uring.errors import BadRequest, Conflict, NotFound, OutcomeUnknown, PreconditionFailed
 
 if TYPE_CHECKING:
     from uring.client.results import Reply, RingNode
@@ -179,26 +179,30 @@ class ClusterCalls:
         """
         await self._do("SetSize", {"size": size, "hold": hold})
 
-    async def ring_nodes(self) -> list[RingNode]:
-        """Return a :class:`RingNode` for each worker in the ring."""
-        return _ring(await self._do("GetNodes"))
+    async def ring_nodes(self, *, ring: str = "mring") -> list[RingNode]:
+        """Return a :class:`RingNode` for each worker in the ring with the name ``ring``."""
+        return _ring(await self._do_in_ring(ring, "GetNodes", {}))
 
-    async def add_ring_node(self, node: str) -> list[RingNode]:
+    async def add_ring_node(self, node: str, *, ring: str = "mring") -> list[RingNode]:
         """Add the worker named ``node`` to the ring, and return the updated list of ring nodes.
 
-        Raises PreconditionFailed if :meth:`set_ring_size` has not been called yet.
+        Raises PreconditionFailed if :meth:`set_ring_size` has not been called yet.  Raises
+        BadRequest for a named ring, whose workers add themselves when they join.
         """
-        return _ring(await self._do("AddNode", {"node": node}))
+        return _ring(await self._do_in_ring(ring, "AddNode", {"node": node}))
 
-    async def remove_ring_node(self, node: str) -> list[RingNode]:
+    async def remove_ring_node(self, node: str, *, ring: str = "mring") -> list[RingNode]:
         """Remove the worker named ``node`` from the ring, and return the remaining ring nodes.
 
-        Raises NotFound if that worker is not in the ring.
+        Raises NotFound if that worker is not in the ring.  A named ring raises Conflict if the
+        worker cannot hand over its vnodes.
         """
         if node == "":
             raise NotFound("the name of the node is missing")
-        answer = await self._remove("RemoveNode", {"node": node})
-        return _ring(answer.data) if answer.code == 200 else await self.ring_nodes()
+        answer = await self._ask_ring(ring, "RemoveNode", {"node": node})
+        if answer.is_repeated and answer.code == NotFound.status:
+            return await self.ring_nodes(ring=ring)  # an earlier attempt has removed it
+        return _ring(answer.expect(200).data)
 
     async def plan_ring(
         self,
@@ -206,6 +210,8 @@ class ClusterCalls:
         remove: Sequence[str] = (),
         weights: Mapping[str, int] | None = None,
         zones: Mapping[str, str] | None = None,
+        *,
+        ring: str = "mring",
     ) -> dict[str, Any]:
         """Return a preview of a change to the ring, without applying it.
 
@@ -218,29 +224,32 @@ class ClusterCalls:
         """
         body: dict[str, Any] = {"add": list(add), "remove": list(remove), "format": "ranges"}
         body |= {"weights": dict(weights or {}), "zones": dict(zones or {})}
-        return await self._do("Plan", body, changes=False)
+        return await self._do_in_ring(ring, "Plan", body, changes=False)
 
     async def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
         """Apply a ``plan`` from :meth:`plan_ring`, and return the updated list of ring nodes.
 
         Raises Conflict if the ring has changed since the plan was made.
         """
-        answer = await self._ask("Commit", {"plan": plan})
+        ring = plan.get("ring", "mring") if isinstance(plan, dict) else "mring"
+        answer = await self._ask_ring(ring, "Commit", {"plan": plan})
         if answer.is_repeated and answer.code == Conflict.status:
             raise OutcomeUnknown("the ring has changed, possibly by an earlier attempt: read it")
         return _ring(answer.expect(200).data)
 
-    async def ring_vnode(self, vnode: int) -> dict[str, Any]:
+    async def ring_vnode(self, vnode: int, *, ring: str = "mring") -> dict[str, Any]:
         """Return the current owner, intended owner, state and replicas of the given vnode."""
-        return await self._do("GetVnode", {"vnode": vnode})
+        return await self._do_in_ring(ring, "GetVnode", {"vnode": vnode})
 
-    async def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
+    async def ring_handoffs(
+        self, start: int = 0, *, count: int = 100, ring: str = "mring"
+    ) -> dict[str, Any]:
         """Return the pending handoffs (transfers of vnodes between workers) in the ring.
 
-        The result lists the handoffs in vnode order, beginning with vnode number ``start``.  It
-        also includes the participating workers and the limits on concurrent handoffs.
+        The result lists up to ``count`` handoffs in vnode order, beginning with vnode ``start``.
+        It also includes the participating workers and, for "mring", the limits on handoffs.
         """
-        return await self._do("GetHandoffs", {"start": start})
+        return await self._do_in_ring(ring, "GetHandoffs", {"start": start, "count": count})
 
     async def abandon_ring_node(self, node: str) -> int:
         """Reassign the vnodes of a worker that will never return, and return how many moved.
@@ -358,6 +367,29 @@ class ClusterCalls:
         if operation.repeatable and changes and not operation.is_read:
             return await self._transport.ask_once(operation, self._limits, _READ_STAMP)
         return await self._transport.ask(operation, self._limits)
+
+    async def _do_in_ring(
+        self, ring: str, name: str, fields: dict[str, Any], changes: bool = True
+    ) -> Any:
+        return (await self._ask_ring(ring, name, fields, changes)).expect(200).data
+
+    async def _ask_ring(
+        self, ring: str, name: str, fields: dict[str, Any], changes: bool = True
+    ) -> Answer:
+        """Run an operation that every ring has."""
+        if ring == "mring":
+            return await self._ask(name, fields, changes=changes)
+
+        from uring.core.recipes.rings import name_problem
+
+        if problem := name_problem(check_text("the ring's name", ring)):
+            raise BadRequest(problem)
+        answer = await self._ask(name, {**fields, "ring": ring}, changes=changes)
+        # A node of 0.9.0 lacks the route, and responds as if the ring did not exist.
+        is_missing = answer.code == NotFound.status
+        if is_missing and any("settled" not in each for each in await self.all_rings()):
+            raise PreconditionFailed("this needs uring 0.10.0 on all nodes; upgrade them first")
+        return answer
 
     async def _remove(self, name: str, fields: dict[str, Any]) -> Answer:
         """Run an operation that deletes something, or raise NotFound if it does not exist."""

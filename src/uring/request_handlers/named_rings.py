@@ -10,7 +10,8 @@ from uring.core.auth.permissions import ADMIN, Permission
 from uring.core.engine.interface import Engine
 from uring.core.named_rings import changes, recovery
 from uring.core.named_rings.draft import Draft
-from uring.core.named_rings.store import PREFIX, NamedRing, read_all
+from uring.core.named_rings.store import PREFIX, NamedRing
+from uring.core.named_rings.summary import read_summaries
 from uring.core.recipes import rings
 from uring.core.recipes.rings import (
     SIZE_MAX,
@@ -21,7 +22,6 @@ from uring.core.recipes.rings import (
     Memory,
     Parties,
     Process,
-    RingState,
     RunLength,
     WorkerName,
 )
@@ -43,41 +43,35 @@ Vnodes: TypeAlias = Annotated[list[tuple[Number, Generation]], Meta(max_length=S
 CHANGE = Permission("write", ((PREFIX, b""),))
 
 
+def open_ring(engine: Engine, name: str) -> NamedRing:
+    if not name:
+        raise BadRequest("the ring's name is missing")
+    if problem := rings.name_problem(name):
+        raise BadRequest(problem)
+    return NamedRing(engine, name)
+
+
 class OfRing(Arguments, frozen=True, kw_only=True):
     ring: str = ""
     """The ring's name.  In REST, it is a part of the path."""
 
     def open(self, engine: Engine) -> NamedRing:
-        if problem := rings.name_problem(self.ring):
-            raise BadRequest(problem)
-        return NamedRing(engine, self.ring)
+        return open_ring(engine, self.ring)
 
 
 class GetRings(ReadingTask, frozen=True):
     """Summarize each named ring."""
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        return 200, [_summary(each) for each in await read_all(engine, is_stale)], None
+        return 200, await read_summaries(engine, is_stale), None
 
 
-def _summary(state: RingState) -> dict[str, Any]:
-    return {
-        "name": state.name,
-        "size": len(state.vnodes),
-        "hold": state.record.hold,
-        "suspended": state.suspended,
-        "pending": state.pending,
-        "workers": [
-            {
-                "name": name,
-                "weight": member.weight,
-                "alive": name in state.processes,
-                "vnodes": state.count_owned(name),
-                "missing": len(state.missing(name)) if name in state.processes else 0,
-            }
-            for name, member in state.members.items()
-        ],
-    }
+class GetRing(OfRing, ReadingTask, frozen=True):
+    """Summarize one named ring."""
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        (summary,) = await read_summaries(engine, is_stale, self.open(engine).name)
+        return 200, summary, None
 
 
 class GetRingState(OfRing, ReadingTask, frozen=True):
@@ -123,6 +117,8 @@ class AbandonWorker(OfRing, ChangingTask, frozen=True):
 
 
 class RecoverRing(NamedRingChange, frozen=True):
+    """Resume the suspended vnodes of a named ring, as far as their owners are known."""
+
     force: bool = False
 
     def apply(self, draft: Draft) -> dict[str, Any]:
@@ -206,6 +202,9 @@ class ReportMarks(NamedRingChange, frozen=True):
     def apply(self, draft: Draft) -> None:
         recovery.report(draft, self.worker, self.lease, self.epoch, self.marks)
 
+
+COMMANDS = (GetRings, GetRing, RecoverRing)
+"""The WebSocket commands that exist only for named rings."""
 
 WORKER_REQUESTS: dict[str, type[ChangingTask]] = {
     "join": JoinRing,

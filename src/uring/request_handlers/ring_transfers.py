@@ -40,6 +40,8 @@ class GetVnode(ring.GetVnode, frozen=True):
     """Read a vnode's owner and its assigned node."""
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        if self.is_named:
+            return await super().run(engine, is_stale)
         found = await transfers.read_transfers(Rings(engine), is_stale)
         status, vnode, error = await super().run(engine, is_stale)
         _show_transfer(vnode, found)
@@ -50,6 +52,8 @@ class GetHandoffs(ring.GetHandoffs, frozen=True):
     """Read the workers, unfinished handoffs, and transfer limits."""
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        if self.is_named:
+            return await super().run(engine, is_stale)
         found = await transfers.read_transfers(Rings(engine), is_stale)
         status, page, error = await super().run(engine, is_stale)
         for handoff in page["handoffs"]:

@@ -14,7 +14,15 @@ import msgspec
 from msgspec import Raw, Struct
 
 from uring.errors import BadRequest
-from uring.request_handlers import idempotent_tasks, kv, locks, members, ring, ring_transfers
+from uring.request_handlers import (
+    idempotent_tasks,
+    kv,
+    locks,
+    members,
+    named_rings,
+    ring,
+    ring_transfers,
+)
 from uring.request_handlers.arguments import (
     Arguments,
     ChangingTask,
@@ -116,7 +124,10 @@ _NOT_IN_AS = ("As", "Select", "Auth")
 _MEMBERS = _with_rid(members.COMMANDS)
 PROTOCOLS: dict[Protocol, Commands] = {
     "KV": {**_with_rid(kv.COMMANDS), "Lock": locks.Lock, "Unlock": locks.Unlock, **CONTROL},
-    "MRing": {**_with_rid((*ring.COMMANDS, *ring_transfers.COMMANDS)), **CONTROL},
+    "MRing": {
+        **_with_rid((*ring.COMMANDS, *ring_transfers.COMMANDS, *named_rings.COMMANDS)),
+        **CONTROL,
+    },
     "URing": {**_MEMBERS, "Members": _MEMBERS["GetNodes"], **CONTROL},
     "Status": {"Get": CONTROL["Status"], **CONTROL},
     "Version": {"Get": CONTROL["Version"], **CONTROL},

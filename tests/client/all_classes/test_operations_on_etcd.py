@@ -19,9 +19,9 @@ def steady(found):
 def outcomes(client):
     found = []
 
-    def call(name, *arguments):
+    def call(name, *arguments, **options):
         try:
-            result = getattr(client, name)(*arguments)
+            result = getattr(client, name)(*arguments, **options)
         except UringError as error:
             found.append((name, type(error)))
         else:
@@ -45,6 +45,13 @@ def outcomes(client):
         call("remove_ring_node", node)
     call("ring_nodes")
     call("abandon_ring_node", "x")
+    client.ring("users").create(4)
+    for ring in ("users", "none"):
+        call("ring_nodes", ring=ring)
+        call("ring_vnode", 3, ring=ring)
+        call("ring_handoffs", ring=ring)
+        call("remove_ring_node", "a/b", ring=ring)
+    call("commit_ring", client.plan_ring(["c"], ring="users")["plan"])
     for value in (b"\xff", '"' * MIB, "v" * (7 * MIB // 4), "v" * 4 * MIB):
         call("put", "k", value)
         call("delete", "k")

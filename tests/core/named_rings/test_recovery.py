@@ -16,6 +16,7 @@ from uring.core.named_rings.store import PREFIX, NamedRing
 from uring.core.recipes.rings import Mark, Memory, Parties, base_generation, compress
 from uring.errors import Conflict, PreconditionFailed
 from uring.request_handlers import named_rings as requests
+from uring.request_handlers import ring
 
 FIRST = base_generation(1) + 1
 OTHER_RING = base_generation(2) + 1
@@ -121,6 +122,13 @@ class ReplacedClusterTests(SynchronousTestCase):
         self.send(requests.RecoverRing, force=force)
         state = self.state()
         return [state.names.get(vnode.owner) for vnode in state.vnodes]
+
+    def test_a_suspended_ring_can_be_read_but_refuses_removals(self):
+        self.restore()
+        self.assertEqual(self.send(ring.GetVnode, vnode=0)["state"], "suspended")
+        self.assertEqual(self.send(ring.GetNodes), [])
+        error = self.assertRaises(Conflict, self.send, ring.RemoveNode, node="a")
+        self.assertIn("uring ring recover", str(error))
 
     def test_a_restored_ring_is_suspended_before_anybody_has_changed_it(self):
         self.restore()

@@ -19,15 +19,20 @@ expected-statuses = ["2xx", "3xx", 401, 403, 404, 409, 412, 422, 429]
 
 FOR_RINGS = """\
 [[operations]]
-include-path = "/rings/{name}/worker/{step}"
+include-path-regex = "^/rings/.*/(worker/.*|node|plan|commit)$"
 parameters = { name = "users" }
 checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 429]
 
 [[operations]]
-include-path-regex = "^/rings/(?!.*/worker/)"
+include-path-regex = "^/rings/(?!.*/(worker/.*|node|plan|commit)$)"
 parameters = { name = "users" }
+
+[[operations]]
+include-path-regex = "^/mring(?!/handoff/limits)"
+parameters = { ring = "mring" }
 """
-"""A schema cannot say that a name must be printable, and the bodies of the steps are internal."""
+"""A schema cannot say that a name must be printable, and the bodies of the steps are internal.
+Named rings refuse additions and zones."""
 
 ALL = "examples,coverage,fuzzing,stateful"
 EACH = "examples,coverage,fuzzing"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import re
-import shlex
-from collections.abc import Mapping, Sequence
+import functools
+import math
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -14,38 +14,102 @@ import msgspec
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
-from uring.cli.output import show, show_json, show_list, show_table, show_text
-from uring.cli.parameter_types import Parsed, UserFile, name_of
+from uring.cli.output import show, show_json, show_text
+from uring.cli.parameter_types import Duration, Parsed, UserFile, name_of
+from uring.cli.ring_arguments import parse_node, parse_pair, parse_weight
+from uring.cli.ring_output import describe_remaining, settled_text, show_plan, show_ring, show_rings
+from uring.cli.ring_status import explaining_missing_ring, named_problems, read_summary
+from uring.cli.ring_wait import wait_for_ring
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_client
-from uring.client import RingNode
+from uring.cli.with_client import with_client, with_settings
 from uring.client.sync import Client
-from uring.core.diagnosis.named_rings import check_named_ring
-from uring.core.diagnosis.partitions_and_rings import as_text
-from uring.core.recipes.partitions import count_in, ranges
-from uring.core.recipes.rings import RESERVED_NAME
+from uring.core.recipes.rings import RESERVED_NAME, name_problem
 from uring.errors import NotFound
 from uring.utils.inputs.files import InputError
 
 SIZE_MAX = 1 << 20
-WEIGHT_MAX = 65535
-HTTP_PORT = 80
-UNPRIVILEGED_PORT_MIN = 1024
+WAIT_SECONDS_MAX = 365 * 86_400
+REQUEST_SECONDS_MIN = 2.0
+"""The time that ``wait`` allows for a request, however short its own timeout is."""
+
+
+def _parse_name(text: str) -> str:
+    if text != RESERVED_NAME and (problem := name_problem(text)):
+        raise ValueError(problem)
+    return text
+
+
+def _ring_option(**options: Any) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    options.setdefault("help", "The ring's name.")
+    return click.option("--ring", "name", type=Parsed("name", _parse_name), **options)
+
+
+def _with_ring(act: Callable[..., None]) -> Callable[..., None]:
+    """Decorate a command to receive ``client``, ``settings``, and the ring's ``name``."""
+
+    @_ring_option(default=RESERVED_NAME)
+    @with_client
+    @functools.wraps(act)
+    def run(client: Client, settings: Settings, name: str, **options: Any) -> None:
+        with explaining_missing_ring(client, name):
+            act(client, settings, name=name, **options)
+
+    return run
 
 
 @click.group(invoke_without_command=True)
 @click.pass_context
 def ring(context: click.Context) -> None:
-    """Show or change the ring, which assigns vnodes (numbered shards of your data) to nodes."""
+    """Show or change a ring, which assigns vnodes (numbered shards of your data) to nodes."""
     if context.invoked_subcommand is None:
         context.invoke(show_)
 
 
-@ring.command("show")
+@ring.command("list")
 @with_client
-def show_(client: Client, settings: Settings) -> None:
-    """Show the ring's nodes, their vnodes, pending handoffs, and any unserved vnodes."""
-    _show_ring(client, settings, client.ring_nodes())
+def list_(client: Client, settings: Settings) -> None:
+    """List all rings."""
+    show_rings(client, settings)
+
+
+@ring.command("show")
+@_with_ring
+def show_(client: Client, settings: Settings, name: str) -> None:
+    """Show who holds each vnode now, what still has to move, and any problems."""
+    show_ring(client, settings, name)
+
+
+@ring.command()
+@_ring_option(default=RESERVED_NAME)
+@click.option(
+    "--timeout",
+    "seconds",
+    type=Duration(0, WAIT_SECONDS_MAX),
+    help="Give up after this long, say what is stuck, and exit with code 3, or with 4 if the "
+    "cluster is unavailable.",
+)
+@with_settings
+def wait(settings: Settings, name: str, seconds: float | None) -> None:
+    """Show the progress of the handoffs, until all vnodes have moved and are served."""
+    timeout = math.inf if seconds is None else seconds
+    with (
+        settings.blocking_client(timeout=max(timeout, REQUEST_SECONDS_MIN)) as client,
+        explaining_missing_ring(client, name),
+    ):
+        status = wait_for_ring(client, name, timeout)
+    result = {
+        "ring": name,
+        "settled": status.is_settled,
+        "pending": status.pending,
+        "moves": status.moves,
+        "problems": status.problems,
+    }
+    show(settings, result, settled_text(name) if status.is_settled else None)
+    if not status.is_settled:
+        headline = f"the ring {name!r} has not settled after {timeout:g} s"
+        if status.pending:
+            headline += f"; {status.pending} vnodes still have to move:"
+        raise Stop(exit_codes.CONFLICT, "\n".join([headline, *describe_remaining(status)]))
 
 
 @ring.command()
@@ -56,41 +120,59 @@ def show_(client: Client, settings: Settings) -> None:
     help="Reserve a dead worker's vnodes until you abandon the worker (the default).  With "
     "--no-hold, its vnodes are reassigned without their data.",
 )
-@with_client
-def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:
-    """Print the number of vnodes, or set it to VNODES.  A ring's size can be set only once."""
+@_with_ring
+def size(
+    client: Client, settings: Settings, name: str, vnodes: int | None, hold: bool | None
+) -> None:
+    """Print the number of vnodes, or create the ring with VNODES.  The size can never change."""
+    if name == RESERVED_NAME:
+        found = _size_of_default_ring(client, vnodes, hold)
+    else:
+        found = _size_of_named_ring(client, name, vnodes, hold)
+    show(settings, {"size": found}, found)
+
+
+def _size_of_named_ring(client: Client, name: str, vnodes: int | None, hold: bool | None) -> int:
+    found: int = vnodes or read_summary(client, name)["size"]
+    if vnodes is not None and hold is None:
+        hold = next((each["hold"] for each in client.all_rings() if each["name"] == name), True)
+    if hold is not None:
+        client.ring(name).create(found, hold=hold)
+    return found
+
+
+def _size_of_default_ring(client: Client, vnodes: int | None, hold: bool | None) -> int:
     if hold is not None:
         vnodes = vnodes or client.ring_size()
     if vnodes is not None:
         client.set_ring_size(vnodes, hold)
     found = client.ring_size()
     if found is None:
-        raise Stop(
-            exit_codes.NOT_FOUND, "the ring has no size yet; for example: uring ring size 64"
-        )
-    show(settings, {"size": found}, found)
+        raise NotFound("the ring has no size yet; for example: uring ring size 64")
+    return found
 
 
 @ring.command()
 @click.argument("node")
-@with_client
-def add(client: Client, settings: Settings, node: str) -> None:
-    """Add NODE and show the new ring."""
-    _show_ring(client, settings, client.add_ring_node(node))
+@_with_ring
+def add(client: Client, settings: Settings, name: str, node: str) -> None:
+    """Add NODE and show the new ring.  To add a worker to a named ring, start it instead."""
+    client.add_ring_node(node, ring=name)
+    show_ring(client, settings, name)
 
 
 @ring.command()
 @click.argument("node")
-@with_client
-def remove(client: Client, settings: Settings, node: str) -> None:
-    """Remove NODE and show the new ring."""
-    _show_ring(client, settings, client.remove_ring_node(node))
+@_with_ring
+def remove(client: Client, settings: Settings, name: str, node: str) -> None:
+    """Remove NODE and show the new ring.  A worker hands over its data first."""
+    client.remove_ring_node(node, ring=name)
+    show_ring(client, settings, name)
 
 
 @ring.command()
 @click.argument("node")
-@click.option("--ring", "name", default=RESERVED_NAME, metavar="NAME", help="The ring's name.")
-@with_client
+@_with_ring
 def abandon(client: Client, settings: Settings, node: str, name: str) -> None:
     """Remove a dead node and reassign its vnodes without their data."""
     if name == RESERVED_NAME:
@@ -117,7 +199,7 @@ def _abandon_in_default_ring(client: Client, node: str) -> int:
 
 
 @ring.command()
-@click.option("--ring", "name", required=True, metavar="NAME", help="The ring's name.")
+@_ring_option(required=True)
 @click.option(
     "--force",
     is_flag=True,
@@ -131,90 +213,20 @@ def recover(client: Client, settings: Settings, name: str, force: bool) -> None:
     end, and gives each vnode to the worker that has its data.  If some vnodes are still not served,
     it says why, and the exit code is 3.  It is safe to run it again.
     """
-    is_served = client.ring(name).recover(force)
-    summaries = [each for each in client.all_rings() if each["name"] == name]
+    if name == RESERVED_NAME:
+        raise click.UsageError("only a named ring can be recovered; see: uring ring list")
+    with explaining_missing_ring(client, name):
+        is_served = client.ring(name).recover(force)
+    summary = read_summary(client, name)
     if settings.json:
-        show_json({"ring": name, "served": is_served, "state": next(iter(summaries), None)})
+        show_json({"ring": name, "served": is_served, "state": summary})
     elif is_served:
         show_text(f"all vnodes of the ring {name!r} are served")
     else:
-        for finding in (each for summary in summaries for each in check_named_ring(summary)):
-            show_text(f"{finding.subject}: {finding.text}")
-            for step in finding.next:
-                show_text(f"  {step}")
+        for line in named_problems(summary):
+            show_text(line)
     if not is_served:
         raise Stop(exit_codes.CONFLICT, f"some vnodes of the ring {name!r} are not served")
-
-
-def _show_ring(client: Client, settings: Settings, nodes: Sequence[RingNode]) -> None:
-    """Show the assignment, and the ways in which the vnodes' owners differ from it."""
-    handoffs = client.ring_handoffs()
-    waiting = handoffs["waiting"]
-    owned = {each["node"]: each["vnodes"] for each in handoffs["nodes"]}
-    found: list[dict[str, Any]] = [{"id": node.id, "vnodes": node.vnodes} for node in nodes]
-    for each in found:
-        if waiting and each["id"] in owned:
-            each["owned"] = owned[each["id"]]
-    rows = ((node.id, len(node.vnodes), as_text(ranges(node.vnodes))) for node in nodes)
-    show_list(settings, found, rows, "node", "load", "vnodes")
-    if settings.json:
-        return
-    if waiting:
-        owners = ", ".join(f"{name} owns {count}" for name, count in owned.items())
-        show_text(f"{waiting} vnodes have not moved to their assigned node yet: {owners}")
-    for each in handoffs["nodes"]:
-        if each["vnodes"] and not each["alive"]:
-            show_text(
-                f"{each['node']} has exited, and its {each['vnodes']} vnodes are not served: "
-                "start it again, or give up its data by: uring ring abandon "
-                f"{shlex.quote(each['node'])}"
-            )
-
-
-def _weight(text: str) -> int:
-    if not text.isascii() or not text.isdecimal() or not 1 <= int(text) <= WEIGHT_MAX:
-        raise ValueError(f"{text!r} is not a weight; use a number from 1 to {WEIGHT_MAX}")
-    return int(text)
-
-
-def _new_node(text: str) -> dict[str, Any]:
-    """Parse NAME, NAME:WEIGHT or NAME:WEIGHT:ZONE.  NAME may be enclosed in brackets."""
-    name, *rest = text.split(":", 2)
-    may_be_host = True
-    if enclosed := re.fullmatch(r"\[(.+)\](:.*)?", text):
-        name = enclosed[1]
-        rest = (enclosed[2] or "").split(":", 2)[1:]
-        may_be_host = name.count(":") > 1 and "]" not in name  # an IPv6 address
-    node: dict[str, Any] = {"name": name}
-    if rest:
-        node["weight"] = _weight(rest[0])
-    if len(rest) > 1:
-        node["zone"] = rest[1]
-    if rest and may_be_host and _looks_like_address(name, node["weight"]):
-        host = f"[{name}]" if enclosed else name
-        raise ValueError(
-            f"{rest[0]} could be a port or a weight; enclose the node's name in brackets: "
-            f"'[{host}:{rest[0]}]' or '[{host}]:{rest[0]}'"
-        )
-    return node
-
-
-def _looks_like_address(name: str, number: int) -> bool:
-    is_host = name == "localhost" or "." in name or ":" in name
-    return number >= (HTTP_PORT if is_host else UNPRIVILEGED_PORT_MIN)
-
-
-def _pair(text: str) -> tuple[str, str]:
-    """Parse NAME=ZONE."""
-    name, separator, value = text.partition("=")
-    if not separator or not name:
-        raise ValueError(f"{text!r} has no name; write NAME=VALUE")
-    return name, value
-
-
-def _weight_of_node(text: str) -> tuple[str, int]:
-    name, value = _pair(text)
-    return name, _weight(value)
 
 
 def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
@@ -224,7 +236,7 @@ def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
 @ring.command()
 @_repeated(
     "--add",
-    parse=_new_node,
+    parse=parse_node,
     metavar="NAME[:WEIGHT[:ZONE]]",
     help="Add a node.  Enclose a name that has a colon in brackets, as in '[10.0.0.1:8181]:2'.",
 )
@@ -232,16 +244,17 @@ def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
 @_repeated(
     "--weight",
     "weights",
-    parse=_weight_of_node,
+    parse=parse_weight,
     metavar="NAME=WEIGHT",
     help="Change a node's weight.",
 )
-@_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE", help="Change a node's zone.")
+@_repeated("--zone", "zones", parse=parse_pair, metavar="NAME=ZONE", help="Change a node's zone.")
 @click.option("--out", type=UserFile("wb"), help='Save the plan for "uring ring commit".')
-@with_client
+@_with_ring
 def plan(
     client: Client,
     settings: Settings,
+    name: str,
     add: Sequence[dict[str, Any]],
     remove: Sequence[str],
     weights: Sequence[tuple[str, int]],
@@ -254,40 +267,17 @@ def plan(
     """
     if not (add or remove or weights or zones):
         raise click.UsageError("name at least one change: --add, --remove, --weight, --zone")
-    found = client.plan_ring(add, remove, dict(weights), dict(zones))
+    found = client.plan_ring(add, remove, dict(weights), dict(zones), ring=name)
     if out is not None:
         out.write(msgspec.json.encode(found["plan"]) + b"\n")
-    if settings.json:
-        show_json(found)
-        return
-    before = found["loads"]["before"]
-    after = found["loads"]["after"]
-    moved = _given_away(found["relocations"])
-    rows = [
-        (name, before.get(name, 0), after.get(name, 0), moved.get(name, 0))
-        for name in dict.fromkeys((*before, *after))
-    ]
-    show_table(rows, "node", "before", "after", "gives")
-    clashes = found["violations"]
-    click.echo(f"{found['moves']} vnodes move; the minimum is {found['minimum']}")
-    click.echo(
-        f"{clashes['before']} vnodes have a node twice among their replicas, "
-        f"{clashes['after']} afterwards"
-    )
-
-
-def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
-    """Return how many vnodes each node gives to others."""
-    return {
-        source: sum(map(count_in, moves["destinations"].values()))
-        for source, moves in relocations.items()
-    }
+    show_plan(settings, found)
 
 
 @ring.command()
 @click.argument("file", type=UserFile("rb"), metavar="PLAN")
+@_ring_option(help="Refuse a plan that was made for another ring.")
 @with_client
-def commit(client: Client, settings: Settings, file: Any) -> None:
+def commit(client: Client, settings: Settings, name: str | None, file: Any) -> None:
     """Apply a PLAN saved by "uring ring plan --out FILE", and show the ring.
 
     If the ring has changed since the plan was made, nothing is applied and the exit code is 3.
@@ -299,4 +289,9 @@ def commit(client: Client, settings: Settings, file: Any) -> None:
         raise InputError(
             name_of(file), 'not a plan; pass the file that "uring ring plan --out FILE" wrote'
         )
-    _show_ring(client, settings, client.commit_ring(planned))
+    planned_for = planned.get("ring", RESERVED_NAME)
+    if not isinstance(planned_for, str) or name not in (None, planned_for):
+        raise Stop(exit_codes.CONFLICT, f"the plan was made for the ring {planned_for!r}")
+    with explaining_missing_ring(client, planned_for):
+        client.commit_ring(planned)
+    show_ring(client, settings, planned_for)

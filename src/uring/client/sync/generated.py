@@ -1917,23 +1917,25 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """
         self._wait(self._core.set_ring_size, size, hold)
 
-    def ring_nodes(self) -> list[RingNode]:
-        """Return a :class:`RingNode` for each worker in the ring."""
-        return self._wait(self._core.ring_nodes)
+    def ring_nodes(self, *, ring: str = "mring") -> list[RingNode]:
+        """Return a :class:`RingNode` for each worker in the ring with the name ``ring``."""
+        return self._wait(self._core.ring_nodes, ring=ring)
 
-    def add_ring_node(self, node: str) -> list[RingNode]:
+    def add_ring_node(self, node: str, *, ring: str = "mring") -> list[RingNode]:
         """Add the worker named ``node`` to the ring, and return the updated list of ring nodes.
 
-        Raises PreconditionFailed if :meth:`set_ring_size` has not been called yet.
+        Raises PreconditionFailed if :meth:`set_ring_size` has not been called yet.  Raises
+        BadRequest for a named ring, whose workers add themselves when they join.
         """
-        return self._wait(self._core.add_ring_node, node)
+        return self._wait(self._core.add_ring_node, node, ring=ring)
 
-    def remove_ring_node(self, node: str) -> list[RingNode]:
+    def remove_ring_node(self, node: str, *, ring: str = "mring") -> list[RingNode]:
         """Remove the worker named ``node`` from the ring, and return the remaining ring nodes.
 
-        Raises NotFound if that worker is not in the ring.
+        Raises NotFound if that worker is not in the ring.  A named ring raises Conflict if the
+        worker cannot hand over its vnodes.
         """
-        return self._wait(self._core.remove_ring_node, node)
+        return self._wait(self._core.remove_ring_node, node, ring=ring)
 
     def plan_ring(
         self,
@@ -1941,6 +1943,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         remove: Sequence[str] = (),
         weights: Mapping[str, int] | None = None,
         zones: Mapping[str, str] | None = None,
+        *,
+        ring: str = "mring",
     ) -> dict[str, Any]:
         """Return a preview of a change to the ring, without applying it.
 
@@ -1951,7 +1955,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         :param weights: New weights, by node name.
         :param zones: New zones, by node name.
         """
-        return self._wait(self._core.plan_ring, add, remove, weights, zones)
+        return self._wait(self._core.plan_ring, add, remove, weights, zones, ring=ring)
 
     def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
         """Apply a ``plan`` from :meth:`plan_ring`, and return the updated list of ring nodes.
@@ -1960,17 +1964,19 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """
         return self._wait(self._core.commit_ring, plan)
 
-    def ring_vnode(self, vnode: int) -> dict[str, Any]:
+    def ring_vnode(self, vnode: int, *, ring: str = "mring") -> dict[str, Any]:
         """Return the current owner, intended owner, state and replicas of the given vnode."""
-        return self._wait(self._core.ring_vnode, vnode)
+        return self._wait(self._core.ring_vnode, vnode, ring=ring)
 
-    def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
+    def ring_handoffs(
+        self, start: int = 0, *, count: int = 100, ring: str = "mring"
+    ) -> dict[str, Any]:
         """Return the pending handoffs (transfers of vnodes between workers) in the ring.
 
-        The result lists the handoffs in vnode order, beginning with vnode number ``start``.  It
-        also includes the participating workers and the limits on concurrent handoffs.
+        The result lists up to ``count`` handoffs in vnode order, beginning with vnode ``start``.
+        It also includes the participating workers and, for "mring", the limits on handoffs.
         """
-        return self._wait(self._core.ring_handoffs, start)
+        return self._wait(self._core.ring_handoffs, start, count=count, ring=ring)
 
     def abandon_ring_node(self, node: str) -> int:
         """Reassign the vnodes of a worker that will never return, and return how many moved.

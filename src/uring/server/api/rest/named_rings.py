@@ -1,4 +1,4 @@
-"""The REST routes for named rings."""
+"""The REST routes that only named rings have.  ``ring.py`` has those of every ring."""
 
 from __future__ import annotations
 
@@ -21,6 +21,10 @@ class NamedRingRoutes(Routes):
     @app.route("/rings", methods=["GET"])
     async def all_rings(self, request: Request) -> bytes:
         return await self.run(request, named_rings.GetRings())
+
+    @app.route("/rings/<name>", methods=["GET"])
+    async def ring_summary(self, request: Request, name: str) -> bytes:
+        return await self.run(request, named_rings.GetRing(ring=name_in(request)))
 
     @app.route("/rings/<name>", methods=["POST"])
     async def create_ring(self, request: Request, name: str) -> bytes:

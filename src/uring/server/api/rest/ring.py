@@ -1,16 +1,32 @@
-"""The REST routes for the ring."""
+"""The REST routes for "mring", and those that named rings share with it."""
 
 from __future__ import annotations
 
+from typing import TypeVar
+
 from attrs import define
+from msgspec import UNSET
+from msgspec.structs import replace
 from twisted.web.http import Request
 from werkzeug.exceptions import MethodNotAllowed
 
-from uring.errors import NotFound
+from uring.errors import BadRequest, NotFound
 from uring.request_handlers import ring, ring_transfers
 from uring.request_handlers.decode import convert
 from uring.server.api.rest.base_routes import Routes, as_json, body, refuse
-from uring.server.api.rest.parameters import parse_id, parse_query, text_after
+from uring.server.api.rest.parameters import name_in, parse_id, parse_query, text_after
+
+T = TypeVar("T", bound=ring.OfAnyRing)
+
+
+def _for_ring(request: Request, task: T) -> T:
+    """Direct ``task`` to the ring that the path, the query string or the body names."""
+    names = {task.ring, parse_query(request.uri, ring.OfAnyRing).ring} - {UNSET}
+    if text_after(request.path.split(b"/")[1], b"") == "rings":
+        names.add(name_in(request))
+    if len(names) > 1:
+        raise BadRequest("the request names two different rings; name the ring only once")
+    return replace(task, ring=names.pop()) if names else task
 
 
 @define(eq=False, slots=False)
@@ -19,57 +35,69 @@ class RingRoutes(Routes):
 
     @app.route("/mring", methods=["GET"])
     async def ring_size(self, request: Request) -> bytes:
-        _, size, _ = await self.outcome(request, ring.GetSize())
+        _, size, _ = await self.outcome(request, _for_ring(request, ring.GetSize()))
         if size is None:
             raise NotFound('the ring has no size yet; set it with POST /mring {"size": 64}')
         return as_json(request, 200, {"size": size})
 
     @app.route("/mring", methods=["POST"])
     async def set_ring_size(self, request: Request) -> bytes:
-        status, size, error = await self.outcome(request, body(request, ring.SetSize))
+        status, size, error = await self.outcome(
+            request, _for_ring(request, body(request, ring.SetSize))
+        )
         if error is not None:
             return refuse(request, error, size=size)
         return as_json(request, status, {"size": size})
 
     @app.route("/mring/node", methods=["GET"])
-    async def ring_nodes(self, request: Request) -> bytes:
-        return await self.run(request, parse_query(request.uri, ring.GetNodes))
+    @app.route("/rings/<name>/node", methods=["GET"])
+    async def ring_nodes(self, request: Request, name: str = "") -> bytes:
+        return await self.run(request, _for_ring(request, parse_query(request.uri, ring.GetNodes)))
 
     @app.route("/mring/node", methods=["POST"])
-    async def add_ring_node(self, request: Request) -> bytes:
-        return await self.run(request, body(request, ring.AddNode))
+    @app.route("/rings/<name>/node", methods=["POST"])
+    async def add_ring_node(self, request: Request, name: str = "") -> bytes:
+        return await self.run(request, _for_ring(request, body(request, ring.AddNode)))
 
     @app.route("/mring/node/", branch=True, methods=["DELETE"], strict_slashes=False)
-    async def remove_ring_node(self, request: Request) -> bytes:
-        if request.path == b"/mring/node":
+    @app.route("/rings/<name>/node/", branch=True, methods=["DELETE"], strict_slashes=False)
+    async def remove_ring_node(self, request: Request, name: str = "") -> bytes:
+        prefix = b"/".join(request.path.split(b"/")[: 4 if name else 3])
+        if request.path == prefix:
             raise MethodNotAllowed(["GET", "HEAD", "POST"])
-        name = text_after(request.uri, b"/mring/node/")
-        if not name:
+        node = text_after(request.uri, prefix + b"/")
+        if not node:
             raise NotFound("the name of the node is missing; use DELETE /mring/node/NAME")
-        return await self.run(request, convert({"node": name}, ring.RemoveNode))
+        return await self.run(request, _for_ring(request, convert({"node": node}, ring.RemoveNode)))
 
     @app.route("/mring/vnode/<vnode>", methods=["GET"])
-    async def ring_vnode(self, request: Request, vnode: str) -> bytes:
+    @app.route("/rings/<name>/vnode/<vnode>", methods=["GET"])
+    async def ring_vnode(self, request: Request, vnode: str, name: str = "") -> bytes:
         view = convert({"vnode": parse_id(vnode, 0)}, ring_transfers.GetVnode)
-        return await self.run(request, view)
+        return await self.run(request, _for_ring(request, view))
 
     @app.route("/mring/handoff", methods=["GET"])
-    async def ring_handoffs(self, request: Request) -> bytes:
+    @app.route("/rings/<name>/handoff", methods=["GET"])
+    async def ring_handoffs(self, request: Request, name: str = "") -> bytes:
         view = parse_query(request.uri, ring_transfers.GetHandoffs)
-        return await self.run(request, view)
+        return await self.run(request, _for_ring(request, view))
 
     @app.route("/mring/handoff/limits", methods=["POST"])
     async def limit_handoffs(self, request: Request) -> bytes:
+        if parse_query(request.uri, ring.OfAnyRing).is_named:
+            raise BadRequest("a named ring has no such limits; pass parallel to its workers' join")
         return await self.run(request, body(request, ring_transfers.Limit))
 
     @app.route("/mring/plan", methods=["POST"])
-    async def plan_ring(self, request: Request) -> bytes:
-        return await self.run(request, body(request, ring.Plan))
+    @app.route("/rings/<name>/plan", methods=["POST"])
+    async def plan_ring(self, request: Request, name: str = "") -> bytes:
+        return await self.run(request, _for_ring(request, body(request, ring.Plan)))
 
     @app.route("/mring/commit", methods=["POST"])
-    async def commit_ring(self, request: Request) -> bytes:
-        return await self.run(request, body(request, ring.Commit))
+    @app.route("/rings/<name>/commit", methods=["POST"])
+    async def commit_ring(self, request: Request, name: str = "") -> bytes:
+        return await self.run(request, _for_ring(request, body(request, ring.Commit)))
 
     @app.route("/mring/abandon", methods=["POST"])
     async def abandon_ring_node(self, request: Request) -> bytes:
-        return await self.run(request, body(request, ring.Abandon))
+        return await self.run(request, _for_ring(request, body(request, ring.Abandon)))

@@ -1,0 +1,194 @@
+"""Prints rings: who holds each vnode, what still has to move, and what is wrong."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from uring.cli.output import show_json, show_list, show_table, show_text
+from uring.cli.progress import warn
+from uring.cli.ring_status import (
+    HANDOFFS_MAX,
+    RingStatus,
+    default_status,
+    named_status,
+    read_handoffs,
+    read_summary,
+)
+from uring.cli.settings import Settings
+from uring.client import RingNode
+from uring.client.sync import Client
+from uring.core.diagnosis.partitions_and_rings import as_text
+from uring.core.recipes.partitions import count_in, ranges
+from uring.core.recipes.rings import RESERVED_NAME
+
+
+def show_rings(client: Client, settings: Settings) -> None:
+    summaries = client.all_rings()
+    for each in summaries:
+        if error := each.get("error"):
+            warn(error)
+    found = [*_list_default(client), *map(_list_named, summaries)]
+    rows = (list(each.values()) for each in found)
+    show_list(settings, found, rows, "ring", "vnodes", "workers", "to move", "unserved")
+
+
+def _list_default(client: Client) -> Iterator[dict[str, Any]]:
+    if (size := client.ring_size()) is not None:
+        handoffs = client.ring_handoffs()
+        workers = handoffs["nodes"]
+        names = {node.id for node in client.ring_nodes()} | {each["node"] for each in workers}
+        yield {
+            "name": RESERVED_NAME,
+            "size": size,
+            "workers": len(names),
+            "pending": handoffs["waiting"],
+            "unserved": sum(it["vnodes"] for it in workers if not it["alive"]) if names else size,
+        }
+
+
+def _list_named(summary: Mapping[str, Any]) -> dict[str, Any]:
+    served = sum(each["vnodes"] - each["missing"] for each in summary["workers"] if each["alive"])
+    return {
+        "name": summary["name"],
+        "size": summary["size"],
+        "workers": len(summary["workers"]),
+        "pending": summary["pending"],
+        "unserved": summary["size"] - served,
+    }
+
+
+def show_ring(client: Client, settings: Settings, name: str) -> None:
+    if name == RESERVED_NAME:
+        _show_default(settings, client.ring_nodes(), read_handoffs(client))
+    else:
+        _show_named(settings, read_summary(client, name))
+
+
+def _show_named(settings: Settings, summary: Mapping[str, Any]) -> None:
+    status = named_status(summary)
+    if settings.json:
+        show_json(summary)
+        return
+    rows = (
+        (
+            each["name"],
+            _worker_state(each, status),
+            each["weight"],
+            each["vnodes"],
+            each["target"],
+            each["value"] or None,
+            as_text(each["ranges"]) or None,
+        )
+        for each in summary["workers"]
+    )
+    show_table(rows, "worker", "state", "weight", "holds", "target", "value", "vnodes")
+    if status.is_settled:
+        show_text(settled_text(summary["name"]))
+    elif status.pending:
+        show_text(f"{status.pending} of {summary['size']} vnodes still have to move:")
+    for line in describe_remaining(status):
+        show_text(line)
+
+
+def _worker_state(worker: Mapping[str, Any], status: RingStatus) -> str:
+    if not worker["alive"]:
+        return "down"
+    if not worker["weight"]:
+        return "leaving" if worker["vnodes"] else "drained"
+    if any(move["target"] == worker["name"] for move in status.moves):
+        return "receiving"
+    if any(move["source"] == worker["name"] for move in status.moves):
+        return "sending"
+    return "running"
+
+
+def _show_default(
+    settings: Settings, nodes: Sequence[RingNode], handoffs: Mapping[str, Any]
+) -> None:
+    status = default_status(handoffs)
+    owned = {each["node"]: each["vnodes"] for each in handoffs["nodes"]}
+    held = _holders(nodes, handoffs["handoffs"]) if 0 < status.pending <= HANDOFFS_MAX else {}
+    if settings.json:
+        found: list[dict[str, Any]] = [{"id": node.id, "vnodes": node.vnodes} for node in nodes]
+        for each in found:
+            if status.pending and each["id"] in owned:
+                each["owned"] = owned[each["id"]]
+            if held:
+                each["held"] = held[each["id"]]
+        show_json(found)
+        return
+    assigned = {node.id: (len(node.vnodes), as_text(ranges(node.vnodes))) for node in nodes}
+    if held:
+        rows = (
+            (name, *assigned.get(name, (0, None)), as_text(ranges(vnodes)) or None)
+            for name, vnodes in held.items()
+        )
+        show_table(rows, "node", "load", "assigned", "holds now")
+    else:
+        show_table(((name, *cells) for name, cells in assigned.items()), "node", "load", "vnodes")
+    if status.pending:
+        owners = ", ".join(f"{name} owns {count}" for name, count in owned.items())
+        show_text(f"{status.pending} vnodes have not moved to their assigned node yet: {owners}")
+    for line in describe_remaining(status):
+        show_text(line)
+
+
+def _holders(
+    nodes: Sequence[RingNode], handoffs: Sequence[Mapping[str, Any]]
+) -> dict[str, list[int]]:
+    """Return the vnodes that each node holds now, including the nodes that were removed."""
+    moving = {each["vnode"] for each in handoffs}
+    held = {node.id: set(node.vnodes) - moving for node in nodes}
+    for each in handoffs:
+        held.setdefault(each["owner"], set()).add(each["vnode"])
+    return {name: sorted(vnodes) for name, vnodes in held.items()}
+
+
+def settled_text(name: str) -> str:
+    return f"all vnodes of the ring {name!r} are in place"
+
+
+def describe_remaining(status: RingStatus) -> Iterator[str]:
+    """Yield lines with the pending moves and the problems."""
+    for move in status.moves:
+        parties = f"from {move['source'] or 'nobody'} to {move['target'] or 'nobody'}"
+        yield f"  {move['vnodes']} {parties}: {as_text(move['ranges'])}"
+    unlisted = status.pending - sum(move["vnodes"] for move in status.moves)
+    if unlisted > 0:
+        yield f"  and {unlisted} more"
+    yield from status.problems
+    if not (status.is_settled or status.pending or status.problems):
+        yield "the workers are still opening their new vnodes, or dropping their old copies"
+
+
+def show_plan(settings: Settings, found: Mapping[str, Any]) -> None:
+    if settings.json:
+        show_json(found)
+        return
+    before = found["loads"]["before"]
+    after = found["loads"]["after"]
+    moved = _given_away(found["relocations"])
+    rows = [
+        (name, before.get(name, 0), after.get(name, 0), moved.get(name, 0))
+        for name in dict.fromkeys((*before, *after))
+    ]
+    show_table(rows, "node", "before", "after", "gives")
+    show_text(f"{found['moves']} vnodes move; the minimum is {found['minimum']}")
+    if "ring" in found["plan"]:  # a named ring, which has no replicas
+        if found["plan"]["add"]:
+            show_text("this plan cannot be committed; to add a worker, start it")
+        return
+    clashes = found["violations"]
+    show_text(
+        f"{clashes['before']} vnodes have a node twice among their replicas, "
+        f"{clashes['after']} afterwards"
+    )
+
+
+def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
+    """Return how many vnodes each node gives to others."""
+    return {
+        source: sum(map(count_in, moves["destinations"].values()))
+        for source, moves in relocations.items()
+    }

@@ -1,0 +1,139 @@
+"""Reads where a ring's vnodes are, in one form for "mring" and for named rings."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from attrs import frozen
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.client.sync import Client
+from uring.core.diagnosis.named_rings import check_named_ring
+from uring.core.recipes.partitions import ranges
+from uring.core.recipes.rings import RESERVED_NAME, ring_command
+from uring.errors import NotFound, PreconditionFailed
+
+HANDOFFS_MAX = 20_000
+"""How many handoffs of "mring" are listed.  The node reads the whole ring for each page."""
+PAGE_HANDOFFS = 1000
+
+
+@frozen
+class RingStatus:
+    is_settled: bool
+    pending: int
+    moves: Sequence[Mapping[str, Any]]
+    """The moves, as in the response of GET /rings.  For "mring", some may be left out."""
+    problems: Sequence[str]
+    """Lines that say what is wrong, and which command helps."""
+
+
+def ring_names(client: Client) -> list[str]:
+    default = [] if client.ring_size() is None else [RESERVED_NAME]
+    return default + [each["name"] for each in client.all_rings()]
+
+
+def read_summary(client: Client, name: str) -> dict[str, Any]:
+    """Return a named ring's summary, or exit with the names of the existing rings."""
+    for summary in client.all_rings():
+        if summary["name"] == name:
+            if error := summary.get("error"):
+                raise Stop(exit_codes.CONFLICT, error)
+            return summary
+    raise _no_such_ring(name, ring_names(client))
+
+
+def _no_such_ring(name: str, names: Sequence[str]) -> Stop:
+    if names:
+        advice = f"the cluster has: {', '.join(names)}"
+    else:
+        advice = f"create it with: {ring_command('size', name, '64')}"
+    return Stop(exit_codes.NOT_FOUND, f"there is no ring {name!r}; {advice}")
+
+
+@contextmanager
+def explaining_missing_ring(client: Client, name: str) -> Iterator[None]:
+    """If the block fails because the ring does not exist, name the rings that do."""
+    try:
+        yield
+    except (NotFound, PreconditionFailed) as error:
+        names = ring_names(client)
+        if name in names or not names:
+            raise
+        if name == RESERVED_NAME:
+            text = f"{error}.  For a named ring, pass --ring; the cluster has: {', '.join(names)}"
+            raise Stop(exit_codes.code_of(error), text) from error
+        raise _no_such_ring(name, names) from error
+
+
+def read_status(client: Client, name: str) -> RingStatus:
+    if name == RESERVED_NAME:
+        return default_status(client.ring_handoffs(count=PAGE_HANDOFFS))
+    return named_status(read_summary(client, name))
+
+
+def named_status(summary: Mapping[str, Any]) -> RingStatus:
+    if "settled" not in summary:
+        text = "the node cannot report a ring's progress; upgrade all nodes to uring 0.10.0"
+        raise Stop(exit_codes.CONFLICT, text)
+    problems = list(named_problems(summary))
+    return RingStatus(summary["settled"], summary["pending"], summary["moves"], problems)
+
+
+def named_problems(summary: Mapping[str, Any]) -> Iterator[str]:
+    if not summary["workers"]:
+        yield "the ring has no workers; start one"
+    for finding in check_named_ring(summary):
+        yield f"{finding.subject}: {finding.text}"
+        yield from (f"  {line}" for line in (*finding.evidence, *finding.next))
+
+
+def read_handoffs(client: Client) -> dict[str, Any]:
+    """Return the handoffs of "mring", with the following pages appended to the first."""
+    found = client.ring_handoffs(count=PAGE_HANDOFFS)
+    listed = found["handoffs"]
+    page = listed
+    while len(page) == PAGE_HANDOFFS and len(listed) < HANDOFFS_MAX:
+        page = client.ring_handoffs(page[-1]["vnode"] + 1, count=PAGE_HANDOFFS)["handoffs"]
+        listed.extend(page)
+    return found
+
+
+def default_status(handoffs: Mapping[str, Any]) -> RingStatus:
+    """Return the status of "mring", given the response of GET /mring/handoff."""
+    numbers: dict[tuple[str, str | None], list[int]] = {}
+    for each in handoffs["handoffs"]:
+        numbers.setdefault((each["owner"], each["target"]), []).append(each["vnode"])
+    moves = [
+        {"source": source, "target": target, "vnodes": len(vnodes), "ranges": ranges(vnodes)}
+        for (source, target), vnodes in numbers.items()
+    ]
+    targets = list(dict.fromkeys(target for _, target in numbers))
+    problems = list(_default_problems(handoffs["nodes"], targets))
+    pending = handoffs["waiting"]
+    return RingStatus(not (pending or problems), pending, moves, problems)
+
+
+def _default_problems(
+    workers: Sequence[Mapping[str, Any]], targets: Sequence[str | None]
+) -> Iterator[str]:
+    for each in workers:
+        if each["vnodes"] and not each["alive"]:
+            yield (
+                f"{each['node']} has exited, and its {each['vnodes']} vnodes are not served: "
+                "start it again, or give up its data by: uring ring abandon "
+                f"{shlex.quote(each['node'])}"
+            )
+    running = {each["node"] for each in workers if each["alive"]}
+    for target in targets:
+        if target is None:
+            yield "no node is left to receive vnodes; start a worker"
+        elif target not in running:
+            yield (
+                f"vnodes cannot move to {target}, because it is not running: start it, or run: "
+                f"uring ring remove {shlex.quote(target)}"
+            )

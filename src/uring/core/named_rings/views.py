@@ -1,0 +1,44 @@
+"""Presents a named ring in the model of "mring", so that both share their plans and replies."""
+
+from __future__ import annotations
+
+from array import array
+from typing import Any
+
+from uring.core.recipes.rings import NOBODY, RingState
+from uring.core.ring import views
+from uring.core.ring.model import FORMAT, Definition, Node, Ring, RingWorker
+
+
+def as_ring(state: RingState) -> Ring:
+    """Return a snapshot for reading.  A suspended vnode has neither an owner nor a target in it."""
+    members = [Node(it.name, it.slot, it.weight, is_worker=True) for it in state.members.values()]
+    nodes = tuple(each for each in members if each.weight)
+    leaving = tuple(each for each in members if not each.weight)
+    slots = {each.slot for each in nodes}
+    targets = [
+        vnode.target if vnode.target in slots and vnode.phase != "suspended" else NOBODY
+        for vnode in state.vnodes
+    ]
+    return Ring(
+        state.name,
+        state.read_at,
+        state.revision,
+        Definition(FORMAT, len(targets), "minimal", 1, nodes, leaving, state.record.hold),
+        targets=array("H", targets),
+        folded=array("H", [vnode.owner for vnode in state.vnodes]),
+        workers={
+            name: RingWorker(process.lease, state.members[name].instance, process.address)
+            for name, process in state.processes.items()
+        },
+    )
+
+
+def vnode(state: RingState, number: int) -> dict[str, Any]:
+    """Return a vnode, with the ``value`` of its owner if that is running."""
+    found = views.vnode(as_ring(state), number)
+    if state.vnodes[number].phase == "suspended":
+        found["state"] = "suspended"
+    process = state.processes.get(found["owner"])
+    found["value"] = None if process is None else process.value
+    return found
