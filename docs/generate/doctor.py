@@ -84,8 +84,9 @@ _FINDINGS = {
         "[Make room](../operations/emergencies.md#when-the-disk-fills-up).",
     ),
     Kind.UNSERVED: (
-        "Some partitions, vnodes, items or waiting timers have no running worker.",
-        "Start the listed workers.",
+        "Some partitions, vnodes, items or waiting timers have no running worker, or a ring is "
+        "suspended or lacks data.",
+        "Start the listed workers, or [recover the ring](named-rings.md#recovery).",
     ),
     Kind.SET_ASIDE: (
         "A partition crashes every worker that runs it.",
@@ -136,7 +137,7 @@ _FINDINGS = {
     ),
     Kind.NO_PROGRESS: (
         "A process reports that some of its work is stuck, for example because its database is "
-        "down. To report this, its token needs write access to `problems/`.",
+        "down or a handoff fails. To report this, its token needs write access to `problems/`.",
         "Fix the cause that the finding names. The work continues by itself.",
     ),
     Kind.CRASHING_JOB: (

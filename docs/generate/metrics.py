@@ -9,10 +9,11 @@ from docs.generate.markdown import prose, table
 from uring.core.engine.metrics import Measures
 from uring.server.api.rest.finding_metrics import FindingCollector
 from uring.server.api.rest.metrics import JobCollector, NodeCollector
+from uring.server.api.rest.ring_metrics import RingCollector
 
 _SUFFIXES = {"counter": "_total", "info": "_info"}
 _SECTIONS = {
-    "Partitions and the ring": ("uring_partition", "uring_assignments_", "uring_ring_"),
+    "Partitions and the ring": ("uring_partition", "uring_assignments_", "uring_ring"),
     "Schedules and timers": ("uring_schedule_", "uring_timers_", "uring_jobs_"),
 }
 
@@ -20,7 +21,12 @@ _SECTIONS = {
 def all_metrics() -> str:
     status = {"version": "", "role": "", "leader": None, "faults": ()}
     engine = SimpleNamespace(status=lambda: status, gauges=dict, cluster=list, measures=Measures())
-    collectors = NodeCollector(engine, lambda: (0, 0), {}), JobCollector([], []), FindingCollector()
+    collectors = (
+        NodeCollector(engine, lambda: (0, 0), {}),
+        JobCollector([], []),
+        FindingCollector(),
+        RingCollector(),
+    )
     sections = defaultdict(list, {"Nodes": []})
     for family in (family for each in collectors for family in each.collect()):
         sections[_section(family)].append(_row(family))

@@ -221,6 +221,19 @@ CASES = [
         job(partitions_unserved=3, partitions_paused=2),
         job(partitions_unserved=2, partitions_paused=2),
     ),
+    *threshold(
+        "UringRingHandoffStuck",
+        job(ring_workers_stuck=1),
+        job(ring_workers_stuck=change(0, 1, 0)),
+        job(ring_workers_stuck=change(1, 0, 1), ring_vnodes_pending=5),
+    ),
+    *threshold(
+        "UringRingWorkerDown", job(ring_vnodes_down=1), job(ring_vnodes_down=change(0, 1, 0))
+    ),
+    *threshold("UringRingWorkerDown", {"ring_vnodes_unserved": 1}, {"ring_vnodes_unserved": 0}),
+    *threshold("UringRingDataMissing", job(ring_vnodes_missing=1), job(ring_vnodes_missing=0)),
+    *threshold("UringRingSuspended", job(ring_vnodes_suspended=1), job(ring_vnodes_suspended=0)),
+    *threshold("UringRingsNotChecked", {"rings_left_out": 1}, {"rings_left_out": change(0, 1, 2)}),
 ]
 
 

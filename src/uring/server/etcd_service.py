@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from uring.core.named_rings import problem_log
 from uring.etcd_engine.address import parse, without_password
 from uring.etcd_engine.engine import EtcdEngine
 from uring.etcd_engine.keepers import Keepers
@@ -27,6 +28,9 @@ class EtcdService(ApiService):
         self.security.warn_of_tokens(settings, engine.access)
         self._add(engine.start, engine.stop)
         self._add(keepers.start, keepers.stop)
+        # Every server logs these, because the elected keeper may be a client's process.
+        ring_problems = problem_log.ProblemLog(engine, engine.is_current)
+        self._add_timer(problem_log.CHECK_SECONDS, ring_problems.check, now=False)
         self._add(stop=partial(self._close_site, site))
         self._add(partial(self._listen, site), self._stop_listening)
         shown = without_password(settings.engine)

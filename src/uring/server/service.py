@@ -17,6 +17,7 @@ from twisted.internet.defer import DeferredList
 
 import uring
 from uring.core.auth.tokens import INITIAL, Token
+from uring.core.named_rings import problem_log
 from uring.core.partitions.keeper import Keeper
 from uring.core.ring.takeover import CHECK_SECONDS, TakeOver
 from uring.raft_node.backup.directory import Archive
@@ -102,6 +103,8 @@ class NodeService(ApiService):
         self._add(keeper.start, keeper.stop)
         take_over = TakeOver(node.engine, lambda: node.raft.is_leader)
         self._add_timer(CHECK_SECONDS, take_over.check)
+        ring_problems = problem_log.ProblemLog(node.engine, lambda: node.raft.is_leader)
+        self._add_timer(problem_log.CHECK_SECONDS, ring_problems.check, now=False)
         charts = timer_charts.ChartSteps(node.engine, reactor)
         self._add(stop=charts.stop)
         self._add_timer(timer_charts.TICK_SECONDS, charts.tick)

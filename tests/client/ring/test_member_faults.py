@@ -15,6 +15,7 @@ from tests.client.ring.test_member import Storage
 from tests.support.memory_cluster import TICK, MemoryCluster
 from uring.client.ring import RingMember
 from uring.client.ring import member as member_module
+from uring.core.recipes.problems import PREFIX, ProcessProblems
 from uring.errors import PreconditionFailed, Unavailable
 from uring.utils.runtime import twisted as twisted_runtime
 
@@ -102,6 +103,33 @@ class MemberTests(SynchronousTestCase):
         self.failing.clear()
         self.advance(31)
         self.assertEqual(self.served(receiver), list(range(8, 16)))
+
+    def reported(self) -> str:
+        """Return the problems that the doctor would read."""
+        page = self.successResultOf(Deferred.fromCoroutine(self.cluster.client().page(PREFIX)))
+        processes = filter(None, map(ProcessProblems.of, page.items))
+        return "".join(report.text for each in processes for report in each.reports)
+
+    def test_failing_handoff_is_reported_until_it_succeeds(self) -> None:
+        self.failing = {8}
+        self.started("a")
+        self.started("b")
+        self.advance(10)
+        self.assertIn("vnode 8 cannot be sent: the transfer has failed", self.reported())
+        self.failing.clear()
+        self.advance(31)
+        self.assertEqual(self.reported(), "")
+
+    def test_hanging_handoff_is_reported_until_the_member_stops(self) -> None:
+        self.failing = {8}
+        self.seconds_to_fail = 1000
+        sender = self.started("a")
+        self.started("b")
+        self.advance(70)
+        self.assertIn("vnode 8 has been moving", self.reported())
+        sender.stop()
+        self.advance(1)
+        self.assertEqual(self.reported(), "")
 
     def test_handoffs_that_fail_slowly_take_turns_with_the_others(self) -> None:
         self.failing = set(range(8, 15))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 import os
 import warnings
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import timedelta
 from typing import Any, NamedTuple
 
@@ -17,10 +17,13 @@ from twisted.logger import Logger
 
 from uring.client.argument_checks import check_seconds
 from uring.client.lease_renewal import HeldLease
+from uring.client.problems import Problem
 from uring.client.ring.handoff import Receiver, Vnodes, factory, send_vnode
 from uring.client.tls import Trust
 from uring.client.twisted import Client
 from uring.client.websocket_session import WebSocketSession
+from uring.core.recipes.problems import STUCK_HANDOFF, ring_worker_subject
+from uring.core.recipes.rings import RESERVED_NAME
 from uring.errors import (
     BadRequest,
     OutcomeUnknown,
@@ -39,14 +42,19 @@ _SENDS = 3
 """The maximum number of attempts per vnode transfer.  A retry sends only the missing chunks."""
 _BACKOFF_SECONDS_MAX = 30.0
 """The longest pause before a failed handoff is retried."""
+_GRACE_SECONDS = 3.0
+"""How long handoffs may fail before the member reports a problem."""
+_HANGING_SECONDS = 60.0
+"""A handoff that takes this long is reported, although it may still succeed."""
 _log = Logger(namespace="uring.ring")
 
 
 class _Backoff(NamedTuple):
-    """A failed handoff's pause: when it ends, and how long it is."""
+    """A failed handoff's pause: when it ends, how long it is, and what has caused it."""
 
     until: float = 0.0
     seconds: float = 0.0
+    reason: str = ""
 
 
 def _check_ttl(ttl: float | timedelta) -> float:
@@ -95,7 +103,9 @@ class RingMember:
     _owns_client: bool = field(default=False, init=False)
     _owned: set[int] = field(factory=set, init=False)
     _frozen: set[int] = field(factory=set, init=False)
-    _sending: set[int] = field(factory=set, init=False)
+    _sending: dict[int, float] = field(factory=dict, init=False)
+    """When each running handoff began."""
+    _stuck: Problem = field(init=False)
     _pending: list[dict[str, Any]] = field(factory=list, init=False)
     """The pending handoffs: vnodes that this member still owns, but must send to other members."""
     _last_transfer: int = field(default=0, init=False)
@@ -131,6 +141,8 @@ class RingMember:
         self.__attrs_init__(*args, **options)  # type: ignore[attr-defined]
         self._owns_client = owns_client
         self._seconds = self._client._context.runtime.seconds
+        subject = ring_worker_subject(RESERVED_NAME, self.name)
+        self._stuck = Problem(self._client._context, subject, _GRACE_SECONDS, fails_health=False)
 
     @property
     def reactor(self) -> Any:
@@ -191,6 +203,7 @@ class RingMember:
         The member keeps its vnodes, and serves them again when it is restarted.
         """
         self._running = False
+        self._stuck.withdraw()
         if self._lease is not None:
             self._lease.stop()
         self._disconnect(self._socket)
@@ -432,9 +445,27 @@ class RingMember:
                     self._changed = True
                     _log.info("the ring could not be read: {error}", error=error)
             for handoff in self._next_handoffs():
-                self._sending.add(handoff["vnode"])
+                self._sending[handoff["vnode"]] = self._seconds()
                 Deferred.fromCoroutine(self._hand_over(handoff)).addErrback(self._failed)
+            self._report_stuck_handoff()
             await deferLater(self._client.reactor, _RETRY_SECONDS)
+
+    def _report_stuck_handoff(self) -> None:
+        reason = next(self._obstacles(), None)
+        if reason and self._running:
+            self._stuck.report(f"{STUCK_HANDOFF}: {reason}; to see all moves, run: uring ring show")
+        else:
+            self._stuck.resolve()
+
+    def _obstacles(self) -> Iterator[str]:
+        for vnode, backoff in self._backoffs.items():
+            yield f"vnode {vnode} cannot be sent: {backoff.reason}"
+        for vnode, began in self._sending.items():
+            if self._seconds() - began > _HANGING_SECONDS:
+                yield f"vnode {vnode} has been moving for over {_HANGING_SECONDS:g} s"
+        for handoff in self._pending:
+            if handoff["target"] and not handoff["address"]:
+                yield f"its target {handoff['target']!r} is not running"
 
     def _next_handoffs(self) -> list[dict[str, Any]]:
         """Return the handoffs to start now.  Those that have failed go last, and take turns."""
@@ -456,7 +487,9 @@ class RingMember:
     def _back_off(self, vnode: int, error: Exception) -> None:
         previous = self._backoffs.get(vnode, _Backoff())
         seconds = min(max(2 * previous.seconds, _RETRY_SECONDS), _BACKOFF_SECONDS_MAX)
-        self._backoffs[vnode] = _Backoff(self._seconds() + seconds, seconds)
+        self._backoffs[vnode] = _Backoff(
+            self._seconds() + seconds, seconds, str(error) or repr(error)
+        )
         _log.warn("could not hand over vnode {vnode}: {error}", vnode=vnode, error=error)
 
     async def _hand_over(self, handoff: dict[str, Any]) -> None:
@@ -483,7 +516,7 @@ class RingMember:
             await self._rejoin(lease)
         receiver = handoff["target"] if is_finished else ""
         await self._until_done(lambda: self._settle(vnode, receiver), Exception)
-        self._sending.discard(vnode)
+        self._sending.pop(vnode, None)
         self._expect_change()
 
     async def _send(self, handoff: dict[str, Any]) -> None:

@@ -17,7 +17,7 @@ PROCESSES_MAX = 200
 TEXT_LENGTH = 500
 STUCK_HANDOFF = "has a stuck handoff"
 FAILING_STEP = "keeps failing"
-"""How a ring worker's report begins if it cannot send a vnode, and if it cannot open or drop one."""
+"""How a ring worker's report begins if it cannot send a vnode, or cannot open or drop one."""
 ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
 
 
@@ -39,4 +39,8 @@ class ProcessProblems(Stored, frozen=True):
 
 def ring_worker_subject(ring: str, worker: str) -> str:
     """Return the subject of a ring worker's reports.  Nodes find the reports by it."""
-    return f"the worker {worker!r} of the ring {ring!r}"
+    return f"the worker {worker!r}{ring_suffix(ring)}"
+
+
+def ring_suffix(ring: str) -> str:
+    return f" of the ring {ring!r}"

@@ -135,7 +135,7 @@ class NodeCollector(Collector):
 
     def _partitions(self) -> Iterator[core.Metric]:
         vnodes = self.engine.measures.unserved_vnodes
-        yield _gauge("ring_vnodes_unserved", "Vnodes whose worker has exited", vnodes)
+        yield _gauge("ring_vnodes_unserved", "Vnodes of mring whose worker has exited", vnodes)
         found = self.engine.measures.partitions
         texts = {
             "partitions": "The number of partitions",

@@ -38,6 +38,7 @@ from uring.server.api.rest.named_rings import NamedRingRoutes
 from uring.server.api.rest.parameters import parse_query
 from uring.server.api.rest.partitions import PartitionRoutes
 from uring.server.api.rest.ring import RingRoutes
+from uring.server.api.rest.ring_metrics import collect_rings
 from uring.server.api.rest.server_sent_events import serve_events
 
 _log = Logger(namespace="uring.rest")
@@ -109,8 +110,11 @@ class Rest(
         if self._registry is None:
             self._registry = make_registry(self.engine, lambda: self.counts(), self.bounds)
         jobs = await self._job_metrics()
-        findings = generate_latest(await collect_findings(self.engine))
-        return sized(request, CONTENT_TYPE, generate_latest(self._registry) + findings + jobs)
+        findings = await collect_findings(self.engine)
+        collector = await collect_rings(self.engine, findings.processes)
+        rings = await compute(self.engine, lambda: generate_latest(collector), collector.is_large)
+        node = generate_latest(self._registry) + generate_latest(findings)
+        return sized(request, CONTENT_TYPE, node + rings + jobs)
 
     async def _job_metrics(self) -> bytes:
         summary = await summary_for_metrics(self.engine, self.passes)

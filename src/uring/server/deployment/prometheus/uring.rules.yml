@@ -221,3 +221,38 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No worker is running {{ $value }} partitions of {{ $labels.name }}; uring doctor says why"
+      - alert: UringRingHandoffStuck
+        expr: max by (job, cluster, name) (uring_ring_workers_stuck > 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} workers of the ring {{ $labels.name }} have a stuck handoff; uring doctor says why"
+          description: "To see what still has to move, run: uring ring show --ring '{{ $labels.name }}'"
+      - alert: UringRingWorkerDown
+        expr: >-
+          max by (job, cluster, name) (
+            uring_ring_vnodes_down > 0 or label_replace(uring_ring_vnodes_unserved > 0, "name", "mring", "", "")
+          )
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} vnodes of the ring {{ $labels.name }} are not served, because their worker has exited"
+          description: "Start the worker that uring doctor names. Only if its data is lost, run: uring ring abandon --ring '{{ $labels.name }}' WORKER"
+      - alert: UringRingDataMissing
+        expr: max by (job, cluster, name) (uring_ring_vnodes_missing > 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} vnodes of the ring {{ $labels.name }} are not served, because their worker lacks their data"
+          description: "Start the worker that uring doctor names with its current disk. Only if that disk is lost, run: uring ring recover --ring '{{ $labels.name }}' --force"
+      - alert: UringRingSuspended
+        expr: max by (job, cluster, name) (uring_ring_vnodes_suspended > 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} vnodes of the ring {{ $labels.name }} are suspended, because the cluster was restored or replaced"
+          description: "Start all workers, and run: uring ring recover --ring '{{ $labels.name }}'"
+      - alert: UringRingsNotChecked
+        expr: max by (job, cluster) (uring_rings_left_out > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some rings cannot be read, so alerts may be missing; uring doctor says why"

@@ -1,0 +1,77 @@
+"""Writes the problems of rings to a node's log, because a dead worker cannot log its own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TypeAlias
+
+from attrs import define, field
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.diagnosis.named_rings import check_named_ring
+from uring.core.engine.interface import Engine
+from uring.core.named_rings.summary import read_summaries
+from uring.core.recipes.rings import RESERVED_NAME
+from uring.errors import UringError
+
+CHECK_SECONDS = 2.0
+LINES_MAX = 20
+"""The maximum number of problems that one check logs.  The others wait for the next check."""
+_Key: TypeAlias = tuple[Kind, str, tuple[str, ...]]
+"""Identifies a problem by its kind, subject and advice.  Its text has counts that keep changing."""
+
+
+@define(eq=False)
+class ProblemLog:
+    """Logs each problem once it has lasted for two checks, and again when it is over."""
+
+    _engine: Engine
+    _is_responsible: Callable[[], bool]
+    _log: Logger = field(factory=lambda: Logger(namespace="uring.ring"))
+    _previous: Mapping[_Key, Finding] = field(factory=dict, init=False)
+    _logged: set[_Key] = field(factory=set, init=False)
+
+    def check(self) -> Deferred[None]:
+        return Deferred.fromCoroutine(self._check())
+
+    async def _check(self) -> None:
+        if not self._is_responsible():
+            self._previous = {}
+            self._logged.clear()
+            return
+        try:
+            findings = await self._read_findings()
+        except UringError as error:
+            self._log.debug("the rings could not be checked: {error}", error=error)
+        except Exception:  # an exception would stop the timer for good
+            self._log.failure("the rings could not be checked")
+        else:
+            self._log_changes({(each.kind, each.subject, each.next): each for each in findings})
+
+    async def _read_findings(self) -> list[Finding]:
+        rings = await read_summaries(self._engine, stale=True)
+        findings = [finding for ring in rings for finding in check_named_ring(ring)]
+        if count := self._engine.measures.unserved_vnodes:
+            text = f"{count} vnodes are not served: their process has exited"
+            advice = ["uring doctor  # names the workers to start or abandon"]
+            findings.append(Finding(Kind.UNSERVED, f"ring {RESERVED_NAME!r}", text, next=advice))
+        return findings
+
+    def _log_changes(self, current: Mapping[_Key, Finding]) -> None:
+        recovered = {key[1] for key in self._logged} - {key[1] for key in current}
+        for subject in sorted(recovered):
+            self._log.info("{subject}: the problem is over", subject=subject)
+        self._logged.intersection_update(current)
+        lasting = [key for key in current if key in self._previous and key not in self._logged]
+        for key in lasting[:LINES_MAX]:
+            finding = current[key]
+            self._logged.add(key)
+            self._log.warn(
+                "{subject}: {text}; next: {advice}",
+                subject=finding.subject,
+                text=finding.text,
+                advice="; ".join(finding.next[:3]),
+            )
+        self._previous = current

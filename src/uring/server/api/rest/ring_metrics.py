@@ -1,0 +1,80 @@
+"""The metrics for the progress and the problems of rings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from attrs import define
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from uring.core.engine.interface import Engine
+from uring.core.named_rings.summary import Summary, read_summaries
+from uring.core.recipes.problems import ProcessProblems, ring_suffix
+from uring.core.recipes.rings import RESERVED_NAME
+from uring.errors import UringError
+from uring.server.api.rest.metrics import FEW_JOBS, by_label
+
+_GAUGES = {
+    "vnodes": "Size of a named ring",
+    "vnodes_pending": "Vnodes that still have to move",
+    "vnodes_down": "Vnodes whose worker has exited",
+    "vnodes_missing": "Vnodes whose worker lacks their data",
+    "vnodes_suspended": "Vnodes that wait for a recovery",
+    "workers": "Running workers",
+    "workers_stuck": "Workers with a stuck handoff, including dead targets",
+}
+
+
+@define(eq=False)
+class RingCollector(Collector):
+    rings: Sequence[Summary] = ()
+    processes: Sequence[ProcessProblems] = ()
+    left_out: int | None = None
+    """The number of rings that could not be read, or None if this node does not export rings."""
+
+    @property
+    def is_large(self) -> bool:
+        return len(self.rings) > FEW_JOBS
+
+    def collect(self) -> Iterator[Metric]:
+        rings = {each["name"]: _measure(each) for each in self.rings}
+        # A RingMember reports nothing but stuck handoffs.
+        subjects = {report.subject for each in self.processes for report in each.reports}
+        if stuck := sum(each.endswith(ring_suffix(RESERVED_NAME)) for each in subjects):
+            rings[RESERVED_NAME] = {"workers_stuck": stuck}
+        for gauge, text in _GAUGES.items():
+            values = {name: each[gauge] for name, each in rings.items() if gauge in each}
+            yield by_label(f"ring_{gauge}", text, "name", values)
+        text = "Rings that cannot be read; 1 if their number is unknown"
+        yield GaugeMetricFamily("uring_rings_left_out", text, self.left_out)
+
+
+def _measure(ring: Summary) -> dict[str, int]:
+    workers = ring["workers"]
+    values = {
+        "vnodes": ring["size"],
+        "vnodes_pending": ring["pending"],
+        "vnodes_down": sum(each["vnodes"] for each in workers if not each["alive"]),
+        "vnodes_missing": sum(each["missing"] for each in workers),
+        "vnodes_suspended": ring["suspended"],
+        "workers": sum(each["alive"] for each in workers),
+    }
+    # Reports that could not be read must not look like an absence of problems.
+    if ring["stuck"] or not ring["unchecked"]:
+        values["workers_stuck"] = len({each["worker"] for each in ring["stuck"]})
+    return values
+
+
+async def collect_rings(engine: Engine, processes: Sequence[ProcessProblems]) -> RingCollector:
+    """Measure the rings with the client's permissions, and without waiting for a leader."""
+    if engine.status()["role"] not in ("Leader", "Gateway"):
+        return RingCollector()
+    if not engine.is_current():
+        return RingCollector(left_out=1)
+    try:
+        rings = await read_summaries(engine, stale=True)
+    except UringError:
+        return RingCollector(left_out=1)
+    intact = [each for each in rings if not each["error"]]
+    return RingCollector(intact, processes, len(rings) - len(intact))
