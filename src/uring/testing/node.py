@@ -22,6 +22,7 @@ from uring.client.locks.queue import queue_of
 from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.testing.advance import advance
+from uring.utils.runtime.threaded import run
 
 
 class Host:
@@ -129,6 +130,18 @@ class UringNode:
                 raise NotFound(f"nobody holds the lock {lock_name!r}")
             for item in holders_of(queue):
                 client.revoke(item.lease)
+
+    def expire_worker(self, ring: str, worker: str) -> None:
+        """Make a ring's worker lose its lease, as if it had been cut off from the cluster.
+
+        The worker joins again by itself.  Once ``ring.wait()`` has returned, the ``serving`` blocks
+        that were open will end with LockLost.  Raises NotFound if no such worker is running.
+        """
+        with Client(self.endpoint) as client:
+            state = run(client._core.ring(ring)._calls.read())
+            if worker not in state.processes:
+                raise NotFound(f"the ring {ring!r} has no running worker {worker!r}")
+            client.revoke(state.processes[worker].lease)
 
     @contextmanager
     def unreachable(self) -> Iterator[None]:
