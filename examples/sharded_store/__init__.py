@@ -2,7 +2,7 @@
 
 Create the ring once, and then start any number of workers::
 
-    python -c 'from uring.client.sync import Client; Client().ring("store").create(64)'
+    uring ring size 64 --ring store
     python -m examples.sharded_store.service a 8000
 
 docs/guides/ring.md explains the code, and ``tox -e rings`` runs it under faults.

@@ -1,80 +1,72 @@
 """A worker: ``python -m examples.sharded_store.service NAME PORT``."""
 
-import socket
+import sqlite3
 import sys
-from pathlib import Path
 
-from klein import Klein
-from twisted.internet.defer import Deferred
-from twisted.internet.task import deferLater, react
+from klein import Klein, Response
+from msgspec import msgpack
+from twisted.internet import defer, task
 from twisted.web.server import Site
-from werkzeug.exceptions import NotFound, RequestEntityTooLarge
 
-from examples.sharded_store.storage import MAX_VALUE_BYTES, Storage
 from uring.client import Client, Conflict, LockLost, NotOwner, Unavailable
 
 
-def make_site(worker, storage, left):
+class Store:
     app = Klein()
 
-    @app.route("/keys/<key>", methods=["GET", "PUT"])
-    async def item(request, key):
-        body = request.content.read()
-        if len(body) > MAX_VALUE_BYTES:
-            raise RequestEntityTooLarge
-        async with worker.serving(key) as vnode:
+    def __init__(self, ring, name, **options):
+        self.db = sqlite3.connect(f"{name}.sqlite3")
+        self.db.execute("PRAGMA synchronous = EXTRA")  # commits survive a power failure
+        self.db.execute("CREATE TABLE IF NOT EXISTS kv (vnode, key, value, UNIQUE (vnode, key))")
+        self.worker = ring.join(self, worker=name, directory=f"{name}.ring", **options)
+        self.left = defer.DeferredQueue()
+
+    async def dump(self, vnode):
+        cursor = self.db.execute("SELECT * FROM kv WHERE vnode = ?", (vnode,))
+        while rows := cursor.fetchmany(100):
+            yield msgpack.encode(rows)
+
+    async def load(self, vnode, piece):
+        with self.db:
+            self.db.executemany("REPLACE INTO kv VALUES (?, ?, ?)", msgpack.decode(piece))
+
+    async def drop(self, vnode):
+        with self.db:
+            self.db.execute("DELETE FROM kv WHERE vnode = ?", (vnode,))
+
+    @app.route("/keys/<path:key>", methods=["GET", "PUT"], merge_slashes=False)
+    async def item(self, request, key):
+        value = request.content.read()
+        if len(value) > 100_000:  # keeps a piece of 100 rows below the limit of 16 MiB
+            return Response(413)
+        async with self.worker.serving(key) as vnode:
             if request.method == b"PUT":
-                storage.put([(vnode, key, body)])
-            value = storage.get(vnode, key)
-        if value is None:
-            raise NotFound
-        return value
+                await self.load(vnode, msgpack.encode([(vnode, key, value)]))
+            query = "SELECT value FROM kv WHERE vnode = ? AND key = ?"
+            row = self.db.execute(query, (vnode, key)).fetchone()
+        return row[0] if row else Response(404)
 
     @app.route("/leave", methods=["POST"])
-    async def leave(request):
-        await worker.leave()
-        if not left.called:
-            left.callback(None)
-        return "left\n"
+    async def leave(self, request):
+        self.left.put(await self.worker.leave())
 
     @app.handle_errors(NotOwner)
-    def redirect(request, failure):
-        request.setResponseCode(307)
-        request.setHeader("Location", failure.value.owner.value + request.uri.decode())
+    def redirect(self, request, failure):
+        return Response(307, {"Location": failure.value.owner.value.encode() + request.uri})
 
     @app.handle_errors(Unavailable, LockLost, Conflict)
-    def refuse(request, failure):
-        request.setResponseCode(503 if failure.check(Unavailable, LockLost) else 409)
-        return f"{failure.value}\n"
-
-    return Site(app.resource())
+    def refuse(self, request, failure):
+        return Response(503, body=f"{failure.value}\n")
 
 
-async def main(reactor, name, port, ttl=10):
-    url = f"http://127.0.0.1:{port}"
-    folder = Path("data", name)
-    folder.mkdir(parents=True, exist_ok=True)
-    storage = Storage(folder / "items.sqlite3")
-    left = Deferred()
-    # Listen first: other workers may redirect to this one before join() returns.
-    listener = socket.create_server(("127.0.0.1", int(port)))
-    listener.setblocking(False)
-    async with (
-        Client() as client,
-        client.ring("store").join(
-            storage,
-            worker=name,
-            directory=folder / "ring",
-            listen="127.0.0.1:0",
-            value=url,
-            ttl=ttl,
-        ) as worker,
-    ):
-        reactor.adoptStreamPort(listener.fileno(), socket.AF_INET, make_site(worker, storage, left))
-        print(f"{name} serves at {url}")
-        await left
-        await deferLater(reactor, 3)  # redirect the requests that are still on their way
+async def main(reactor, name, port, **options):
+    store = Store(Client().ring("store"), name, value=f"http://127.0.0.1:{port}", **options)
+    reactor.listenTCP(int(port), Site(store.app.resource()), interface="127.0.0.1")
+    async with store.worker:
+        print(f"{name} has joined", flush=True)
+        await store.left.get()
+        await task.deferLater(reactor, 3)  # redirect the requests that are still on their way
 
 
 if __name__ == "__main__":
-    react(main, sys.argv[1:])
+    task.react(main, sys.argv[1:])

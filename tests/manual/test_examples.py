@@ -16,7 +16,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from contrib import SOURCE
 from contrib.cluster import free_ports
-from tests.manual.pages import ROOT, WrongPage, blocks
+from tests.manual.pages import ROOT, WrongPage, blocks, guide
 from tests.manual.reader import Reader
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
@@ -24,7 +24,7 @@ from uring.testing.node import fresh_node
 
 NODE_PORTS = (8081, 8082, 8083)
 WEB_PORT = 8000
-SECOND_WEB_PORT = 8002
+PORTS = (*NODE_PORTS, WEB_PORT, 8002, 8003, 8004)
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
 
 
@@ -32,7 +32,7 @@ class ReaderTestCase(SynchronousTestCase):
     def reader(self, has_node=True):
         """Return a reader in a folder that stands for a checkout, with free ports."""
         folder = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="page-")))
-        ports = dict(zip((*NODE_PORTS, WEB_PORT, SECOND_WEB_PORT), free_ports(5), strict=True))
+        ports = dict(zip(PORTS, free_ports(len(PORTS)), strict=True))
         environment = {
             "HOME": str(folder),
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
@@ -87,6 +87,10 @@ class PageTests(ReaderTestCase):
     def test_the_examples_of_the_tutorial_work(self):
         self.read("docs/tutorial.md", has_node=False)
 
+    def test_ring(self):
+        """The guide starts a node of its own, which it restores."""
+        self.read("docs/guides/ring.md", has_node=False)
+
     def test_fastapi(self):
         """Orders at the same time take turns, and all workers end properly."""
         reader = self.read("docs/guides/fastapi.md")
@@ -115,6 +119,13 @@ def _add_test(path):
 
 for each in GUIDES:
     _add_test(each)
+
+
+class CopyTests(SynchronousTestCase):
+    def test_the_ring_guide_shows_the_code_of_the_sharded_store(self):
+        source = (ROOT / "examples/sharded_store/service.py").read_text("utf-8")
+        _docstring, code = source.split("\n\n", 1)
+        self.assertEqual(guide("ring.md")[0].text, f"# service.py\n{code}")
 
 
 class WrongPageTests(ReaderTestCase):

@@ -39,7 +39,7 @@ class Worker(Program):
         def has_joined():
             if self.has_exited:
                 raise AssertionError(f"{self.name} has exited")
-            return self.output.count(f"{self.name} serves at") == self._starts
+            return self.output.count(f"{self.name} has joined") == self._starts
 
         wait_until(has_joined, f"the join of {self.name}", interval=0.1)
 
@@ -75,7 +75,7 @@ class Site(Deployment):
         """Tell a worker to leave.  It gets requests until it has left."""
         reply = request("POST", f"{worker.url}/leave", b"", WAIT_SECONDS)
         self.workers.remove(worker)
-        if reply != Reply(200, b"left\n") or worker.process.wait(WAIT_SECONDS):
+        if reply != Reply(200, b"") or worker.process.wait(WAIT_SECONDS):
             raise AssertionError(f"{worker.name} did not leave properly: {reply}")
 
     def any_worker(self):

@@ -8,8 +8,8 @@ from starlette.applications import Starlette
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from examples.sharded_store.storage import Storage
 from tests.long.rings import LINGER_SECONDS, RING
+from tests.long.rings.storage import Storage
 from tests.long.rings.twins import database_path, join_options
 from uring.client.asyncio import Client, LockLost, NotOwner, Unavailable
 
@@ -33,7 +33,7 @@ def make_app(worker, storage, left):
     async def leave(request):
         await worker.leave()
         left.set()
-        return Response("left\n")
+        return Response()
 
     return Starlette(
         routes=[
@@ -54,7 +54,7 @@ async def main(name, port):
         app = make_app(worker, storage, left)
         server = uvicorn.Server(uvicorn.Config(app, log_level="warning"))
         serving = asyncio.create_task(server.serve([listener]))
-        print(f"{name} serves at port {port}")
+        print(f"{name} has joined")
         await left.wait()
         await asyncio.sleep(LINGER_SECONDS)
         server.should_exit = True

@@ -8,14 +8,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from msgspec import msgpack
 
-from examples.sharded_store.storage import Storage
 from tests.long.rings import LINGER_SECONDS, RING
+from tests.long.rings.storage import Storage
 from tests.long.rings.twins import database_path, join_options
 from uring.client.sync import Client, LockLost, NotOwner, Unavailable
 
 
 class BlockingStorage:
-    """The example's table and pieces.  Each call connects, since any thread may make it."""
+    """The same table and pieces as Storage.  Each call connects, since any thread may make it."""
 
     def __init__(self, path):
         self._path = path
@@ -64,7 +64,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         self.server.worker.leave()
         self.server.left.set()
-        self._respond(200, b"left\n")
+        self._respond(200)
 
     def _serve(self, body):
         key = self.path.removeprefix("/keys/")
@@ -97,7 +97,7 @@ def main(name, port):
         client.ring(RING).join(storage, **join_options(name, port)) as server.worker,
     ):
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        print(f"{name} serves at port {port}")
+        print(f"{name} has joined")
         server.left.wait()
         time.sleep(LINGER_SECONDS)
         server.shutdown()

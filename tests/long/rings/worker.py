@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import sys
+from functools import partial
 
 from tests.long.rings import TTL_SECONDS
 
@@ -19,7 +20,7 @@ def main(kind, name, port):
         from examples.sharded_store import service
 
         globalLogBeginner.beginLoggingTo([STDLibLogObserver()], redirectStandardIO=False)
-        react(service.main, (name, port, TTL_SECONDS))
+        react(partial(service.main, ttl=TTL_SECONDS), (name, port))
     elif kind == "blocking":
         from tests.long.rings import with_blocking
 

@@ -1,10 +1,8 @@
-"""A worker's data, in one SQLite file."""
+"""The SQLite storage of the example's twins.  Its pieces have the example's format."""
 
 import sqlite3
 
 from msgspec import msgpack
-
-MAX_VALUE_BYTES = 100_000  # so that a piece of 100 rows stays below uring's limit of 16 MiB
 
 
 class Storage:
