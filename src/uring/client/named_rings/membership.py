@@ -10,10 +10,12 @@ from uring.client.errors import RETRY_SECONDS, field, is_transient
 from uring.client.lease_renewal import HeldLease
 from uring.client.named_rings.custodian import Custodian
 from uring.client.named_rings.errors import SessionEnded, StepFailed
+from uring.client.named_rings.hanging_calls import HangingCalls
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.session import Session
 from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
+from uring.core.recipes.problems import STUCK_HANDOFF
 from uring.core.recipes.rings import Memory, RingState, ring_command
 from uring.errors import Conflict, NotFound, Unavailable, UringError
 
@@ -35,6 +37,7 @@ class Membership:
         self._address = address
         self._joining = Problem(resources.context, resources.subject, GRACE_SECONDS, kind="cluster")
         self._suspension = Problem(resources.context, resources.subject, fails_health=False)
+        self._hanging = HangingCalls(resources.problems(STUCK_HANDOFF))
         self._dead_since: dict[str, float] = {}
 
     # -- joining -----------------------------------------------------------------------------------
@@ -170,7 +173,11 @@ class Membership:
                 await self._join_again()
                 continue
             self._report_suspension(session.state)
-            wake_at = min(self.custodian.review(session), self._take_over(session.state))
+            wake_at = min(
+                self.custodian.review(session),
+                self._take_over(session.state),
+                self._report_hanging_calls(),
+            )
             if self._may_depart(session):
                 await self._depart(session)
                 continue
@@ -191,7 +198,14 @@ class Membership:
         else:
             self._suspension.resolve()
 
+    def _report_hanging_calls(self) -> float:
+        resources = self._resources
+        calls = resources.storage.busy.items()
+        unclaimed = {number: method for number, method in calls if number not in resources.claimed}
+        return self._hanging.review(unclaimed, self._runtime.seconds())
+
     def withdraw_problems(self) -> None:
+        self._hanging.clear()
         self._joining.withdraw()
         self._suspension.withdraw()
         self.custodian.withdraw_problems()
