@@ -143,8 +143,9 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(client.page(problems.PREFIX, None, problems.PROCESSES_MAX)),
             _attempt(client.probe_disk()),
         )
+        serves_reads = not all(error for _, error in answers[:2])  # "mring" alone may be damaged
         # Ask afterwards, so that the doctor needs no further connection.
-        rings, rings_error = (None, "") if answers[0][1] else await _attempt(client.all_rings())
+        rings, rings_error = await _attempt(client.all_rings()) if serves_reads else (None, "")
         if refusal := next((error for _, error in answers if _FULL in error), None):
             # Report the node as overloaded, because it is at its connection limit.  The earlier
             # requests succeeded only because they got its last free connection.
