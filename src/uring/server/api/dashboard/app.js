@@ -5,6 +5,7 @@ import "./assignments.js";
 import "./jobs.js";
 import "./leases.js";
 import "./locks.js";
+import "./named_rings.js";
 import "./partitions.js";
 import { drawFindings, drawHealth } from "./findings.js";
 import { keyText, roleText, shown } from "./formats.js";

@@ -58,6 +58,8 @@ function fill(parts, finding) {
   parts.next.replaceChildren(...finding.advice ? [element("li", null, finding.advice)] : finding.next.map(command));
 }
 
+export const isShown = ({ name, subject }) => current.some((each) => each.name === name && each.subject === subject);
+
 export function drawFindings(findings) {
   current = findings;
   const keys = new Set();

@@ -1,11 +1,11 @@
-// Draws the ring: each vnode's assigned node, its current owner, and whether it is unserved.
+// Draws the ring "mring": each vnode's assigned node, its current owner, and whether it is unserved.
 
-import { shown } from "./formats.js";
+import { counted, shown } from "./formats.js";
 import { $, element, empty, icon, log, shape, write } from "./page.js";
 import { Panel } from "./panels.js";
 import { accepted, look, read } from "./requests.js";
+import { arc, at, segments, sizeLabel } from "./ring_shapes.js";
 
-const SLICES = 1440; // a ring with more vnodes than this is sampled
 const HANDOFFS = 1000;
 const PAIRS = 20;
 const LABEL_SHARE = 0.045; // a smaller segment has no room for a label
@@ -14,41 +14,30 @@ const LABEL_SHARE = 0.045; // a smaller segment has no room for a label
 const COLORS = [["#0072b2", "#fff"], ["#e69f00", "#000"], ["#009e73", "#000"], ["#cc79a7", "#000"], ["#56b4e9", "#000"], ["#d55e00", "#000"], ["#f0e442", "#000"], ["#8a8f98", "#000"]];
 const colorOf = (place) => COLORS[place % COLORS.length];
 
-const at = (turn, radius) => {
-  const angle = 2 * Math.PI * turn - Math.PI / 2;
-  return [radius * Math.cos(angle), radius * Math.sin(angle)];
-};
-
-function arc(begin, end, inner, outer) {
-  const point = (turn, radius) => at(turn, radius).map((each) => each.toFixed(2)).join(" ");
-  if (end - begin >= 1) end = begin + 0.9999;
-  const large = end - begin > 0.5 ? 1 : 0;
-  return `M${point(begin, outer)} A${outer} ${outer} 0 ${large} 1 ${point(end, outer)} L${point(end, inner)} A${inner} ${inner} 0 ${large} 0 ${point(begin, inner)} Z`;
-}
-
-// Returns [first vnode, last vnode, node index] for each segment. For a large ring, the segments are sampled.
-function assigned(ring) {
-  const found = ring.nodes.flatMap((node, place) => node.ranges.map(([first, last]) => [first, last, place]));
-  if (ring.size <= SLICES) return found;
-  found.sort(([one], [other]) => one - other);
-  const step = ring.size / SLICES;
-  const slices = [];
-  let next = 0;
-  for (let slice = 0; slice < SLICES; slice += 1) {
-    const vnode = Math.floor((slice + 0.5) * step);
-    while (next < found.length && found[next][1] < vnode) next += 1;
-    if (next === found.length || found[next][0] > vnode) continue;
-    const place = found[next][2];
-    const last = slices.at(-1);
-    if (last && last[2] === place && last[3] === slice) { last[1] = (slice + 1) * step - 1; last[3] += 1; }
-    else slices.push([slice * step, (slice + 1) * step - 1, place, slice + 1]);
+// Returns the ranges that each node holds now. A node's own ranges include the vnodes that it still waits for.
+function holdings(ring, handoffs) {
+  const held = new Map(ring.nodes.map((node) => [node.id, []]));
+  const add = (id, first, last) => {
+    if (!held.has(id)) held.set(id, []);
+    if (first <= last) held.get(id).push([first, last]);
+  };
+  for (const node of ring.nodes) {
+    const awaited = handoffs.filter((each) => each.target === node.id).map((each) => each.vnode);
+    for (let [first, last] of node.ranges) {
+      while (awaited.length && awaited[0] <= last) {
+        add(node.id, first, awaited[0] - 1);
+        first = Math.max(first, awaited.shift() + 1);
+      }
+      add(node.id, first, last);
+    }
   }
-  return slices;
+  for (const { owner, vnode } of handoffs) add(owner, vnode, vnode);
+  return [...held].map(([id, ranges]) => ({ id, ranges }));
 }
 
 function drawArcs(ring, handoffs, gone) {
   const places = new Map(ring.nodes.map((node, place) => [node.id, place]));
-  const waiting = new Map(handoffs.map((each) => [each.vnode, each]));
+  const holders = holdings(ring, handoffs);
   const piece = ([first, last], inner, outer, owner, kind, title) => {
     const made = shape("path", {
       d: arc(first / ring.size, (last + 1) / ring.size, inner, outer), class: kind,
@@ -59,11 +48,11 @@ function drawArcs(ring, handoffs, gone) {
   };
   const range = (first, last) => last > first ? `vnodes ${Math.floor(first)} to ${Math.floor(last)}` : `vnode ${first}`;
   const arcs = [], labels = [], dead = [];
-  for (const [first, last, place] of assigned(ring)) {
-    const name = ring.nodes[place].id;
-    arcs.push(piece([first, last], 74, 103, name, "vnode", `${name}: ${range(first, last)}`));
-    if (gone.has(name) && !(first === last && waiting.has(first))) dead.push([first, last]);
-    if ((last + 1 - first) / ring.size < LABEL_SHARE) continue;
+  for (const [first, last, place] of segments(ring.size, holders)) {
+    const name = holders[place].id;
+    arcs.push(piece([first, last], 74, 103, name, "vnode", `${name ?? "nobody"}: ${range(first, last)}`));
+    if (gone.has(name)) dead.push([first, last]);
+    if (!places.has(name) || (last + 1 - first) / ring.size < LABEL_SHARE) continue;
     const [x, y] = at((first + last + 1) / 2 / ring.size, 88.5);
     const label = shape("text", { x, y: y + 4, class: "name", style: "" });
     label.style.fill = colorOf(place)[1];
@@ -71,16 +60,11 @@ function drawArcs(ring, handoffs, gone) {
     labels.push(label);
   }
   for (const each of handoffs) {
-    arcs.push(piece([each.vnode, each.vnode], 58, 72, each.owner, `vnode ${each.state}`,
+    arcs.push(piece([each.vnode, each.vnode], 58, 72, each.target, `vnode ${each.state}`,
       `vnode ${each.vnode}: ${each.owner ?? "nobody"} owns it, ${each.target ?? "nobody"} gets it, ${each.state}`));
-    if (gone.has(each.owner)) dead.push([each.vnode, each.vnode]);
   }
   const rim = dead.map(([first, last]) => shape("path", { d: arc(first / ring.size, (last + 1) / ring.size, 106, 107), class: "vnode dead" }, `nobody serves ${range(first, last)}`));
-  const size = shape("text", { y: 3, "font-size": 24, "font-weight": 600 });
-  size.textContent = ring.size.toLocaleString();
-  const unit = shape("text", { y: 19, "font-size": 12 });
-  unit.textContent = "vnodes";
-  $("ring").replaceChildren(...arcs, ...rim, ...labels, size, unit);
+  $("ring").replaceChildren(...arcs, ...rim, ...labels, ...sizeLabel(ring.size));
 }
 
 function highlight(name) {
@@ -102,7 +86,7 @@ function drawLoads(ring, sessions) {
     name.title = node.id;
     if (node.isLeaving) name.append(element("p", "muted", "leaving the ring"));
     if (session && !session.alive) name.append(element("p", "bad", icon("bad"), " its lease has expired"));
-    const row = element("tr", null, name, element("td", "number", (session?.vnodes ?? node.load).toLocaleString()));
+    const row = element("tr", null, name, ...[session?.vnodes ?? node.load, node.load].map((count) => element("td", "number", count.toLocaleString())));
     row.addEventListener("mouseenter", () => highlight(node.id));
     row.addEventListener("mouseleave", () => highlight(null));
     return row;
@@ -148,7 +132,8 @@ function draw(data) {
   drawUnserved(sessions);
   if (!ring) return;
   drawHandoffs(under);
-  write("ring-note", `${ring.strategy}${ring.replicas > 1 ? `, ${ring.replicas} replicas` : ""}`);
+  const moving = under.waiting ? `, ${counted(under.waiting, "vnode")} still to move` : "";
+  write("ring-note", `${ring.strategy}${ring.replicas > 1 ? `, ${ring.replicas} replicas` : ""}${moving}`);
   if (!isThere) return;
   drawArcs(ring, under.handoffs, new Set(under.nodes.filter((node) => !node.alive).map((node) => node.node)));
   drawLoads(ring, sessions);

@@ -1,0 +1,122 @@
+// The panel of named rings, with one card per ring: who holds each vnode, what has to move, and problems.
+
+import { Palette } from "./colors.js";
+import { isShown } from "./findings.js";
+import { byName, capital, counted, whole } from "./formats.js";
+import { clipped, element, having, icon, shape, update } from "./page.js";
+import { Panel } from "./panels.js";
+import { read } from "./requests.js";
+import { arc, segments, sizeLabel } from "./ring_shapes.js";
+
+const FINDINGS_MAX = 3;
+const ADVICE_MAX = 3;
+const MOVES_MAX = 20;
+const RANGES_MAX = 100;
+const OUTLINED_MAX = 128; // with more segments, their outlines would hide their colors
+let palettes = new Map();
+
+const keyed = (key, made) => having(made, { "data-key": key });
+const isTroubled = (worker) => !worker.alive || worker.missing > 0;
+
+function rangesText(ranges) {
+  const texts = ranges.slice(0, RANGES_MAX).map(([first, last]) => first === last ? first : `${first}–${last}`);
+  return texts.join(", ") + (ranges.length > RANGES_MAX ? ", …" : "");
+}
+
+// Draws the ranges of some workers or moves between two radii. describe(group) returns a color and a tooltip.
+function band(ring, groups, [inner, outer], kind, describe) {
+  const found = segments(ring.size, groups);
+  const outlines = groups.map(() => "");
+  for (const [first, last, place] of found) outlines[place] += arc(first / ring.size, (last + 1) / ring.size, inner, outer);
+  return groups.flatMap((group, place) => {
+    if (!outlines[place]) return [];
+    const [fill, title] = describe(group);
+    const attributes = { d: outlines[place], class: `vnode ${kind}`, fill, "stroke-width": found.length > OUTLINED_MAX ? 0 : 0.7 };
+    return [shape("path", attributes, `${title}: vnodes ${rangesText(group.ranges)}`)];
+  });
+}
+
+const route = ({ source, target }) => `${source ?? "nobody"} → ${target ?? "nobody"}`;
+
+function picture(ring, palette) {
+  const made = shape("svg", { class: "ring", viewBox: "-110 -110 220 220", role: "img", "aria-label": `Vnodes of ${ring.name} by worker` });
+  made.append(
+    shape("path", { d: arc(0, 1, 74, 103), fill: "var(--line)" }, "no owner"),
+    ...band(ring, ring.workers, [74, 103], "held", ({ name }) => [palette.colorOf(name), name]),
+    ...band(ring, ring.moves, [58, 71], "moving", (move) => [palette.colorOf(move.target), route(move)]),
+    ...band(ring, ring.workers.filter((worker) => !worker.alive), [106, 107], "dead", ({ name }) => [null, `${name} is down`]),
+    ...sizeLabel(ring.size),
+  );
+  return element("figure", null, made, ring.pending > 0 && element("figcaption", "muted", "Inner arcs show the next owner"));
+}
+
+function condition(worker, ring, stuck) {
+  if (!worker.alive) return element("span", "bad", "down");
+  if (worker.missing) return element("span", "bad", `${whole(worker.missing)} missing`);
+  if (stuck.has(worker.name)) return element("span", "bad", "stuck");
+  return !worker.weight && !ring.suspended && element("span", "muted", "leaving");
+}
+
+function workerTable(ring, palette) {
+  const stuck = new Set(ring.stuck.map((each) => each.worker));
+  const urgency = (worker) => isTroubled(worker) || stuck.has(worker.name);
+  const workers = ring.workers.toSorted((one, other) => urgency(other) - urgency(one) || byName(one.name, other.name));
+  const rows = workers.map((worker) => {
+    const swatch = having(element("i", "swatch"), { style: `background:${palette.colorOf(worker.name)}` });
+    return keyed(worker.name, element("tr", null,
+      element("td", null, element("div", "ring-worker", swatch, clipped(null, worker.name), condition(worker, ring, stuck))),
+      element("td", null, clipped("muted", rangesText(worker.ranges))),
+      element("td", "number", whole(worker.vnodes)),
+      element("td", "number", whole(worker.target))));
+  });
+  const head = element("tr", null, element("th", null, "Worker"), element("th", null, "Vnodes"), element("th", "number", "Holds"), element("th", "number", "Target"));
+  return element("div", "scroll", element("table", null, element("thead", null, head), element("tbody", null, ...rows)));
+}
+
+function moveList({ moves }) {
+  const lines = moves.slice(0, MOVES_MAX).map((move) =>
+    element("li", null, element("span", null, `${route(move)}: ${counted(move.vnodes, "vnode")}`), clipped("muted", `(${rangesText(move.ranges)})`)));
+  const others = moves.slice(MOVES_MAX).reduce((sum, move) => sum + move.vnodes, 0);
+  return element("ul", "log ring-moves", ...lines, others > 0 && element("li", null, `and ${counted(others, "more vnode")}`));
+}
+
+function notices({ findings }) {
+  const shown = findings.slice(0, FINDINGS_MAX).map(({ subject, text, next }) => {
+    const advice = next.slice(0, ADVICE_MAX).map((each) => element("code", null, each));
+    return element("p", "notice", icon("warn"), element("span", null, `${capital(subject)}: ${text}`, ...advice));
+  });
+  const others = findings.length - FINDINGS_MAX;
+  return [...shown, others > 0 && element("p", "notice", `and ${counted(others, "more problem")}: see uring doctor`)];
+}
+
+function progress(ring) {
+  if (ring.suspended) return `${counted(ring.suspended, "vnode")} suspended`;
+  if (ring.pending) return `${whole(ring.pending)} of ${counted(ring.size, "vnode")} still to move`;
+  return ring.settled ? "settled" : "";
+}
+
+function body(ring) {
+  if (ring.error) return [];
+  if (!ring.workers.length) return [element("p", "empty", "The ring has no workers.")];
+  const palette = palettes.get(ring.name);
+  palette.keep(ring.workers.map((worker) => worker.name));
+  return [element("div", "ring-body", picture(ring, palette), workerTable(ring, palette)), ring.moves.length > 0 && moveList(ring)];
+}
+
+function card(ring) {
+  const header = element("header", null, element("h3", null, `Ring ${ring.name}`), element("span", "muted", progress(ring)), element("span", "age"));
+  return keyed(ring.name, element("section", ring.findings.length ? "card troubled" : "card", header, ...notices(ring), ...body(ring)));
+}
+
+// A running worker's own report is also among the cluster's findings, which are counted separately.
+const countProblems = (ring) => ring.findings.filter((finding) => !isShown(finding)).length;
+
+function draw(data) {
+  const rings = data ?? [];
+  palettes = new Map(rings.map(({ name }) => [name, palettes.get(name) ?? new Palette()]));
+  panel.root.hidden = !rings.length;
+  update(panel.root, ...rings.map(card));
+  panel.problems = rings.reduce((sum, ring) => sum + countProblems(ring), 0);
+}
+
+const panel = new Panel("named-rings", 1000, () => read("/rings"), draw);
