@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from types import SimpleNamespace
 from typing import Any
 
 from click.testing import CliRunner, Result
@@ -12,6 +13,7 @@ from uring.cli import ring_wait
 from uring.cli.main import main
 from uring.client import RingNode
 from uring.client.sync import Client
+from uring.core.recipes.problems import ProcessProblems, Report, ring_worker_subject
 from uring.errors import Unavailable
 
 
@@ -61,6 +63,8 @@ class ShowTests(SynchronousTestCase):
         self.patch(Client, "ring_nodes", lambda client: nodes)
         self.patch(Client, "add_ring_node", lambda client, node, ring: nodes)
         self.patch(Client, "ring_handoffs", lambda client, count: self.handoffs)
+        self.reports = SimpleNamespace(items=[])
+        self.patch(Client, "page", lambda client, prefix, limit: self.reports)
 
     def test_pending_moves_are_reported(self) -> None:
         for words in (("show",), ("add", "b")):
@@ -87,6 +91,12 @@ class ShowTests(SynchronousTestCase):
         result = uring_ring("wait", "--timeout", "0")
         self.assertEqual(result.exit_code, 3)
         self.assertIn("2 from a to b: 2-3\nvnodes cannot move to b", result.output)
+
+    def test_wait_gives_the_reason_that_a_worker_reports(self) -> None:
+        subject = ring_worker_subject("mring", "a")
+        report = Report(subject, "has a full disk")
+        self.reports.items = [SimpleNamespace(value=ProcessProblems("p", (report,)).encode())]
+        self.assertIn(f"{subject} has a full disk", uring_ring("wait", "--timeout", "0").output)
 
     def test_wait_survives_a_failover(self) -> None:
         replies = [self.handoffs, None, {**self.handoffs, "waiting": 0, "handoffs": []}]

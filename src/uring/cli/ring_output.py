@@ -60,7 +60,7 @@ def _list_named(summary: Mapping[str, Any]) -> dict[str, Any]:
 
 def show_ring(client: Client, settings: Settings, name: str) -> None:
     if name == RESERVED_NAME:
-        _show_default(settings, client.ring_nodes(), read_handoffs(client))
+        _show_default(client, settings)
     else:
         _show_named(settings, read_summary(client, name))
 
@@ -103,10 +103,10 @@ def _worker_state(worker: Mapping[str, Any], status: RingStatus) -> str:
     return "running"
 
 
-def _show_default(
-    settings: Settings, nodes: Sequence[RingNode], handoffs: Mapping[str, Any]
-) -> None:
-    status = default_status(handoffs)
+def _show_default(client: Client, settings: Settings) -> None:
+    nodes = client.ring_nodes()
+    handoffs = read_handoffs(client)
+    status = default_status(client, handoffs)
     owned = {each["node"]: each["vnodes"] for each in handoffs["nodes"]}
     held = _holders(nodes, handoffs["handoffs"]) if 0 < status.pending <= HANDOFFS_MAX else {}
     if settings.json:

@@ -14,8 +14,9 @@ from uring.cli.exit_codes import Stop
 from uring.client.sync import Client
 from uring.core.diagnosis.named_rings import check_named_ring
 from uring.core.recipes.partitions import ranges
+from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems, ring_suffix
 from uring.core.recipes.rings import RESERVED_NAME, ring_command
-from uring.errors import NotFound, PreconditionFailed
+from uring.errors import NotFound, PreconditionFailed, UringError
 
 HANDOFFS_MAX = 20_000
 """How many handoffs of "mring" are listed.  The node reads the whole ring for each page."""
@@ -72,7 +73,7 @@ def explaining_missing_ring(client: Client, name: str) -> Iterator[None]:
 
 def read_status(client: Client, name: str) -> RingStatus:
     if name == RESERVED_NAME:
-        return default_status(client.ring_handoffs(count=PAGE_HANDOFFS))
+        return default_status(client, client.ring_handoffs(count=PAGE_HANDOFFS))
     return named_status(read_summary(client, name))
 
 
@@ -103,7 +104,7 @@ def read_handoffs(client: Client) -> dict[str, Any]:
     return found
 
 
-def default_status(handoffs: Mapping[str, Any]) -> RingStatus:
+def default_status(client: Client, handoffs: Mapping[str, Any]) -> RingStatus:
     """Return the status of "mring", given the response of GET /mring/handoff."""
     numbers: dict[tuple[str, str | None], list[int]] = {}
     for each in handoffs["handoffs"]:
@@ -115,7 +116,23 @@ def default_status(handoffs: Mapping[str, Any]) -> RingStatus:
     targets = list(dict.fromkeys(target for _, target in numbers))
     problems = list(_default_problems(handoffs["nodes"], targets))
     pending = handoffs["waiting"]
+    if pending:
+        problems += _read_default_reports(client)
     return RingStatus(not (pending or problems), pending, moves, problems)
+
+
+def _read_default_reports(client: Client) -> list[str]:
+    """Return the reasons that the workers of "mring" give for their stuck handoffs."""
+    try:
+        items = client.page(PREFIX, limit=PROCESSES_MAX).items
+    except UringError as error:  # a token with prefixes may read the ring, but not these keys
+        return [f"the workers' reports could not be read: {error}"]
+    return [
+        f"{report.subject} {report.text}"
+        for process in filter(None, map(ProcessProblems.of, items))
+        for report in process.reports
+        if report.subject.endswith(ring_suffix(RESERVED_NAME))
+    ]
 
 
 def _default_problems(

@@ -23,8 +23,13 @@ include-path-regex = "^/rings/.*/(worker/.*|node|plan|commit)$"
 parameters = { name = "users" }
 checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 429]
 
+# With a fixed name, schemathesis would replace its invalid names, but still expect a refusal.
 [[operations]]
-include-path-regex = "^/rings/(?!.*/(worker/.*|node|plan|commit)$)"
+include-path-regex = "^/rings/.*/vnode/"
+checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 429]
+
+[[operations]]
+include-path-regex = "^/rings/(?!.*/(worker/.*|vnode/.*|node|plan|commit)$)"
 parameters = { name = "users" }
 
 [[operations]]
