@@ -19,7 +19,7 @@ expected-statuses = ["2xx", "3xx", 401, 403, 404, 409, 412, 422, 429]
 
 FOR_RINGS = """\
 [[operations]]
-include-path-regex = "^/rings/.*/(worker/.*|node|plan|commit)$"
+include-path-regex = "^/rings/.*/(worker/.*|node.*|plan|commit)$"
 parameters = { name = "users" }
 checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 429]
 
@@ -29,7 +29,7 @@ include-path-regex = "^/rings/.*/vnode/"
 checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 429]
 
 [[operations]]
-include-path-regex = "^/rings/(?!.*/(worker/.*|vnode/.*|node|plan|commit)$)"
+include-path-regex = "^/rings/(?!.*/(worker/.*|vnode/.*|node.*|plan|commit)$)"
 parameters = { name = "users" }
 
 [[operations]]
