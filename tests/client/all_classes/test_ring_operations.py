@@ -20,3 +20,4 @@ class OperationTests(RingFixture):
         self.assertTrue(self.ring.wait(WAIT_SECONDS))
         self.assertEqual(staying.vnodes, ALL)
         self.assert_intact(first, second)
+        self.wait_until(lambda: len(self.client.ring_handoffs(ring=self.ring_name)["nodes"]) == 1)

@@ -102,3 +102,16 @@ class OperationTests(SiteTestCase):
         await self.stop("b")
         await self.ask("DELETE", f"{USERS}/node/b")
         self.assertEqual(await self.loads(), {"a": (8, 8)})
+
+    async def test_committed_weight_lasts_until_the_worker_asks_for_another(self):
+        await self.ask("POST", f"{USERS}/commit", await self.plan(weights={"b": 3}))
+        for weight, target in ((1, 6), (0, 0), (1, 6), (7, 7), (1, 4)):
+            await self.stop("b")
+            await self.join("b", weight)
+            self.assertEqual((await self.loads())["b"], (0, target))
+
+    async def test_removal_continues_after_a_restart(self):
+        await self.ask("DELETE", f"{USERS}/node/a")
+        await self.stop("a")
+        await self.join("a")
+        self.assertEqual((await self.loads())["a"], (8, 0))

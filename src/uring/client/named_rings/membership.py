@@ -172,6 +172,9 @@ class Membership:
             if session is None:
                 await self._join_again()
                 continue
+            override = session.state.members[resources.name].override
+            if override is not None and not override.weight:  # an operator has removed the worker
+                self.is_leaving = True
             self._report_suspension(session.state)
             wake_at = min(
                 self.custodian.review(session),

@@ -125,7 +125,14 @@ def _admit(draft: Draft, applicant: Applicant, is_foreign: bool) -> None:
     if is_other:
         draft.reports.pop(name, None)
     slot = draft.free_slot() if previous is None else previous.slot
-    draft.members[name] = Member(name, applicant.instance, slot, applicant.weight, applicant.ttl)
+    weight = applicant.weight
+    override = None if previous is None or is_other else previous.override
+    if override is not None and weight:  # a worker that is leaving joins with the weight 0
+        if weight == override.own:
+            weight = override.weight
+        else:
+            override = None
+    draft.members[name] = Member(name, applicant.instance, slot, weight, applicant.ttl, override)
     draft.processes[name] = applicant.process
 
 

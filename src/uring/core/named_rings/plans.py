@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from uring.core.named_rings.draft import Draft
 from uring.core.named_rings.views import as_ring
-from uring.core.recipes.rings import RingState, ring_command
+from uring.core.recipes.rings import Override, RingState, ring_command
 from uring.core.ring import plans, views
 from uring.core.ring.plans import Plan, RingChange
 from uring.errors import BadRequest, Conflict, NotFound
@@ -38,7 +38,9 @@ def commit(draft: Draft, change: RingChange, digest: str | None = None) -> None:
     elif not is_known or digest != _digest(state, _plan(state, change)):
         raise Conflict("the ring has changed since the plan was made; make a new plan")
     for name, weight in (change.weights | dict.fromkeys(change.remove, 0)).items():
-        draft.set_weight(name, weight)
+        member = draft.members[name]
+        own = member.weight if member.override is None else member.override.own
+        draft.members[name] = replace(member, weight=weight, override=Override(own, weight))
     draft.place()
     draft.forget_departed()
 

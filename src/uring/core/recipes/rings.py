@@ -90,7 +90,14 @@ class Vnode(Struct, frozen=True, array_like=True, gc=False):
     token: int = 0
 
 
-class Member(Struct, frozen=True):
+class Override(Struct, frozen=True):
+    """An operator's ``weight``, which applies while the worker joins with the weight ``own``."""
+
+    own: int
+    weight: int
+
+
+class Member(Struct, frozen=True, omit_defaults=True):
     """A worker, whether or not its process is running."""
 
     name: WorkerName
@@ -100,6 +107,8 @@ class Member(Struct, frozen=True):
     weight: int
     """0 if the worker is leaving, or has not returned since the cluster was replaced."""
     ttl: Seconds
+    override: Override | None = None
+    """Nodes of 0.9.0 erase this field, and the worker's next join then restores its own weight."""
 
 
 class Process(Struct, frozen=True):
