@@ -1,11 +1,12 @@
 """Rings on the nodes of uring.testing."""
 
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
+from uring.client import Client as TwistedClient
 from uring.client.sync import Client, LockLost, NotFound
-from uring.testing import fresh_node
+from uring.testing import fresh_node, start_node
 
 
 class EmptyStorage:
@@ -41,9 +42,25 @@ class RingTests(SynchronousTestCase):
             self.assertRaises(NotFound, node.expire_worker, "store", "b")
             self.assertRaises(NotFound, node.expire_worker, "other", "a")
 
+    def test_a_ring_does_not_keep_its_size_from_the_previous_test(self):
+        for size in (4, 8):
+            with fresh_node(), Client() as other:
+                other.ring("store").create(size)
+                self.assertEqual(self.ring.size, size)
+
     def test_a_worker_that_was_left_running_does_not_reach_the_next_test(self):
         with fresh_node():
             worker = self.enterContext(self.join())
         with fresh_node():
             self.assertEqual(worker.vnodes, frozenset())
             self.assertRaises(NotFound, self.ring.owner, "color")
+
+
+class InReactorTests(TestCase):
+    async def test_stopping_a_node_with_a_watching_client_leaves_no_timer(self):
+        """trial fails a test that leaves a timer in the reactor."""
+        ring = TwistedClient().ring("store")
+        node = await start_node()
+        self.addCleanup(node.stop)
+        await ring.create(4)
+        self.assertFalse(await ring.wait(0.2))

@@ -43,7 +43,8 @@ class InLoop:
     def wrap(self, value):
         if isinstance(value, list):
             return [self.wrap(each) for each in value]
-        is_own = type(value).__module__.startswith("uring.client") or inspect.isasyncgen(value)
+        module = type(value).__module__
+        is_own = module.startswith(("uring.client", "contextlib")) or inspect.isasyncgen(value)
         waits = hasattr(value, "__anext__") or any(
             inspect.iscoroutinefunction(member)
             for kind in type(value).__mro__

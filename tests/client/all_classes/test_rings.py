@@ -243,6 +243,23 @@ class RingTests(RingFixture):
         self.assertEqual(at_sender.exception(WAIT_SECONDS).owner.name, "b")
         self.assertEqual(at_target.result(WAIT_SECONDS), SIZE // 2)
 
+    def test_a_request_waits_while_its_worker_joins(self):
+        self.new_ring(hold=False)
+        successor = self.join("a", directory=None)
+
+        def is_joining():
+            error = self.assertRaises(Exception, self.enter, successor, vnode=1, timeout=0)
+            return isinstance(error, Unavailable)
+
+        self.assertRaises(RuntimeError, self.enter, successor, vnode=1)
+        with self.join("a"):
+            joining = self.in_thread(partial(self.stack.enter_context, successor))
+            self.wait_until(is_joining)
+            request = self.in_thread(partial(self.enter, successor, vnode=1))
+            self.assertRaises(Unavailable, self.enter, successor, vnode=1, timeout=0.1)
+        self.assertEqual(request.result(WAIT_SECONDS), 1)
+        joining.result(WAIT_SECONDS)
+
     def test_an_open_block_delays_its_handoff_and_admits_further_blocks(self):
         self.new_ring()
         first, first_data = self.start_filled()

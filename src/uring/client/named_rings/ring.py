@@ -54,8 +54,19 @@ class Ring:
     _context: Context
     name: str = field(converter=_check_name)
     """The name of the ring."""
-    _size: int = field(default=0, init=False)
+    _known_size: int = field(default=0, init=False)
+    _known_for: object = field(default=None, init=False)
     _followed: RingFollower | None = field(default=None, init=False)
+
+    @property
+    def _size(self) -> int:
+        """The cached size, or 0.  It expires when the client switches to another test node."""
+        return self._known_size if self._known_for is self._context.configuration else 0
+
+    @_size.setter
+    def _size(self, size: int) -> None:
+        self._known_size = size
+        self._known_for = self._context.configuration
 
     @property
     def _follower(self) -> RingFollower:

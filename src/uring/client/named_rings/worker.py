@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    contextmanager,
+    suppress,
+)
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Self
 
@@ -87,26 +93,59 @@ class RingWorker:
         Name the vnode by a ``key``, or by its number.  Access its data only inside the block, and
         acknowledge a request only after the block.  Many blocks of one vnode can run at a time.
 
-        Entering waits while the vnode moves, for at most ``timeout`` seconds (by default, the
-        client's timeout).  It raises :class:`NotOwner` if another worker owns the vnode, and
-        Unavailable if nobody can serve it.  The end of the block raises LockLost if this worker
-        has lost the vnode meanwhile.  The block's writes then may or may not persist.
+        Entering waits while this worker joins or the vnode moves, for at most ``timeout`` seconds
+        (by default, the client's timeout).  It raises :class:`NotOwner` if another worker owns the
+        vnode, and Unavailable if nobody can serve it.  The end of the block raises LockLost if this
+        worker has lost the vnode meanwhile.  The block's writes then may or may not persist.
         """
-        admission = self._admission or self._not_joined()
+        admission = self._admission
         seconds = None if timeout is None else check_seconds("timeout", timeout)
+        if admission is None:
+            self._check_entered()
+            return self._serving_later(key, vnode, seconds)
         return AsyncBlock(admission, vnode_of(key, vnode, admission.size), seconds)
 
     def _serving_here(
         self, key: str | None, *, vnode: int | None, timeout: float | timedelta | None
     ) -> AbstractContextManager[int]:
-        admission = self._admission or self._not_joined()
+        admission = self._admission
         seconds = None if timeout is None else check_seconds("timeout", timeout)
+        if admission is None:
+            self._check_entered()
+            return self._serving_here_later(key, vnode, seconds)
         return BlockingBlock(admission, vnode_of(key, vnode, admission.size), seconds)
 
-    def _not_joined(self) -> Admission:
+    @asynccontextmanager
+    async def _serving_later(
+        self, key: str | None, vnode: int | None, timeout: float | None
+    ) -> AsyncIterator[int]:
+        left = await self._wait_for_join(timeout)
+        async with self.serving(key, vnode=vnode, timeout=left) as number:
+            yield number
+
+    @contextmanager
+    def _serving_here_later(
+        self, key: str | None, vnode: int | None, timeout: float | None
+    ) -> Iterator[int]:
+        from uring.utils.runtime.threaded import run
+
+        left = run(self._wait_for_join(timeout))
+        with self._serving_here(key, vnode=vnode, timeout=left) as number:
+            yield number
+
+    def _check_entered(self) -> None:
         if self._port is None:
             raise RuntimeError("this worker has not joined; use it in a `with` block")
-        raise Unavailable(f"the worker {self.name!r} has not joined yet")
+
+    async def _wait_for_join(self, timeout: float | None) -> float:
+        """Wait until this worker has joined, and return the rest of ``timeout``."""
+        clock = self._context.runtime.seconds
+        seconds = self._context.timeout if timeout is None else timeout
+        deadline = clock() + seconds
+        await self._resources.changed.until(lambda: self._admission or self._exiting, seconds)
+        if self._admission is None:
+            raise Unavailable(f"the worker {self.name!r} has not joined")
+        return max(0.0, deadline - clock())
 
     async def leave(self, timeout: float | timedelta | None = None) -> bool:
         """Hand all vnodes over to other workers, and leave the ring.
@@ -196,6 +235,7 @@ class RingWorker:
     async def _abandon(self) -> None:
         if self._exiting is None:
             self._exiting = self._context.runtime.start(self._exit())
+            self._resources.changed.notify()
         await self._exiting.finish()
 
     async def _exit(self) -> None:

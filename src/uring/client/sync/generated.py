@@ -675,10 +675,10 @@ class RingWorker(Facade, core="uring.client.named_rings.worker.RingWorker"):
         Name the vnode by a ``key``, or by its number.  Access its data only inside the block, and
         acknowledge a request only after the block.  Many blocks of one vnode can run at a time.
 
-        Entering waits while the vnode moves, for at most ``timeout`` seconds (by default, the
-        client's timeout).  It raises :class:`NotOwner` if another worker owns the vnode, and
-        Unavailable if nobody can serve it.  The end of the block raises LockLost if this worker
-        has lost the vnode meanwhile.  The block's writes then may or may not persist.
+        Entering waits while this worker joins or the vnode moves, for at most ``timeout`` seconds
+        (by default, the client's timeout).  It raises :class:`NotOwner` if another worker owns the
+        vnode, and Unavailable if nobody can serve it.  The end of the block raises LockLost if this
+        worker has lost the vnode meanwhile.  The block's writes then may or may not persist.
         """
         return self._core._serving_here(key, vnode=vnode, timeout=timeout)
 

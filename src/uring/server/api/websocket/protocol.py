@@ -153,6 +153,10 @@ class SessionProtocol(ExtensibleProtocol):
         self._close_session()
         if self._aborting is not None and self._aborting.active():
             self._aborting.cancel()
+        # autobahn leaves this timer running if the client disconnects without a close frame.
+        if self.closeHandshakeTimeoutCall is not None:
+            self.closeHandshakeTimeoutCall.cancel()
+            self.closeHandshakeTimeoutCall = None
 
     def _close_session(self) -> None:
         if self.session is not None:
