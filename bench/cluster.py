@@ -51,6 +51,16 @@ def cpu_seconds_of(process: int | None) -> float:
     return sum(map(int, fields[11:15])) / _TICKS
 
 
+def megabytes_of(process: int | None, field: str) -> float:
+    """Return a process's current memory for the field "VmRSS", or its peak for "VmHWM"."""
+    status = Path(f"/proc/{process}/status").read_text()
+    return int(re.findall(rf"{field}:\s+(\d+) kB", status)[0]) / 1024
+
+
+def forget_peak_of(process: int | None) -> None:
+    Path(f"/proc/{process}/clear_refs").write_text("5")  # proc_pid_clear_refs(5)
+
+
 class Process(Protocol):
     """The process of a node."""
 
@@ -186,15 +196,12 @@ class Cluster:
 
     def peak_megabytes(self) -> float:
         """Return the peak memory of the largest node since :meth:`forget_peaks`."""
-        statuses = [
-            Path(f"/proc/{process.pid}/status").read_text() for process in self.processes.values()
-        ]
-        return max(int(re.findall(r"VmHWM:\s+(\d+) kB", status)[0]) / 1024 for status in statuses)
+        return max(megabytes_of(process.pid, "VmHWM") for process in self.processes.values())
 
     def forget_peaks(self) -> None:
         """Measure the peak memory from now on."""
         for process in self.processes.values():
-            Path(f"/proc/{process.pid}/clear_refs").write_text("5")  # proc_pid_clear_refs(5)
+            forget_peak_of(process.pid)
 
     def written_bytes(self, node: int) -> int:
         """Return the bytes written to the disk of a node, or 0 if the nodes share a disk.

@@ -81,6 +81,15 @@ METRICS = {
     "idle_cpu_us": "CPU time of an idle worker, in microseconds per second",
     "idle_cpu_growth": "CPU time of an idle worker, compared with 1,000 timers",
     "memory_growth": "Peak memory of a worker, compared with 1,000 timers",
+    "staying_p99_ms": "99th percentile of requests for a vnode that does not move, in ms",
+    "empty_per_put": "Time to move 512 empty vnodes, compared with 512 consecutive puts",
+    "serving_us": "Time to enter and leave a serving block, in microseconds",
+    "serving_lookups": "Time to enter and leave a serving block, in lookups of uhashring",
+    "owner_lookups": "Time of ring.owner, in lookups of uhashring",
+    "sender_mb": "Sender's peak memory beyond its storage, in MB",
+    "receiver_mb": "Receiver's peak memory beyond its storage, in MB",
+    "vnode_cpu_us": "CPU time of the nodes and 20 workers for each moved vnode, in microseconds",
+    "vnode_cpu_growth": "CPU time for each moved vnode with 16,384 vnodes, compared with 1,024",
 }
 GOOD_AT_ZERO = {"blocked_writes", "turn_spread"}
 """The metrics that are shown even if they are always 0."""

@@ -131,6 +131,15 @@ class RunTests(TestCase):
             self.assertRegex(output, rf"\| timers-{workload} \| [0-9.,]+ \|\n")
 
     @slow
+    async def test_a_rings_moves_are_measured(self) -> None:
+        output, errors, code = await self.bench(
+            "ring-move", "ring-memory", "--no-redis", "--rounds=1", "--keys=256"
+        )
+        self.assertEqual(code, 0, errors)
+        for workload in ("move", "memory"):
+            self.assertRegex(output, rf"\| ring-{workload}( \| [0-9.,]+){{3}} \|\n")
+
+    @slow
     async def test_second_snapshot(self) -> None:
         """A second round would fail after the first one has taken minutes."""
         _, errors, code = await self.bench("snapshot")

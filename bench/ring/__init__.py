@@ -1,0 +1,1 @@
+"""Measures how fast a ring moves data, beside Redis Cluster.  Start with ``workloads.py``."""
