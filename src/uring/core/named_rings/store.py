@@ -47,6 +47,7 @@ T = TypeVar("T")
 PREFIX = SYSTEM + b"ring/"
 LARGE_VNODES = 4096
 """A change to a ring of this size takes several milliseconds, so it is computed in a thread."""
+_LARGE_BYTES = 100_000
 _SECRET_BYTES = 32
 _ENCODE = msgspec.msgpack.encode
 _RECORD = msgspec.msgpack.Decoder(Record)
@@ -205,17 +206,29 @@ class NamedRing:
         )
 
 
-async def read_all(engine: Engine, stale: bool = False) -> list[RingState]:
-    """Return all named rings."""
+async def read_all(engine: Engine, stale: bool = False) -> tuple[list[RingState], dict[str, str]]:
+    """Return the intact named rings, and what is wrong with each other one."""
     reserved = ring_range(RESERVED_NAME)
     ranges = Range(PREFIX, reserved.key), Range(reserved.end, after(PREFIX))
     before, behind = await read(engine, *ranges, stale=stale)
-    position = engine.position()
+    items = [*before.items, *behind.items]
+    is_large = sum(len(item.value) for item in items) > _LARGE_BYTES
+    load = partial(_load_all, before.revision, items, engine.position())
+    return await compute(engine, load, is_large)
+
+
+def _load_all(
+    read_at: int, items: Iterable[KeyValue], position: Position
+) -> tuple[list[RingState], dict[str, str]]:
     rings = []
-    for name, items in groupby([*before.items, *behind.items], _ring_name):
-        if (stored := _load(name, before.revision, items, position)) is not None:
-            rings.append(stored.current(position.cluster_id.hex()))
-    return rings
+    errors = {}
+    for name, keys in groupby(items, _ring_name):
+        try:
+            if (stored := _load(name, read_at, keys, position)) is not None:
+                rings.append(stored.current(position.cluster_id.hex()))
+        except Conflict as error:
+            errors[name] = str(error)
+    return rings, errors
 
 
 def _ring_name(item: KeyValue) -> str:

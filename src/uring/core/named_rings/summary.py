@@ -14,11 +14,11 @@ from uring.core.engine.requests import compute, read
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
-from uring.core.named_rings.store import PREFIX, NamedRing, read_all
+from uring.core.named_rings.store import NamedRing, read_all
 from uring.core.recipes import problems
 from uring.core.recipes.partitions import count_in
-from uring.core.recipes.rings import RESERVED_NAME, RingState
-from uring.errors import Conflict, NotFound, UringError
+from uring.core.recipes.rings import RingState
+from uring.errors import Conflict, UringError
 
 Summary: TypeAlias = dict[str, Any]
 Ranges: TypeAlias = list[list[int]]
@@ -48,10 +48,8 @@ async def read_summaries(
     if name is not None:
         states = [await NamedRing(engine, name).read(stale)]
     else:
-        try:
-            states = await read_all(engine, stale)
-        except Conflict:
-            states, damaged = await _read_separately(engine, stale)
+        states, errors = await read_all(engine, stale)
+        damaged = [_damaged(*each) for each in errors.items()]
     reports = await _read_reports(engine) if states else _Reports()
 
     def summarize() -> list[Summary]:
@@ -65,22 +63,6 @@ async def read_summaries(
     if name is not None and found[0]["error"]:
         raise Conflict(found[0]["error"])
     return found
-
-
-async def _read_separately(engine: Engine, stale: bool) -> tuple[list[RingState], list[Summary]]:
-    """Return the states of the intact rings, and the summaries of the damaged ones."""
-    (found,) = await read(engine, Range(PREFIX, after(PREFIX), keys_only=True), stale=stale)
-    paths = (item.name.removeprefix(PREFIX).decode(errors="replace") for item in found.items)
-    states = []
-    damaged = []
-    for name in sorted({path.partition("/")[0] for path in paths} - {RESERVED_NAME}):
-        try:
-            states.append(await NamedRing(engine, name).read(stale))
-        except NotFound:
-            continue
-        except Conflict as error:
-            damaged.append(_damaged(name, str(error)))
-    return states, damaged
 
 
 async def _read_reports(engine: Engine) -> _Reports:
