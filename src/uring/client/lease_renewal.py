@@ -67,8 +67,12 @@ class HeldLease:
         blocked.
         """
         times = self._times
-        valid_until = times[BY_WORKER] and max(times[BY_WORKER], times[BY_WITNESS])
-        return max(0.0, valid_until - self.runtime.seconds())
+        valid_until = times[BY_WORKER]
+        # Every request of a ring's worker gets here twice, and max() would double the cost.
+        if valid_until and times[BY_WITNESS] > valid_until:
+            valid_until = times[BY_WITNESS]
+        left = valid_until - self.runtime.seconds()
+        return left if left > 0 else 0.0
 
     async def begin(self) -> None:
         """Revoke any abandoned leases, then create this lease and start renewing it.

@@ -5,6 +5,7 @@ import contextlib
 import socket
 import tempfile
 import threading
+import time
 from functools import partial
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from tests.client.all_classes.flavours import Asyncio, Sync
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Conflict, LockLost, NotFound, NotOwner, Unavailable
+from uring.client.named_rings import handoffs
 from uring.client.named_rings.storage import PIECE_BYTES_MAX
 from uring.core.recipes.partitions import partition_number
 
@@ -248,7 +250,8 @@ class RingTests(RingFixture):
         successor = self.join("a", directory=None)
 
         def is_joining():
-            error = self.assertRaises(Exception, self.enter, successor, vnode=1, timeout=0)
+            refusals = RuntimeError, Unavailable
+            error = self.assertRaises(refusals, self.enter, successor, vnode=1, timeout=0)
             return isinstance(error, Unavailable)
 
         self.assertRaises(RuntimeError, self.enter, successor, vnode=1)
@@ -354,6 +357,27 @@ class RingTests(RingFixture):
         third = self.start_worker("c")
         self.stack.callback(may_load.set)
         self.wait_until(lambda: len(third.vnodes) == 85, "c has its share")
+
+    @slow
+    def test_a_batch_ends_early_if_its_vnodes_are_far_larger_than_the_previous_ones(self):
+        self.new_ring(size=64)
+        large = range(56, 60)
+        first_data = Pieces()
+        first_data.data = {vnode: [b"data"] for vnode in large}
+        self.patch(handoffs, "CLOSED_SECONDS_MAX", handoffs.CLOSED_SECONDS)
+
+        def dump_slowly(method, vnode):
+            if method == "dump" and vnode in large:
+                time.sleep(2 * handoffs.CLOSED_SECONDS)
+
+        first_data.before = dump_slowly
+        self.start_worker("a", first_data, parallel=1)
+        second_data = Pieces()
+        self.start_worker("b", second_data)
+        self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        commits = {self.ring.owner(vnode=vnode).token for vnode in large}
+        self.assertEqual(len(commits), len(large))
+        self.assertEqual(second_data.data, {vnode: [b"data"] for vnode in large})
 
     def test_a_load_that_returns_unfinished_work_costs_no_data(self):
         self.new_ring()

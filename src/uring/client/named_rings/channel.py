@@ -34,12 +34,13 @@ NONCE_BYTES = 16
 BATCH_MAX = 256
 """The maximum number of vnodes in one transfer."""
 WINDOW_BYTES = 2 << 20
-"""The sender waits while this much data has not been loaded."""
+WINDOW_PIECES = 32
+"""The sender waits while this much has not been loaded.  Small pieces can be slow to load, too."""
 STRANGER_BYTES = 4096
 """How much unread data a connection may have before its peer has proved who it is."""
 PEER_BYTES = WINDOW_BYTES + PIECE_BYTES_MAX + (1 << 20)
 _FRAME_OVERHEAD = 256
-"""The bytes added to each frame's size, so that even empty pieces fill the window."""
+"""The bytes added to each frame's size, so that even empty pieces count towards the limits."""
 _HEADER = struct.Struct(">iI")
 _MESSAGE = -1
 
@@ -124,10 +125,15 @@ class Channel:
         """Why the connection has ended, or "" while it is open."""
         self._runtime = runtime
         self._stream: Stream | None = None
-        self._buffer = bytearray()
+        self._vnode: int | None = None
+        """The number in the last header, or None while a header is being read."""
+        self._chunks: list[memoryview] = []
+        """The beginning of a header or of its content.  Joining it later copies it only once."""
+        self._missing = _HEADER.size
         self._frames: deque[tuple[Message | Piece, int]] = deque()
         self._queued = 0
         self._in_flight = 0
+        self._pieces_in_flight = 0
         self._progress_at = runtime.seconds()
         self._changed = Condition(runtime)
 
@@ -149,32 +155,37 @@ class Channel:
     def _fail(self, reason: str) -> None:
         if not self.error:
             self.error = reason
-            self._buffer.clear()
+            self._chunks.clear()
             if self._stream is not None:
                 self._stream.abort()
             self._changed.notify()
 
     def data_received(self, data: bytes) -> None:
-        if self.error:
-            return
-        buffer = self._buffer
-        buffer += data
-        while len(buffer) >= _HEADER.size:
-            vnode, length = _HEADER.unpack_from(buffer)
-            end = _HEADER.size + length
-            if self._queued + length > self.limit:
-                self.abort("the peer is not a worker of this ring, or has sent too much")
-                return
-            if len(buffer) < end:
-                break
-            with memoryview(buffer) as view:
-                content = bytes(view[_HEADER.size : end])
-            del buffer[:end]
-            self._add_frame(vnode, content)
+        rest = memoryview(data)
+        while not self.error and len(rest) >= self._missing:
+            content = b"".join([*self._chunks, rest[: self._missing]])
+            rest = rest[self._missing :]
+            self._chunks.clear()
+            self._add_part(content)
+        if rest and not self.error:
+            self._chunks.append(rest)
+            self._missing -= len(rest)
         # Only a peer that has proved who it is can keep the connection open by sending slowly.
         if self.limit > STRANGER_BYTES:
             self._progress_at = self._runtime.seconds()
-        self._changed.notify()
+
+    def _add_part(self, content: bytes) -> None:
+        """Handle a complete header, or the content that follows it."""
+        vnode = self._vnode
+        if vnode is None:
+            self._vnode, self._missing = _HEADER.unpack(content)
+            if self._queued + self._missing > self.limit:
+                self.abort("the peer is not a worker of this ring, or has sent too much")
+        else:
+            self._vnode = None
+            self._missing = _HEADER.size
+            self._add_frame(vnode, content)
+            self._changed.notify()
 
     def _add_frame(self, vnode: int, content: bytes) -> None:
         try:
@@ -186,6 +197,7 @@ class Channel:
             self.abort(one_line(frame.reason[:REASON_LENGTH]))  # a stranger's text is logged, too
         elif isinstance(frame, Loaded):
             self._in_flight -= frame.size
+            self._pieces_in_flight -= 1
         else:
             self._frames.append((frame, frame_size(content)))
             self._queued += frame_size(content)
@@ -215,7 +227,7 @@ class Channel:
 
     @property
     def is_full(self) -> bool:
-        return self._in_flight >= WINDOW_BYTES
+        return self._in_flight >= WINDOW_BYTES or self._pieces_in_flight >= WINDOW_PIECES
 
     # -- frames ------------------------------------------------------------------------------------
 
@@ -237,6 +249,7 @@ class Channel:
     async def send_piece(self, vnode: int, data: bytes) -> None:
         """Send a piece, and wait until the window has room for another one."""
         self._in_flight += frame_size(data)
+        self._pieces_in_flight += 1
         self._write(vnode, data)
         await self.until(lambda: not self.is_full, lambda: "the other worker")
 

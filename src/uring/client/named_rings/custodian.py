@@ -15,6 +15,7 @@ from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.retries import Retries
 from uring.client.named_rings.rules import Action
 from uring.client.named_rings.session import Session
+from uring.core.recipes.problems import FAILING_STEP
 from uring.core.recipes.rings import Mark, RingState, compress, ring_command
 from uring.errors import UringError
 
@@ -35,7 +36,7 @@ class Custodian:
         self.waiting: set[int] = set()
         """The vnodes that need an action which cannot start yet."""
         self._resources = resources
-        self._retries = Retries(resources.runtime, resources.problems("keeps failing"))
+        self._retries = Retries(resources.runtime, resources.problems(FAILING_STEP))
         self._missing_data = resources.problems("has missing data")
         self._rivals = resources.problems("keeps a rival copy")
         self._handoffs = Handoffs(resources)
@@ -59,10 +60,7 @@ class Custodian:
         before = session.state
         session.state = state
         resources.directory.remember(state)
-        changed = []
-        if state.record.runs != before.record.runs:
-            pairs = enumerate(zip(before.vnodes, state.vnodes, strict=True))
-            changed = [number for number, (old, new) in pairs if old != new]
+        changed = state.changed_since(before)
         for number in changed:
             if not state.is_owner(resources.name, number, before.vnodes[number].generation):
                 resources.gates.revoke(number)

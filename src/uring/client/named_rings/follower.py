@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 
 REFUSED_SECONDS = 1.0
 """The delay before a watch or a read is retried after a node has refused it."""
+FEW_WORKERS = 4
+PAUSE_SECONDS_PER_WORKER = 0.02
+PAUSE_SECONDS_MAX = 2.0
 
 
 class OwnerTable(dict[int, Owner | None]):
@@ -164,7 +167,18 @@ class RingFollower:
                     async for news in watch:
                         if isinstance(news, Snapshot) or news.revision > self._read_at:
                             self._request()
+                            await self._pause()
             except UringError as error:
                 problem.report(f"cannot be watched: {error}", REFUSED_SECONDS)
                 self._request()
             await runtime.sleep(REFUSED_SECONDS)
+
+    async def _pause(self) -> None:
+        """Let further changes accumulate, so that one read covers them.
+
+        When a worker joins, every other one commits handoffs.  If all read the ring after each
+        commit, the number of reads would grow with the square of the number of workers.
+        """
+        further = 0 if self.state is None else len(self.state.processes) - FEW_WORKERS
+        if further > 0:
+            await self._runtime.sleep(min(further * PAUSE_SECONDS_PER_WORKER, PAUSE_SECONDS_MAX))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from functools import partial
 
@@ -11,9 +12,13 @@ from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.retries import Retries
 from uring.client.named_rings.sender import Transfer
 from uring.client.named_rings.session import Session
+from uring.core.recipes.problems import STUCK_HANDOFF
 
-CLOSED_SECONDS = 0.1
-"""Batches grow while sending one takes less than this, because its vnodes are closed meanwhile."""
+CLOSED_SECONDS = 0.2
+CLOSED_SECONDS_MAX = 1.0
+"""How long sending a batch should take, because its vnodes are closed meanwhile."""
+GROWTH_MAX = 16
+"""A batch is at most this many times as large as the one from which its size was estimated."""
 STALL_SECONDS = 8.0
 DRAIN_SECONDS = 1.0
 """How long the first attempt for a single vnode waits for progress, and for open blocks."""
@@ -31,11 +36,12 @@ class Handoffs:
 
     def __init__(self, resources: Resources) -> None:
         self._resources = resources
-        self._retries = Retries(resources.runtime, resources.problems("has a stuck handoff"))
+        self._retries = Retries(resources.runtime, resources.problems(STUCK_HANDOFF))
         self._outgoing: dict[int, None] = {}
         self._transfers: dict[Transfer, str] = {}
         """The target of each running transfer."""
         self._batch_size = 1
+        self._wanted_seconds = CLOSED_SECONDS
         self._attempts = 0
 
     def consider(self, number: int, is_outgoing: bool) -> None:
@@ -132,13 +138,14 @@ class Handoffs:
         self._attempts += 1
         began = seconds()
         try:
-            sent = await transfer.send(self._attempts, patience, drain_seconds)
+            time_limit = 2 * self._wanted_seconds
+            sent = await transfer.send(self._attempts, patience, drain_seconds, time_limit)
             sent_at = seconds()
             for number, reason in transfer.failed.items():
                 fail(number, reason)
             if sent:
                 await transfer.commit(sent, partial(fail, sent[0]))
-                self._resize(len(batch), sent_at - began, seconds() - sent_at)
+                self._resize(len(sent), sent_at - began, seconds() - sent_at)
         except StepFailed as error:
             self._batch_size = 1
             for number in batch:
@@ -147,8 +154,9 @@ class Handoffs:
 
     def _resize(self, size: int, send_seconds: float, commit_seconds: float) -> None:
         # With slow disks, even empty vnodes take long, and only larger batches help.
-        wanted_seconds = max(CLOSED_SECONDS, 3 * commit_seconds)
-        if send_seconds > 2 * wanted_seconds:
-            self._batch_size = max(1, min(self._batch_size, size // 2))
-        elif send_seconds < wanted_seconds:
-            self._batch_size = min(max(self._batch_size, 2 * size), BATCH_MAX)
+        self._wanted_seconds = min(max(CLOSED_SECONDS, 3 * commit_seconds), CLOSED_SECONDS_MAX)
+        used = max(send_seconds / self._wanted_seconds, 1 / GROWTH_MAX)
+        fitting = math.ceil(size / used)
+        if used < 1:  # the batch may have been small for lack of vnodes
+            fitting = max(fitting, self._batch_size)
+        self._batch_size = min(fitting, BATCH_MAX)

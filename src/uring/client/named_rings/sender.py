@@ -83,15 +83,26 @@ class Transfer:
             raise StepFailed(f"the process at {self.address} is not a worker of this ring")
         channel.limit = PEER_BYTES
 
-    async def send(self, attempt: int, patience: float, drain_seconds: float) -> list[int]:
-        """Send the data, and return the vnodes that the target has stored durably."""
+    async def send(
+        self, attempt: int, patience: float, drain_seconds: float, time_limit: float
+    ) -> list[int]:
+        """Send the data, and return the vnodes that the target has stored durably.
+
+        Vnodes can be far larger than those before them.  So after ``time_limit`` seconds, the rest
+        is left for a later transfer, before the requests that wait for this one time out.
+        """
+        seconds = self._resources.runtime.seconds
         channel = self._channel
         channel.patience = patience
         channel.send(Offer(attempt, self._generations, patience + drain_seconds))
         self._note_failures((await channel.receive(Accepted)).refused)
         closed = await self._close_gates(self._remaining(), drain_seconds)
+        deadline = seconds() + time_limit
         for number in closed:
-            await self._dump(number)
+            if seconds() < deadline:
+                await self._dump(number)
+            else:
+                del self._generations[number]
         channel.send(End(self._remaining()))
         self._note_failures((await channel.receive(Received)).failed)
         return self._remaining()

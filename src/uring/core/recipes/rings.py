@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Hashable, Iterable
 from functools import cached_property
-from itertools import groupby
+from itertools import accumulate, groupby, pairwise
 from typing import Annotated, Literal, TypeAlias, TypeVar
 
 from msgspec import Meta, Struct
@@ -218,6 +218,16 @@ class RingState(Struct, frozen=True, dict=True):
         """Whether all vnodes are served by their targets, and their previous copies are dropped."""
         have_caught_up = all(each.settled >= self.newest_token for each in self.processes.values())
         return self.is_served and not self.pending and have_caught_up
+
+    def changed_since(self, before: RingState) -> list[int]:
+        """Return the vnodes whose records differ in an earlier state of the same size."""
+        runs = self.record.runs, before.record.runs
+        ends = {end for each in runs for end in accumulate(length for length, _ in each)}
+        changed: list[int] = []
+        for start, end in pairwise([0, *sorted(ends)]):
+            if self.vnodes[start] != before.vnodes[start]:
+                changed += range(start, end)
+        return changed
 
     def count_owned(self, name: str) -> int:
         runs = self.record.runs

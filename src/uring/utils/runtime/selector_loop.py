@@ -44,7 +44,6 @@ _POLL_SECONDS = 0.002
 _SIGNAL_SECONDS = 1.0
 _CANCELLED_MAX = 1000
 _READ_BYTES = 1 << 16
-_WRITE_BYTES = 1 << 18
 
 
 class Timer:
@@ -361,10 +360,13 @@ class SelectorStream:
         loop.watch(sock, self._events, self._on_ready)
 
     def write(self, data: bytes) -> None:
-        if self._is_open:
+        if not self._is_open:
+            return
+        if self._unsent:
             self._unsent += data
-            if self._events == EVENT_READ:
-                self._send()
+            data = b""
+        if self._events == EVENT_READ:
+            self._send(data)
 
     def abort(self, error: Exception | None = None) -> None:
         if self._is_open:
@@ -391,12 +393,15 @@ class SelectorStream:
             else:
                 self.abort()
 
-    def _send(self) -> None:
+    def _send(self, data: bytes = b"") -> None:
+        """Send ``data``, or else the unsent bytes.  Copy only what the socket does not take."""
         try:
-            while self._unsent:
-                del self._unsent[: self._socket.send(self._unsent[:_WRITE_BYTES])]
+            if data:
+                self._unsent += memoryview(data)[self._socket.send(data) :]
+            else:
+                del self._unsent[: self._socket.send(self._unsent)]
         except BlockingIOError:
-            pass
+            self._unsent += data
         except OSError as error:
             self.abort(error)
             return
