@@ -136,6 +136,7 @@ class RingTests(RingFixture):
         self.assertEqual(self.ring.owner(vnode=SIZE - 1), owner)
 
         self.assertTrue(first.leave(WAIT_SECONDS))
+        self.assertEqual((first.has_left, second.has_left), (True, False))
         self.assert_intact(second_data)
         self.assertEqual(first_data.data, {})
         self.assertEqual(self.assertRaises(NotOwner, self.enter, first, key="k").owner.name, "b")
@@ -289,6 +290,14 @@ class RingTests(RingFixture):
                     self.assertLess(len(stranger.makefile("rb").read()), 100)
         self.assertEqual(first.vnodes, ALL)
         self.assert_intact(first_data)
+
+    def test_a_sender_stops_reporting_a_target_that_has_exited(self):
+        self.new_ring()
+        client = self.new_client()
+        self.start_filled(client=client)
+        with self.join("b", advertise=f"127.0.0.1:{free_ports(1)[0]}"):
+            self.wait_for_notice(client, "transfers to 'b'")
+        self.wait_until(lambda: not client.health().notices)
 
     def test_vnodes_move_over_tls(self):
         self.new_ring()

@@ -13,10 +13,13 @@ from uring.client.named_rings.retries import Retries
 from uring.client.named_rings.sender import Transfer
 from uring.client.named_rings.session import Session
 from uring.core.recipes.problems import STUCK_HANDOFF
+from uring.core.recipes.rings import RingState
 
 CLOSED_SECONDS = 0.2
 CLOSED_SECONDS_MAX = 1.0
 """How long sending a batch should take, because its vnodes are closed meanwhile."""
+OVERRUN_MAX = 2
+"""A batch ends early if it takes this many times as long."""
 GROWTH_MAX = 16
 """A batch is at most this many times as large as the one from which its size was estimated."""
 STALL_SECONDS = 8.0
@@ -36,7 +39,8 @@ class Handoffs:
 
     def __init__(self, resources: Resources) -> None:
         self._resources = resources
-        self._retries = Retries(resources.runtime, resources.problems(STUCK_HANDOFF))
+        self._problems = resources.problems(STUCK_HANDOFF)
+        self._retries = Retries(resources.runtime, self._problems)
         self._outgoing: dict[int, None] = {}
         self._transfers: dict[Transfer, str] = {}
         """The target of each running transfer."""
@@ -63,6 +67,7 @@ class Handoffs:
     def start(self, session: Session) -> None:
         """Start as many transfers as ``parallel`` allows."""
         resources = self._resources
+        self._withdraw_reports_of_dead_targets(session.state)
         while len(self._transfers) < resources.options.parallel:
             target, batch = self._next_batch(session)
             if not batch:
@@ -70,6 +75,13 @@ class Handoffs:
             transfer = Transfer(resources, session, target, batch)
             self._transfers[transfer] = target
             resources.start(batch, partial(self._run, transfer, target, batch))
+
+    def _withdraw_reports_of_dead_targets(self, state: RingState) -> None:
+        """The nodes report a dead worker once.  A report from each sender would bury that cause."""
+        for work in self._retries.failed():
+            target = state.names.get(state.vnodes[work].target) if isinstance(work, int) else work
+            if target not in state.processes:
+                self._problems.resolve(work)
 
     def _next_batch(self, session: Session) -> tuple[str, list[int]]:
         resources = self._resources
@@ -138,7 +150,7 @@ class Handoffs:
         self._attempts += 1
         began = seconds()
         try:
-            time_limit = 2 * self._wanted_seconds
+            time_limit = OVERRUN_MAX * self._wanted_seconds
             sent = await transfer.send(self._attempts, patience, drain_seconds, time_limit)
             sent_at = seconds()
             for number, reason in transfer.failed.items():

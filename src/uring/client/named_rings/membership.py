@@ -173,7 +173,9 @@ class Membership:
                 await self._join_again()
                 continue
             override = session.state.members[resources.name].override
-            if override is not None and not override.weight:  # an operator has removed the worker
+            if override is not None and not override.weight and not self.is_leaving:
+                text = "{subject} is leaving, because an operator has removed it"
+                self._runtime.log.warn(text, subject=resources.subject)
                 self.is_leaving = True
             self._report_suspension(session.state)
             wake_at = min(
@@ -185,6 +187,7 @@ class Membership:
                 await self._depart(session)
                 continue
             await self._wait_for_change(seen, wake_at)
+        self._runtime.log.info("{subject} has left", subject=resources.subject)
         self.withdraw_problems()
         resources.notify()
 

@@ -34,6 +34,9 @@ class Retries:
     def has_failed(self, work: Hashable) -> bool:
         return work in self._failures
 
+    def failed(self) -> list[Hashable]:
+        return list(self._failures)
+
     def is_due(self, work: Hashable) -> bool:
         failures = self._failures.get(work)
         return failures is None or failures.retry_at <= self._runtime.seconds()

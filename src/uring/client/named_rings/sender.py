@@ -57,7 +57,8 @@ class Transfer:
         generations = self._generations.items()
         may_commit = partial(self._parties.may_commit, self._session.state)
         if not (self._session.is_active and all(may_commit(*each) for each in generations)):
-            self._channel.abort("one of the two workers has lost its lease")
+            loser = "the target" if self._session.is_active else "this worker"
+            self._channel.abort(f"{loser} has lost its lease, or the ring was suspended")
 
     def close(self) -> None:
         self._channel.abort()

@@ -81,6 +81,11 @@ class RingWorker:
         """The vnodes that this worker serves now."""
         return frozenset() if self._admission is None else self._admission.gates.served()
 
+    @property
+    def has_left(self) -> bool:
+        """Whether the worker has left the ring, by :meth:`leave` or ``uring ring remove``."""
+        return self._membership is not None and self._membership.has_left
+
     def serving(
         self,
         key: str | None = None,
@@ -156,7 +161,7 @@ class RingWorker:
         """
         seconds = check_timeout("timeout", timeout)
         membership = self._membership
-        if membership is not None and membership.has_left:
+        if self.has_left:
             return True
         if self._admission is None or self._admission.is_closed or membership is None:
             raise RuntimeError("only a running worker can leave; call this inside its `with` block")

@@ -663,6 +663,11 @@ class RingWorker(Facade, core="uring.client.named_rings.worker.RingWorker"):
         """The vnodes that this worker serves now."""
         return self._get(lambda: self._core.vnodes)
 
+    @property
+    def has_left(self) -> bool:
+        """Whether the worker has left the ring, by :meth:`leave` or ``uring ring remove``."""
+        return self._get(lambda: self._core.has_left)
+
     def serving(
         self,
         key: str | None = None,

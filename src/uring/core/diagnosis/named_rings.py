@@ -52,7 +52,8 @@ def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
             yield Finding(Kind.UNSERVED, subject, text, next=restart)
         elif not worker["alive"] and worker.get("target", worker["weight"]) and ring["pending"]:
             text = "vnodes cannot move to it, because its process has exited"
-            yield Finding(Kind.NO_PROGRESS, subject, text, next=restart)
+            advice = ["start it again", ring_command("remove", ring["name"], worker["name"])]
+            yield Finding(Kind.NO_PROGRESS, subject, text, next=advice)
 
 
 def _check_handoffs(ring: Mapping[str, Any]) -> Iterator[Finding]:

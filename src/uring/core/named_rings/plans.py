@@ -73,7 +73,10 @@ def _check(state: RingState, change: RingChange) -> None:
         raise Conflict(f"the ring {state.name!r} is suspended; recover it first: {command}")
     for name in change.weights:
         if not state.members[name].weight:
-            raise Conflict(f"{name!r} is leaving the ring; start it again after it has left")
+            raise Conflict(
+                f"{name!r} is leaving the ring, which cannot be undone; once it holds no vnodes, "
+                "stop it, remove it if it is still listed, and start it again"
+            )
     for name in change.remove:
         _check_removal(state, change, name)
 

@@ -24,7 +24,7 @@ from tests.long.sim.rings.ownership import Ownership
 from tests.long.sim.rings.replacement import Replacement
 from tests.long.sim.world import World
 from uring.client import context
-from uring.client.named_rings import state_file
+from uring.client.named_rings import handoffs, state_file
 
 FAULT_SECONDS = 4.0
 CALM_SECONDS = 90.0
@@ -53,6 +53,10 @@ class RingWorld(World):
         )
         self.hold = choices.random() < 0.8
         self.ring_size = choices.choice((2, 4, 4, 8))
+        self.cuts_batches = seed % 8 == 7
+        """Whether batches end early, as they do if their vnodes are unexpectedly large."""
+        if self.cuts_batches:
+            self.ring_size = 12
         self.operations = Counter()
         self.remains = []
         self.listeners = {}
@@ -85,6 +89,8 @@ class RingWorld(World):
             host = SimpleNamespace(gethostname=lambda: "machine", getpid=lambda: 1)
             stack.enter_context(patch.multiple(context, socket=host, os=host))
             stack.enter_context(patch.multiple(state_file, os=self.files, fcntl=self.files))
+            if self.cuts_batches:
+                stack.enter_context(patch.object(handoffs, "OVERRUN_MAX", 0.01))
             yield
 
     def _live(self):
