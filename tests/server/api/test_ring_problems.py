@@ -75,7 +75,7 @@ class RingProblemTests(SiteTestCase):
 
     async def test_a_dead_target_is_reported(self):
         await self.store([(8, Vnode(1, "begun", A, B))], running="a")
-        await self.assert_reported_until_fixed("ring_workers_stuck", 1, "abandon --ring r b")
+        await self.assert_reported_until_fixed("ring_workers_stuck", 1, "remove --ring r b")
 
     async def test_a_dead_owner_is_reported(self):
         await self.store(running="a")
