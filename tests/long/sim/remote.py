@@ -65,7 +65,7 @@ class WorldClock:
         """Do nothing: coroutines are discarded only when the world has ended."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)  # a generated repr would describe the whole world
 class Process:
     """A process on another machine."""
 

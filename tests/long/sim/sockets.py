@@ -189,7 +189,7 @@ class _Network:
         """Each name has one address."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Program(Process):
     """A process whose client has a WebSocket, and uses REST only for the calls of operators."""
 
