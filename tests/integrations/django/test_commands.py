@@ -147,7 +147,7 @@ class CheckTests(ProjectTestCase):
             "'typo': .uring.E002.*retry",
             "'database': .uring.E002.*DATABASES",
             "'no argument': .uring.E002.*one argument",
-            "'coroutine': .uring.E002.*async def",
+            "'coroutine': .uring.E002.*async def.*async_to_sync",
             "'a/b': .uring.E002.*slash",
             "'concurrency': .uring.E002.*concurrency",
             "'option': .uring.E002.*retry",

@@ -33,6 +33,8 @@ class Alarm(problems.ProcessProblems, frozen=True, kw_only=True):
     """The store that went back."""
     since: int
     """The time of the last count that this store still has."""
+    alias: str | None = None
+    """Django's alias of the database that disagrees with the cluster."""
 
 
 def is_counter_key(key: str) -> bool:

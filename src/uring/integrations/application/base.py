@@ -39,6 +39,8 @@ class Application(ABC, Generic[B]):
     """Whether an atomic job receives a session as its last argument."""
     commit_advice: ClassVar[str]
     """Ends the message about a missing timer or item: how a test makes a change take effect."""
+    async_advice: ClassVar[str] = ""
+    """Ends the message that refuses an ``async def`` job: how to run async code instead."""
 
     def __init__(self, client: Any, backend: B, registry: Registry) -> None:
         self.client = client
@@ -135,7 +137,8 @@ class Application(ABC, Generic[B]):
 
     def check_function(self, function: object) -> None:
         if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
-            raise TypeError("a job must be an ordinary function, without `async def` or `yield`")
+            rule = "a job must be an ordinary function, without `async def` or `yield`"
+            raise TypeError(rule + self.async_advice)
         self.context.runtime.check_blocking(function)
 
     def as_job(self, call: Callable[..., object]) -> Callable[..., Any]:
@@ -207,10 +210,9 @@ class Application(ABC, Generic[B]):
             backend.wait(detector.start(partial(self._sets_in, backend), is_used=backend in used))
         return started
 
-    async def stop_detectors(self) -> None:
-        for backend in self.databases():
-            if detector := self.context.state.shared(Detector).get(backend):
-                await detector.stop()
+    def open_detectors(self) -> list[Detector]:
+        detectors = self.context.state.shared(Detector)
+        return [detector for each in self.databases() if (detector := detectors.get(each))]
 
     def health(self) -> Health:
         problems = []
@@ -241,7 +243,7 @@ class Application(ABC, Generic[B]):
         for backend, detector in self._detectors(self.databases()):
             # A database that the program is not known to use may be a replica, or may be down.
             with nullcontext() if backend in used else suppress(Exception):
-                backend.wait(detector.clear(self._sets_in(backend)))
+                backend.wait(detector.clear(self._sets_in(backend), is_used=backend in used))
 
     def _detectors(self, backends: Iterable[B]) -> list[tuple[B, Detector]]:
         return [(each, each.wait(Detector.of(each))) for each in backends if is_enabled(each)]

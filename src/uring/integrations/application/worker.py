@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import os
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import AbstractContextManager, ExitStack
 from datetime import timedelta
 from functools import partial
@@ -26,6 +27,11 @@ from uring.integrations.application.jobs import Job
 from uring.integrations.application.probes import serving_probes, touching_file
 from uring.integrations.sql.outbox import Outbox
 from uring.utils.runtime.base import Condition
+
+CLEAN_UP_SECONDS = 1.0
+"""How long after ``shutdown_timeout`` the worker still waits for its relays and detectors."""
+CLEAN_UP_SECONDS_MIN = 0.05
+"""The time that they get if the jobs have used up all of that."""
 
 
 class Worker:
@@ -51,6 +57,7 @@ class Worker:
         self._process: int | None = None
         self._has_new_jobs = False
         self._is_stopping = False
+        self._deadline = math.inf
 
     @property
     def _is_running(self) -> bool:
@@ -113,6 +120,7 @@ class Worker:
         if self._is_running:
             raise RuntimeError("the worker of this database is already running")
         self._is_stopping = False
+        self._deadline = math.inf
         self._only = only
         self._known_jobs = set()
         self._services = []
@@ -181,8 +189,12 @@ class Worker:
                     if follower.is_stopping:
                         self._stop_services()
 
+        def interrupt() -> None:
+            self._set_deadline()  # this service is stopped whatever has caused the shutdown
+            self._changed.notify()
+
         title = "the jobs declared after the start"
-        follower = BackgroundWorker(self._context, title, follow, self._changed.notify)
+        follower = BackgroundWorker(self._context, title, follow, interrupt)
         self._services.append(follower)
         follower.begin()
 
@@ -214,6 +226,32 @@ class Worker:
             for each in list(self._services):
                 self._waiter.add(each)
 
+    def _set_deadline(self) -> None:
+        if self._shutdown_timeout is not None and self._deadline == math.inf:
+            self._deadline = self._runtime.seconds() + self._shutdown_timeout + CLEAN_UP_SECONDS
+
+    async def _stop_relays_and_detectors(self) -> None:
+        """Stop the relays first, because a detector has to count their last changes."""
+        self._set_deadline()
+        try:
+            await self._until_deadline(each.stop_relay() for each in self._relayed)
+        finally:
+            await self._until_deadline(each.stop() for each in self._application.open_detectors())
+
+    async def _until_deadline(self, stops: Iterable[Awaitable[None]]) -> None:
+        """Run ``stops`` concurrently, and cancel those that still wait at the deadline."""
+        runtime = self._runtime
+        deadline = max(self._deadline, runtime.seconds() + CLEAN_UP_SECONDS_MIN)
+        tasks = [runtime.start(each) for each in stops]
+        try:
+            for task in tasks:
+                if await task.wait(None if deadline == math.inf else deadline - runtime.seconds()):
+                    task.result()
+        finally:
+            for task in tasks:
+                task.cancel()
+                await task.wait()
+
     async def _until_stopped(self) -> None:
         waiter = Waiter(self._context, self._shutdown_timeout)
         self._waiter = waiter
@@ -224,9 +262,7 @@ class Worker:
             await (waiter.wait_for_all() if self._application.owns_client else waiter.wait())
         finally:
             try:
-                for outbox in self._relayed:
-                    await outbox.stop_relay()
-                await self._application.stop_detectors()
+                await self._stop_relays_and_detectors()
             finally:
                 self._services = []
                 self._waiter = None

@@ -187,6 +187,10 @@ class DjangoBackend(Backend):
         return f"the database {self.using!r}"
 
     @property
+    def alias(self) -> str:
+        return self.using
+
+    @property
     def prefix(self) -> str:
         return name_prefix()
 

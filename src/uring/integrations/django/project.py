@@ -49,6 +49,10 @@ class Project(Application[DjangoBackend]):
     defers_checks = True
     owns_client = True
     commit_advice = ", or still waits for a commit; call apply_timer_changes() first"
+    async_advice = (
+        "; call async code with asgiref's async_to_sync, because queries under asyncio.run are "
+        "not part of the job's transaction"
+    )
 
     def __reduce__(self) -> str:
         return "project"

@@ -151,6 +151,11 @@ class Backend(ABC):
         return "the database"
 
     @property
+    def alias(self) -> str | None:
+        """The database's name in the settings, if the framework can have several databases."""
+        return None
+
+    @property
     @abstractmethod
     def prefix(self) -> str:
         """The prefix that this environment (such as staging) adds to names in the cluster."""

@@ -115,7 +115,10 @@ class Sweeper:
         if self._state.shared(Sweeper).get(self._backend) is self:
             del self._state.shared(Sweeper)[self._backend]
         seconds = self._backend.context.timeout if self._problems.is_used else SWEEP_SECONDS
-        await self._changed.until(lambda: not self._is_running, seconds)
+        try:
+            await self._changed.until(lambda: not self._is_running, seconds)
+        finally:
+            self._state.resources.pop(self, None)  # closing the client must not wait again
 
     _abandon = stop
 

@@ -38,7 +38,7 @@ class Alarms:
 
     def update(self, names: Collection[str], pairs: Collection[Pair]) -> None:
         """Replace the losses of the sets ``names`` with those of ``pairs``, or the stored ones."""
-        found = {each.name: each.loss for each in pairs if each.loss}
+        found = {each.name: loss for each in pairs if (loss := self._loss_of(each))}
         self.losses |= found
         stored = self._backend.wait(self._read())
         others = {name: loss for name, loss in self.losses.items() if name not in names}
@@ -69,20 +69,26 @@ class Alarms:
         keys = [ALARMS + name for name in self._backend.wait(self._read()) if name in names]
         self._pairs.for_each(self._pairs.calls.delete, keys)
 
+    def _loss_of(self, pair: Pair) -> Loss | None:
+        return None if pair.loss is None else pair.loss._replace(alias=self._backend.alias)
+
     async def _read(self) -> dict[str, Loss]:
         stored = {}
         with suppress(Forbidden):
             async for item in self._pairs.calls.keys(ALARMS):
                 if alarm := Alarm.of(item):
-                    stored[item.key.removeprefix(ALARMS)] = Loss(alarm.store, alarm.since)
+                    name = item.key.removeprefix(ALARMS)
+                    stored[name] = Loss(alarm.store, alarm.since, alarm.alias)
         return stored
 
     async def _store(self, pair: Pair) -> None:
-        if (loss := pair.loss) is None:
+        if (loss := self._loss_of(pair)) is None:
             return
         text = self._describe(loss.store, {pair.name: loss})
         report = Report(f"the {loss.store}", text, "divergence")
-        alarm = Alarm(process_name(), (report,), store=loss.store, since=loss.since)
+        alarm = Alarm(
+            process_name(), (report,), store=loss.store, since=loss.since, alias=loss.alias
+        )
         # Settling changes the pair's key, so a slow process cannot bring a cleared alarm back.
         put = put_op(ALARMS + pair.name, alarm.encode())
         await self._pairs.calls.txn([pair.is_unchanged], [put], repeatable=True)
@@ -91,9 +97,11 @@ class Alarms:
         since = datetime.fromtimestamp(min(each.since for each in losses.values()) / 1000, UTC)
         sets = ", ".join(map(_title, sorted(losses)[:NAMES_MAX]))
         more = f" and {len(losses) - NAMES_MAX} more" if len(losses) > NAMES_MAX else ""
+        aliases = sorted({repr(each.alias) for each in losses.values() if each.alias})
+        where = f" (database {', '.join(aliases)})" if aliases else ""
         return (
             f"{_VERDICTS[store]}: it lacks changes since {since:%Y-%m-%d %H:%M:%S} UTC, which "
-            f"concern {sets}{more}; repair this divergence with reconcile(apply=True), "
+            f"concern {sets}{more}{where}; repair this divergence with reconcile(apply=True), "
             "or with manage.py uring_reconcile --apply"
         )
 

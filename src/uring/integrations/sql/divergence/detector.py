@@ -143,13 +143,14 @@ class Detector:
                 lambda: self._failures or not self._is_check_wanted, HEALTH_SECONDS
             )
 
-    async def clear(self, declared: Collection[str]) -> None:
+    async def clear(self, declared: Collection[str], *, is_used: bool = True) -> None:
         """End the alarms of these sets, in all processes.  Raises the errors of both stores."""
+        self._is_used |= is_used
 
         def clear() -> None:
             pairs = Pairs(self._backend, self._state.calls)
             with self._backend.leaving_no_connection():
-                names = {*declared, *self._delayed_sets(pairs.rows.read())}
+                names = self._watched(declared, pairs.rows.read())
                 pairs.settle(names)
             Alarms(pairs).delete(names)
             self._alarms.forget(names)
@@ -171,6 +172,7 @@ class Detector:
                 await self._serving.wait(PAUSE_SECONDS / 4 if self._failures else STOP_SECONDS)
         finally:
             self._is_closed = True
+            self._state.resources.pop(self, None)  # closing the client must not wait again
             if self._serving is not None:
                 self._serving.cancel()
             self._failing.withdraw()
@@ -304,14 +306,28 @@ class Detector:
             pairs.rows.create(missing)
             rows |= pairs.rows.read(missing)
         self._known |= active | unseen
-        names = {*declared, *self._known, *self._delayed_sets(rows)} if is_check else active
+        names = self._watched(declared | self._known, rows) if is_check else active
+        if is_check:
+            self._alarms.forget(declared - names)
         if not names:
             return set()
         found = pairs.observe({name: rows[name] for name in names if name in rows})
+        # These take no step, but a repair in another process must know that they are in use.
+        pairs.rows.adopt({it.name: it.row for it in found if it.loss and it.name in active})
         if is_check or any(it.loss and it.name not in self._alarms.losses for it in found):
             self._alarms.update(names, found)
         seen = {each.name for each in found} | pairs.forbidden.keys()
         return pairs.advance(found, active) | (active - seen)
+
+    def _watched(self, declared: Collection[str], rows: Mapping[str, CounterRow]) -> set[str]:
+        """Return the sets whose pairs in this database are checked and repaired.
+
+        A database that this process does not use may be a copy, whose rows share their keys with
+        the original's.  Only the rows that were written through its own alias count there.
+        """
+        names = {*declared, *self._delayed_sets(rows)}
+        own = {name for name, row in rows.items() if row.label.alias == self._backend.alias}
+        return names if self._is_used else names & own
 
     def _delayed_sets(self, rows: Mapping[str, CounterRow]) -> list[str]:
         """Return the sets of Celery's delayed tasks, which are declared only when they are used."""

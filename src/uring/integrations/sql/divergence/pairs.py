@@ -35,6 +35,7 @@ class Loss(NamedTuple):
     store: Store
     since: int
     """The time of the last count that the store still has, in milliseconds."""
+    alias: str | None = None
 
 
 @frozen

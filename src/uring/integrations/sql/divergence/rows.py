@@ -46,6 +46,8 @@ class Label(Stored, frozen=True):
     began: int
     time: int
     """When the row's count was reached."""
+    alias: str | None = None
+    """The alias through which the row was last written.  A copy has the alias of its original."""
 
 
 class CounterRow(NamedTuple):
@@ -80,11 +82,12 @@ class CounterRows:
         def insert(connection: Connection) -> None:
             for name in sorted(names):
                 pair_id = backend.context.runtime.random_bytes(8).hex()
+                label = Label(quoted(name), backend.prefix, pair_id, now, now, backend.alias)
                 connection.execute(
                     f'INSERT INTO {connection.fence_table} (kind, "key", digest, run, token, used) '
                     f"VALUES ('{PAIR}', :label, :digest, '', 0, {day_literal(backend)}) "
                     "ON CONFLICT (digest, run) DO NOTHING",
-                    label=Label(quoted(name), backend.prefix, pair_id, now, now).encode(),
+                    label=label.encode(),
                     digest=_digest(name),
                 )
 
@@ -98,7 +101,8 @@ class CounterRows:
             # A common order keeps processes from deadlocking.
             for name in sorted(wanted):
                 row, number = wanted[name]
-                label = replace(row.label, time=self._now())
+                time = row.label.time if number == row.number else self._now()
+                label = replace(row.label, time=time, alias=self.backend.alias)
                 if connection.update(
                     f'UPDATE {connection.fence_table} SET token = :number, "key" = :label, '
                     f"used = {day_literal(self.backend)} "
@@ -114,6 +118,12 @@ class CounterRows:
         if wanted:
             self._commit(update)
         return raised
+
+    def adopt(self, rows: Mapping[str, CounterRow]) -> None:
+        """Store this database's alias in the rows that lack it, and keep their counts."""
+        alias = self.backend.alias
+        others = {name: row for name, row in rows.items() if row.label.alias != alias}
+        self.raise_to({name: (row, row.number) for name, row in others.items()})
 
     def _commit(self, write: Callable[[Connection], None]) -> None:
         with (
