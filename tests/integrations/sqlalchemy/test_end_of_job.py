@@ -6,13 +6,18 @@ from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue
 from unittest import mock
 
+from sqlalchemy import event, text
+
 from contrib.cluster import free_ports
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.integrations.sqlalchemy.support import Base, Effect
 from tests.integrations.sqlalchemy.test_health import probe
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.jobs.timers.release import OwnRelease
+from uring.client.sync import Client, GiveUp
+from uring.integrations.sql import outbox_sweeper
 from uring.integrations.sqlalchemy import Database
 
 
@@ -27,7 +32,7 @@ def note(run, error, session):
 
 class EndOfJobTestCase(OutboxTestCase):
     def effects(self):
-        return [text for (text,) in self.sql("SELECT text FROM effects")]
+        return [each for (each,) in self.sql("SELECT text FROM effects")]
 
     def run_in_thread(self, database, **options):
         pool = self.enterContext(ThreadPoolExecutor(1))
@@ -75,9 +80,59 @@ class GiveUpTests(EndOfJobTestCase):
             self.node.advance(hours=1)
             self.assertEqual(self.effects(), ["a: OSError: no"])
 
+    def test_callback_is_skipped_if_the_job_has_committed(self):
+        queue_result = OwnRelease.queue_result
+
+        def fail_after_the_commit(release, begun, result):
+            if begun.given_up is None:
+                result = result._replace(error="OSError: late")
+            queue_result(release, begun, result)
+
+        self.enterContext(mock.patch.object(OwnRelease, "queue_result", fail_after_the_commit))
+        self.timers.handler(lambda run, session: session.add(Effect(text="job")))
+        self.timers.on_give_up(note)
+        self.timers.set(None, "a", after=3600)
+        with self.assertLogs("uring") as logs, self.database:
+            self.node.advance(hours=1)
+        self.assertEqual((self.effects(), self.timers.get("a").error), (["job"], "OSError: late"))
+        self.assertIn("on_give_up is skipped", str(logs.output))
+
     def test_second_callback_is_refused(self):
         self.timers.on_give_up(note)
         self.assertRaises(ValueError, self.timers.on_give_up, note)
+
+
+@slow
+class OpenAttemptTests(EndOfJobTestCase):
+    dialect = "postgresql+psycopg"
+
+    def give_up_with_open_attempt(self, end):
+        """Call ``end`` with a connection that has recorded the run, once the callback waits."""
+        self.engine.update_execution_options(isolation_level="REPEATABLE READ")
+        self.timers.on_give_up(note)
+
+        @self.timers.handler
+        def job(run, session):
+            row = session.execute(text("SELECT * FROM uring_fence")).mappings().one()
+            session.rollback()
+            attempt.execute(Base.metadata.tables["uring_fence"].insert().values(**row))
+            raise GiveUp("no")
+
+        self.timers.set(None, "a", after=0)
+        with self.database, self.engine.connect() as attempt:
+            wait_until(
+                lambda: self.effects() or self.sql("SELECT 1 FROM pg_locks WHERE NOT granted")
+            )
+            end(attempt)
+            wait_until(lambda: not list(self.client.keys("timers/reminders/give_up/timer/")))
+
+    def test_callback_is_skipped_if_the_attempt_commits(self):
+        self.give_up_with_open_attempt(lambda attempt: attempt.commit())
+        self.assertEqual(self.effects(), [])
+
+    def test_callback_is_called_if_the_attempt_rolls_back(self):
+        self.give_up_with_open_attempt(lambda attempt: attempt.rollback())
+        self.assertEqual(len(self.effects()), 1)
 
 
 class WorkerTests(EndOfJobTestCase):
@@ -110,6 +165,31 @@ class WorkerTests(EndOfJobTestCase):
         self.assertEqual([each.is_held for each in held], [False, False])
         wait_until(lambda: not self.client.get("timers/reminders/run/a"))
         self.assertFalse(self.plain.get("a").failed)
+
+    def test_neither_run_nor_close_waits_for_a_silent_database(self):
+        is_hanging = threading.Event()
+        is_released = threading.Event()
+
+        @event.listens_for(self.engine, "before_cursor_execute")
+        def hang(connection, cursor, statement, *_):
+            if "claimed_until" in statement:
+                is_hanging.set()
+                is_released.wait()
+                raise OSError("connection lost")
+
+        def run():
+            with client:
+                database.run()
+
+        self.patch(outbox_sweeper, "SILENCE_SECONDS", 2 * WAIT_SECONDS)
+        client = Client(timeout=2 * WAIT_SECONDS)
+        database = Database(client, self.sessions, Base.metadata, shutdown_timeout=0.1)
+        running = self.enterContext(ThreadPoolExecutor(1)).submit(run)
+        self.addCleanup(is_released.set)
+        self.addCleanup(database.stop)
+        wait_until(is_hanging.is_set)
+        database.stop()
+        running.result(WAIT_SECONDS)
 
     def test_draining_worker_is_not_ready(self):
         [port] = free_ports(1)

@@ -7,7 +7,7 @@ import threading
 import flask
 from flask_sqlalchemy import SQLAlchemy
 from sqlalchemy import create_engine, event, text
-from sqlalchemy.exc import InvalidRequestError, OperationalError
+from sqlalchemy.exc import InvalidRequestError, OperationalError, ProgrammingError
 from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import scoped_session, sessionmaker
 
@@ -124,6 +124,35 @@ class OutageTests(JobTestCase):
         with self.assertLogs("uring"):
             self.run_timers()
         self.assertEqual(self.calls, ["a", "a"])
+
+
+@slow
+class RestoreTests(JobTestCase):
+    dialect = "postgresql+psycopg"
+
+    def alter_fence(self, change):
+        with self.engine.begin() as connection:
+            connection.execute(text(f"ALTER TABLE uring_fence {change}"))
+
+    def test_job_waits_for_the_unique_index_and_uses_up_no_retry(self):
+        self.timers.handler(max_attempts=1)(self.work)
+        self.timers.set(None, "a", after=0)
+        self.alter_fence("DROP CONSTRAINT uring_fence_unique")
+        with self.assertLogs("uring"), self.database:
+            wait_until(lambda: self.calls or "unique index" in str(self.client.health()))
+            self.assertEqual(self.calls, [])
+            self.alter_fence("ADD UNIQUE (digest, run)")
+            wait_until(self.outcomes)
+        self.assertEqual((self.effects(), self.outcomes()), (["a"], ["succeeded"]))
+
+    def test_lock_with_a_restored_row_is_refused_without_the_unique_index(self):
+        def lock():
+            with sessionmaker(self.engine).begin() as session, self.database.lock(session, "a"):
+                pass
+
+        lock()
+        self.alter_fence("DROP CONSTRAINT uring_fence_unique")
+        self.assertRaises(ProgrammingError, lock)
 
 
 @slow

@@ -212,7 +212,8 @@ class BaseTimerSet(Generic[Data]):
 
         It is called at least once, and is retried until it succeeds.  If the set's handler is
         atomic, the function has a transaction of its own, and takes effect once.  In SQLAlchemy, it
-        then receives the session as a third argument.
+        then receives the session as a third argument.  It is not called for an atomic run that has
+        committed.
         """
         name = self._declared_name
         GiveUpCallback(

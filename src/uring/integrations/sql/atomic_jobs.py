@@ -70,12 +70,16 @@ class AtomicJob:
     _may_have_committed: bool = field(default=False, init=False)
 
     @property
-    def _key(self) -> str:
+    def _job_key(self) -> str:
         """The schedule's or timer's cluster key, which exists while the run can be retried."""
         run = self.run
-        if call := give_up_call_of(run):
-            return call.key
         return STATE + run.name if run.timer is None else Keys(run.name).timer + run.timer
+
+    @property
+    def _key(self) -> str:
+        """The recorded key.  A call of ``on_give_up`` has one of its own."""
+        call = give_up_call_of(self.run)
+        return self._job_key if call is None else call.key
 
     @property
     def _id(self) -> str:
@@ -137,11 +141,10 @@ class AtomicJob:
         backend = self.backend
         connection = self.connection
         run = self.run
-        record = partial(self._fence_table.record_run, self._key, self._id, run.token)
         with ExitStack() as block:
             try:
                 with_row = atomic_while_held(
-                    backend, connection, run, record, partial(note_answer, run)
+                    backend, connection, run, self._record, partial(note_answer, run)
                 )
                 transaction = block.enter_context(with_row)
             except connection.IntegrityError as error:
@@ -156,6 +159,14 @@ class AtomicJob:
                 confirm(backend, run)
             self._may_have_committed = True
             return result
+
+    def _record(self) -> int | None:
+        run = self.run
+        transaction = self._fence_table.record_run(self._key, self._id, run.token)
+        if give_up_call_of(run):
+            # A run can be given up after its commit, for example if an on_commit hook fails.
+            self._fence_table.check_uncommitted(self._job_key, run.id, run.token)
+        return transaction
 
     @contextmanager
     def _unless_superseded(self) -> Iterator[None]:
@@ -178,11 +189,18 @@ class AtomicJob:
         """Handle an IntegrityError from inserting the run's row.
 
         Normally, the error means that an earlier attempt has committed, so this attempt is skipped.
+        So is a call of ``on_give_up`` whose job has committed.
+
         Raise if the run has no row after all, or if the earlier attempt's hooks did not complete.
         """
         # The failed insert's transaction was rolled back, so this query gets a new snapshot, and
         # sees the earlier attempt's row at any isolation level.
         kind = self._fence_table.kind_of_run(self._key, self._id)
+        if kind is None and self._is_callback_of_committed_run():
+            text = "on_give_up is skipped for the timer %r of %r: its job has committed"
+            self.backend.log.warning(text, self.run.timer, self.run.name)
+            mark_skipped(self.run)
+            return
         if kind is None:
             error.args = (
                 f"cannot record the run in {self.connection.fence_table}; if the table was copied "
@@ -200,6 +218,10 @@ class AtomicJob:
         # success.  Let the retry count as that success, and mark only a first attempt as skipped.
         if self.run.attempt == 1:
             mark_skipped(self.run)
+
+    def _is_callback_of_committed_run(self) -> bool:
+        run = self.run
+        return bool(give_up_call_of(run) and self._fence_table.kind_of_run(self._job_key, run.id))
 
     def _record_hooks(self, transaction: int | None) -> None:
         """Check that the run's row still exists, and mark it if commit hooks are pending.

@@ -53,6 +53,15 @@ ROW_SECONDS = 2.0
 T = TypeVar("T")
 _TRANSACTION = "txid_current()"
 _IS_RUN = "WHERE digest = :digest AND run = :run"
+_HAS_UNIQUE_INDEX = {
+    "postgresql": "EXISTS (SELECT 1 FROM pg_index WHERE indrelid = uring_fence.tableoid "
+    "AND indisunique AND indisvalid AND indnkeyatts = 2)",
+    "sqlite": "1",  # the constraint is part of the table's definition
+}
+"""False during a restore, because pg_restore creates indexes after it has filled the tables.
+
+Statements with ``ON CONFLICT (digest, run)`` need no such check: they fail without the index.
+"""
 
 
 class Holder(Protocol):
@@ -167,7 +176,8 @@ class FenceTable:
         is_proven = self.connection.update(
             f"UPDATE {self.connection.fence_table} SET token = :token, "
             f"used = {day_literal(self.backend)} "
-            "WHERE digest = :digest AND run = '' AND token <= :token",
+            "WHERE digest = :digest AND run = '' AND token <= :token "
+            f"AND {_HAS_UNIQUE_INDEX[self.connection.vendor]}",
             digest=digest_of(f"{LOCK} {lock.name}"),
             token=lock.token,
         )
@@ -188,15 +198,32 @@ class FenceTable:
         the ID of the transaction, if the database has such IDs.
         """
         connection = self.connection
-        returning = f"RETURNING {_TRANSACTION}, {qualified_name('uring_fence.tableoid')}"
+        table = qualified_name("uring_fence.tableoid")
+        returning = f"RETURNING {_TRANSACTION}, {table}, {_HAS_UNIQUE_INDEX[connection.vendor]}"
         ending = returning if connection.vendor == "postgresql" else ""
         rows = self._insert(RUN, key, run_id, token, ending)
         self._clean_up_later(RUN, HOOKS)
         if not rows:
             return None
         # Keep using this table, even if the job switches to a tenant's schema.
-        [(transaction, connection.fence_table)] = rows
+        [(transaction, connection.fence_table, has_unique_index)] = rows
+        if not has_unique_index:
+            raise connection.TransactionError(
+                f"{connection.fence_table} lacks its unique index on (digest, run); unless the "
+                "database is being restored, add the constraint uring_fence_unique again"
+            )
         return int(transaction)
+
+    def check_uncommitted(self, key: str, run_id: str, token: int) -> None:
+        """Raise IntegrityError if an attempt of the run has committed.  Call this in a transaction.
+
+        Unlike a query, an insert waits for an open attempt, and notices its commit at any isolation
+        level.  The insert is undone, so that the run can still be retried.
+        """
+        self.connection.execute("SAVEPOINT uring_check")
+        self._insert(RUN, key, run_id, token, "")
+        self.connection.execute("ROLLBACK TO SAVEPOINT uring_check")
+        self.connection.execute("RELEASE SAVEPOINT uring_check")
 
     def is_recorded(self, key: str, run_id: str, transaction: int | None) -> bool:
         """Return whether the row inserted by :meth:`record_run` has not been rolled back.

@@ -418,7 +418,8 @@ class AsyncTimerSet(Generic[Data]):
 
         It is called at least once, and is retried until it succeeds.  If the set's handler is
         atomic, the function has a transaction of its own, and takes effect once.  In SQLAlchemy, it
-        then receives the session as a third argument.
+        then receives the session as a third argument.  It is not called for an atomic run that has
+        committed.
         """
         return self._blocking.on_give_up(function)
 
