@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.schedules.external import ExternalSchedules, Stored
     from uring.client.jobs.time_arguments import check_zone, now_ms
     from uring.client.jobs.time_travel import inline_workers, job_time
-    from uring.client.jobs.timers.changes import Changed, TimerChange, change_timers
+    from uring.client.jobs.timers.changes import Changed, TimerChange, TimerRetry, change_timers
     from uring.client.jobs.timers.filters import KeyFilter, make_filter
     from uring.client.jobs.timers.history import store_keep
     from uring.client.jobs.timers.history_cleanup import delete_history
@@ -127,7 +127,7 @@ _MODULES = {
     "jobs.schedules.external": ("ExternalSchedules", "Stored"),
     "jobs.time_arguments": ("check_zone", "now_ms"),
     "jobs.time_travel": ("inline_workers", "job_time"),
-    "jobs.timers.changes": ("Changed", "TimerChange", "change_timers"),
+    "jobs.timers.changes": ("Changed", "TimerChange", "TimerRetry", "change_timers"),
     "jobs.timers.filters": ("KeyFilter", "make_filter"),
     "jobs.timers.history": ("store_keep",),
     "jobs.timers.history_cleanup": ("delete_history",),

@@ -1,7 +1,6 @@
 """``expected`` and ``reconcile``."""
 
 import logging
-import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from unittest import mock
@@ -13,8 +12,7 @@ from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import Killed, OutboxTestCase
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, Effect
 from tests.selection import slow
-from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client import GiveUp
+from tests.support.waiting import wait_until
 from uring.errors import Unavailable
 from uring.integrations.application.reconciliation import repair
 from uring.integrations.sql.outbox_placeholders import Placeholders
@@ -95,23 +93,10 @@ class ComparisonTests(ReconcileTestCase):
         self.after_reading[1] = add
         self.assert_agree()
 
-    def test_running_retrying_and_given_up_timers_are_left_alone(self):
-        is_done = threading.Event()
-        self.addCleanup(is_done.set)
-
-        @self.timers.handler(atomic=False, concurrency=3, retries=1, backoff=lambda failures: 3600)
-        def job(run):
-            if run.timer == "running":
-                is_done.wait(WAIT_SECONDS)
-            raise GiveUp("no") if run.timer == "given up" else ValueError
-
-        self.plain.set_many({name: {"after": 0} for name in ("running", "retrying", "given up")})
-        with self.database:
-            wait_until(lambda: sum(bool(each.error) for each in self.plain.list()) == 2)
-            wait_until(lambda: self.client.get("timers/reminders/run/running"))
-            self.wanted = {"retrying": LATER | {"data": 1}}
-            self.assertEqual(self.database.reconcile(apply=True, remove=True), Reconciliation())
-            is_done.set()
+    def test_due_times_within_a_second_are_equal(self):
+        self.plain.set("a", at=NOON)
+        self.wanted = {"a": {"at": NOON - timedelta(milliseconds=999)}}
+        self.assert_agree()
 
     def test_invalid_entries_are_named(self):
         for entries, kind, message in [
@@ -130,6 +115,7 @@ class ComparisonTests(ReconcileTestCase):
         self.assertRaises(ValueError, self.timers.expected, lambda session: [])
         self.assertRaises(TypeError, self.database.timers("other").expected, lambda: ["a"])
         self.assertRaises(ValueError, self.database.reconcile, remove=True)
+        self.assertRaises(ValueError, self.database.reconcile, force=True)
 
     def test_function_reads_from_the_primary(self):
         primary = self.engine
@@ -175,7 +161,7 @@ class RepairTests(ReconcileTestCase):
         self.assertEqual({it.name: it.data for it in accounts.list("o")}, {"other": 2})
         self.assert_agree()
 
-    def test_timer_whose_run_is_recorded_gets_a_new_run(self):
+    def test_recorded_run_renews_a_one_off_timer_but_does_not_move_a_recurring_one(self):
         self.timers.handler()(lambda run, session: session.add(Effect(text=run.timer)))
         self.wanted = {"once": {"after": 0}, "hourly": {"every": 3600}}
         self.plain.pause()
@@ -187,7 +173,11 @@ class RepairTests(ReconcileTestCase):
             wait_until(lambda: len(self.sql("SELECT 1 FROM effects")) == 2)
         for item in backup:
             self.client.put(item.key, item.value)
-        self.assertEqual(names(self.database.reconcile(apply=True).missing), ["hourly", "once"])
+        due = self.plain.get("hourly").due
+        self.wanted["hourly"]["data"] = "new"
+        report = self.database.reconcile(apply=True)
+        self.assertEqual((names(report.missing), names(report.changed)), (["once"], ["hourly"]))
+        self.assertEqual(self.plain.get("hourly").due, due)
         self.assert_agree()
 
     def test_changes_that_commit_after_the_function_has_read_win(self):

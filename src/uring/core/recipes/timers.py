@@ -104,6 +104,15 @@ class WorkerInfo(Stored, frozen=True):
     """Whether the worker's job has no time limit.  Releases before 0.6 do not store this field."""
 
 
+def is_creator_registered(created: int, registered: int) -> bool:
+    """Return whether the worker that has created a claim or a slot is still registered.
+
+    The arguments are the revisions that created that key and the worker key, or 0 if it is gone.
+    In a copy of the cluster, a worker that has registered later can have the same lease ID.
+    """
+    return 0 < registered < created
+
+
 def ignoring_pause(workers: Iterable[WorkerKey]) -> list[str]:
     """Return the names of the worker processes that are not known to obey a pause."""
     decoded = (WorkerInfo.of(item) for item in workers if item.lease)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 
@@ -44,10 +44,11 @@ class Registry:
         if self.expectations.setdefault((kind, name), make_entries) is not make_entries:
             raise ValueError(f"the {kind} {name!r} have an expected function already")
 
-    def sets_without_expectation(self) -> list[str]:
+    def sets_without_expectation(self, undeclared_timers: Iterable[str]) -> list[str]:
         kinds = {"timers": self.timer_sets, "items": self.item_sets}
         declared = {(kind, it) for kind in kinds for names in kinds[kind].values() for it in names}
-        return sorted(name for _, name in declared - self.expectations.keys())
+        known = declared | {("timers", name) for name in undeclared_timers}
+        return sorted(name for _, name in known - self.expectations.keys())
 
     def is_duplicate(self, job: Any) -> bool:
         """Return whether an earlier job has the same schedule or set."""

@@ -6,22 +6,21 @@ Writers of all releases overwrite it with their change.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Self, TypeVar
 
 from uring.errors import Unavailable
-from uring.integrations.sql.backend import Connection, quoted, sql_list
+from uring.integrations.sql.backend import Connection, quoted
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import (
     BATCH_ROWS,
     PLACEHOLDER,
-    Row,
     as_sql,
     on_unlocked_rows,
+    read_rows,
     timer_digest,
-    write_rows,
 )
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import use_shared_table
@@ -34,14 +33,18 @@ LOCK_SECONDS = 0.1
 program's transaction is never aborted because of a repair."""
 
 
-class Placeholders:
-    """The placeholders of one repair of one set.  Leaving its ``with`` block deletes the rest."""
+def lock_seconds(connection: Connection) -> float:
+    # SQLite has one lock for all rows, so it cannot deadlock, and is worth waiting for.
+    return connection.context.timeout if connection.vendor == "sqlite" else LOCK_SECONDS
 
-    def __init__(self, outbox: Outbox, set_name: str) -> None:
+
+class Placeholders:
+    """The placeholders of one repair of one set.  Leaving its ``with`` block deletes them."""
+
+    def __init__(self, outbox: Outbox, set_name: str, repair_id: str) -> None:
         self._backend = outbox.backend
         self._set_name = set_name
-        random = self._backend.context.runtime.random_bytes(8).hex()
-        self._change_id = PLACEHOLDER + random
+        self._change_id = PLACEHOLDER + repair_id
 
     def __enter__(self) -> Self:
         return self
@@ -52,46 +55,34 @@ class Placeholders:
             self._transaction(partial(self._delete, "change_id = :own", own=self._change_id))
 
     def delete_all(self) -> None:
-        """Delete those of other repairs too.  If one is still running, it skips these entries."""
+        """Delete those of other repairs too.  If one is still running, it has to compare again."""
         with suppress(RowBusy):
             self._transaction(partial(self._delete, "TRUE"))
 
-    def insert(self, names: Collection[str]) -> tuple[set[str], set[str]]:
-        """Return the names that have received a placeholder, and those whose row is locked.
-
-        The others have a committed change in the outbox.
-        """
-        placed: set[str] = set()
+    def insert(self, names: Collection[str]) -> set[str]:
+        """Give each name that has no row a placeholder, and return those whose row is locked."""
         locked: set[str] = set()
         batches = list(batched(list(names), BATCH_ROWS))
         while batches:
             batch = batches.pop()
             try:
-                placed |= self._transaction(partial(self._insert, batch))
+                self._transaction(partial(self._insert, batch))
             except RowBusy:
                 if len(batch) == 1:
                     locked.update(batch)
                 else:
                     batches += batched(batch, (len(batch) + 1) // 2)
-        return placed, locked
+        return locked
 
-    def replace(self, rows: Mapping[str, Row]) -> set[str]:
-        """Write each row whose placeholder is still there, and return their names."""
+    def remaining(self, names: Collection[str]) -> set[str]:
+        """Return those of the names that still have this repair's placeholder."""
+        by_digest = {timer_digest(self._set_name, name): name for name in names}
+        with self._backend.connect() as connection:
+            use_shared_table(self._backend, connection)
+            rows = read_rows(connection, PREFIX, by_digest)
+        return {by_digest[row.digest] for row in rows if row.change_id == self._change_id}
 
-        def replace(connection: Connection) -> set[str]:
-            listed, parameters = sql_list("digest", [row.digest for row in rows.values()])
-            condition = f"change_id = :own AND digest IN {listed}"
-            digests = self._delete(condition, connection, own=self._change_id, **parameters)
-            names = {name for name, row in rows.items() if row.digest in digests}
-            if not write_rows(self._backend, connection, [rows[name] for name in names]):
-                raise Unavailable(f"the outbox of {self._backend.title} is not writable")
-            return names
-
-        with suppress(RowBusy):
-            return self._transaction(replace) if rows else set()
-        return set()
-
-    def _insert(self, names: Sequence[str], connection: Connection) -> set[str]:
+    def _insert(self, names: Sequence[str], connection: Connection) -> None:
         by_digest = {timer_digest(self._set_name, name): name for name in names}
         parameters = {f"digest{index}": digest for index, digest in enumerate(sorted(by_digest))}
         # A writer that overwrites the row keeps its name.
@@ -100,35 +91,32 @@ class Placeholders:
             f"(:digest{index}, :digest{index}name, :own, :prefix, :timers, TRUE, 0, 0, 0)"
             for index in range(len(by_digest))
         )
-        inserted = connection.execute(
+        connection.execute(
             f"INSERT INTO {connection.outbox_table} (digest, name, change_id, prefix, timers, "
             f"replaces, called, created, claimed_until) VALUES {values} "
-            "ON CONFLICT (digest) DO NOTHING RETURNING digest",
+            "ON CONFLICT (digest) DO NOTHING",
             own=self._change_id,
             prefix=PREFIX,
             timers=quoted(self._set_name),
             **parameters,
         )
-        return {by_digest[digest] for (digest,) in inserted}
 
-    def _delete(self, condition: str, connection: Connection, **parameters: object) -> set[str]:
+    def _delete(self, condition: str, connection: Connection, **parameters: object) -> None:
         statement = on_unlocked_rows(
             "DELETE FROM {table}", f"timers = :timers AND {condition}", "digest"
         )
-        deleted = connection.execute(
+        connection.execute(
             as_sql(connection, statement),
             prefix=PREFIX,
             timers=quoted(self._set_name),
             **parameters,
         )
-        return {digest for (digest,) in deleted}
 
     def _transaction(self, work: Callable[[Connection], T]) -> T:
         backend = self._backend
         with backend.connect() as connection:
             use_shared_table(backend, connection)
-            # SQLite has one lock for all rows, so it cannot deadlock, and is worth waiting for.
-            seconds = backend.context.timeout if connection.vendor == "sqlite" else LOCK_SECONDS
+            seconds = lock_seconds(connection)
             try:
                 with atomic_with_row(
                     backend, connection, seconds, partial(work, connection)

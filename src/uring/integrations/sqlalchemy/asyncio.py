@@ -208,15 +208,21 @@ class AsyncDatabase:
         """
         return await greenlet_spawn(self._blocking.health)
 
-    async def reconcile(self, *, apply: bool = False, remove: bool = False) -> Reconciliation:
+    async def reconcile(
+        self, *, apply: bool = False, remove: bool = False, force: bool = False
+    ) -> Reconciliation:
         """Compare the sets with their ``expected`` functions, and return the differences.
 
         Progress is logged at the level INFO.  You can interrupt the call, and run it again.
 
         :param apply: Also set what is missing or changed, and clear the alarm about a divergence.
         :param remove: With ``apply``, also cancel or remove what is extra.
+        :param force: With ``apply``, also repair retrying and given-up timers, and retry those in
+            ``given_up``.  Use it after a restore.
         """
-        return await greenlet_spawn(self._blocking.reconcile, apply=apply, remove=remove)
+        return await greenlet_spawn(
+            self._blocking.reconcile, apply=apply, remove=remove, force=force
+        )
 
     async def run(
         self,

@@ -186,15 +186,21 @@ class Database:
         """
         return self._application.health()
 
-    def reconcile(self, *, apply: bool = False, remove: bool = False) -> Reconciliation:
+    def reconcile(
+        self, *, apply: bool = False, remove: bool = False, force: bool = False
+    ) -> Reconciliation:
         """Compare the sets with their ``expected`` functions, and return the differences.
 
         Progress is logged at the level INFO.  You can interrupt the call, and run it again.
 
         :param apply: Also set what is missing or changed, and clear the alarm about a divergence.
         :param remove: With ``apply``, also cancel or remove what is extra.
+        :param force: With ``apply``, also repair retrying and given-up timers, and retry those in
+            ``given_up``.  Use it after a restore.
         """
-        return reconcile(self._application, apply, remove, self._application.backend.log.info)
+        return reconcile(
+            self._application, apply, remove, self._application.backend.log.info, force
+        )
 
     def run(
         self,

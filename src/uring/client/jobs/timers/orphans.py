@@ -14,7 +14,7 @@ from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
 from uring.core.recipes.keyed_timers import SlotInfo
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP
-from uring.core.recipes.timers import ClaimInfo, Record
+from uring.core.recipes.timers import ClaimInfo, Record, is_creator_registered
 from uring.utils.runtime.base import Condition
 
 
@@ -62,9 +62,9 @@ class OrphanRecovery:
         session = self._session
         key = session.key_of(lease)
         since = session.keys[key].created if key in session.keys else 0
-        # A worker that registered after ``item`` was created cannot be its creator.  In a copy of
-        # the cluster, such a later worker can have the same lease ID.
-        return None if 0 < since < item.created else compare(key, "created", since)
+        return (
+            None if is_creator_registered(item.created, since) else compare(key, "created", since)
+        )
 
 
 class _AbandonedSlot(Step):

@@ -9,14 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import closing
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
-from uring.integrations.application.reconciliation.entries import Entries, Stored
-from uring.integrations.sql.outbox import outbox_of
-from uring.integrations.sql.table_access import Access
+from uring.integrations.application.reconciliation.entries import Entries
+from uring.integrations.application.reconciliation.outboxes import waiting_names
+from uring.integrations.application.reconciliation.rules import Expectation, Kind, Stored, classify
 from uring.utils.batching import batched
 
-Kind: TypeAlias = Literal["missing", "changed", "extra"]
+ROUNDS = 5
+"""How often an entry that keeps changing is compared."""
 BATCH_NAMES = 500
 CHUNK_NAMES = 50_000
 """How many suspects are confirmed by one call of the function.  This limits the memory."""
@@ -43,33 +44,39 @@ class Progress:
 class Difference(NamedTuple):
     name: str
     kind: Kind
-    stored: Stored | None
+    stored: Stored
 
 
-def classify(expected: bytes | None, stored: Stored | None) -> Kind | None:
-    """Return how an entry differs from the expected fingerprint, or None to leave it alone."""
-    if stored is None:
-        return None if expected is None else "missing"
-    if expected is not None and stored.recorded_run is not None:
-        return "missing"  # it would be skipped
-    if stored.is_active or expected in stored.fingerprints:
-        return None
-    return "extra" if expected is None else "changed"
-
-
-def find_suspects(entries: Entries, progress: Progress) -> dict[str, Kind]:
+def find_suspects(entries: Entries, progress: Progress) -> list[str]:
     expected = read_expected(entries, progress)
-    suspects: dict[str, Kind] = {}
+    suspects = []
     count = 0
     for page in entries.pages():
+        now = entries.now()
         for name, stored in page.items():
-            if kind := classify(expected.pop(name, None), stored):
-                suspects[name] = kind
+            if classify(expected.pop(name, None), stored, now):
+                suspects.append(name)
         count += len(page)
         progress.note("compared", count)
-    while expected:
-        suspects[expected.popitem()[0]] = "missing"
+    suspects.extend(expected)
     return suspects
+
+
+def confirm(entries: Entries, progress: Progress, suspects: Collection[str]) -> dict[str, Kind]:
+    """Return how the suspects really differ."""
+    found: dict[str, Kind] = {}
+    for chunk in batched(sorted(suspects), CHUNK_NAMES):
+        names = set(chunk)
+        for _ in range(ROUNDS):
+            confirmation = Confirmation(entries, progress, names)
+            for batch in confirmation.differences():
+                found |= {each.name: each.kind for each in batch}
+            names = confirmation.undecided
+            if not names:
+                break
+        for name in names - confirmation.set_again:
+            found[name] = "skipped"
+    return found
 
 
 def read_expected(
@@ -77,10 +84,10 @@ def read_expected(
     progress: Progress,
     names: Collection[str] | None = None,
     on_entry: Callable[[str, Any], object] = lambda name, value: None,
-) -> dict[str, bytes]:
-    """Call the function, and return the fingerprints of all entries, or of those in ``names``."""
+) -> dict[str, Expectation]:
+    """Call the function, and return what it expects of all entries, or of those in ``names``."""
     application = entries.application
-    expected: dict[str, bytes] = {}
+    expected: dict[str, Expectation] = {}
     with closing(application.iterate(entries.function)) as pairs:
         for count, pair in enumerate(pairs, 1):
             if not isinstance(pair, tuple | list) or len(pair) != 2 or not isinstance(pair[0], str):
@@ -99,14 +106,14 @@ def read_expected(
     return expected
 
 
-def _add(entries: Entries, expected: dict[str, bytes], name: str, value: Any) -> None:
+def _add(entries: Entries, expected: dict[str, Expectation], name: str, value: Any) -> None:
     subject = f"the expected function of {entries.title} has yielded {name!r:.100}"
     try:
-        fingerprint = entries.fingerprint(name, value)
+        expectation = entries.expectation(name, value)
     except (ValueError, TypeError) as error:
         kind = TypeError if isinstance(error, TypeError) else ValueError
         raise kind(f"{subject}, which is not valid: {error}") from None
-    if expected.setdefault(name, fingerprint) != fingerprint:
+    if expected.setdefault(name, expectation) != expectation:
         raise ValueError(f"{subject} twice, with different values")
 
 
@@ -119,43 +126,46 @@ class Confirmation:
         progress: Progress,
         names: Collection[str],
         on_entry: Callable[[str, Any], object] = lambda name, value: None,
+        *,
+        force: bool = False,
     ) -> None:
         self.undecided: set[str] = set()
         """The suspects that differ, but whose entries have changed since the first read."""
+        self.set_again: set[str] = set()
+        """Those of them that were set meanwhile, and are newer than what the function has read."""
         self._entries = entries
         self._progress = progress
-        self._names = names
-        self._before: dict[str, int] = {}
+        self._force = force
+        self._before: dict[str, tuple[int, int]] = {}
         # The cluster comes first.  If a timer has finished by then, the function sees its effect.
-        for count, batch in enumerate(batched(list(names), BATCH_NAMES), 1):
-            self._before |= {name: it.version for name, it in entries.read(batch).items()}
-            progress.note("read again", min(count * BATCH_NAMES, len(names)))
+        for batch in batched(sorted(names), BATCH_NAMES):
+            for name, stored in entries.read(batch).items():
+                self._before[name] = stored.identity, stored.stage
+            progress.note("read again", len(self._before))
         self.expected = read_expected(entries, progress, names, on_entry)
 
     def differences(self) -> Iterator[list[Difference]]:
         """Yield the confirmed differences in batches, each of which was just read again."""
         waiting = waiting_names(self._entries)
-        names = [name for name in self._names if name not in waiting]
+        names = [name for name in self._before if name not in waiting]
         for count, batch in enumerate(batched(names, BATCH_NAMES), 1):
             after = self._entries.read(batch)
-            yield [it for name in batch if (it := self._difference(name, after.get(name)))]
+            now = self._entries.now()
+            yield [it for name in batch if (it := self._difference(name, after[name], now))]
             self._progress.note("finished", min(count * BATCH_NAMES, len(names)))
 
-    def _difference(self, name: str, stored: Stored | None) -> Difference | None:
-        kind = classify(self.expected.get(name), stored)
+    def _difference(self, name: str, stored: Stored, now: int) -> Difference | None:
+        expected = self.expected.get(name)
+        kind = classify(expected, stored, now, self._force)
         if kind is None:
             return None
-        if self._before.get(name) != (stored and stored.version):
-            self.undecided.add(name)
-            return None
-        return Difference(name, kind, stored)
-
-
-def waiting_names(entries: Entries) -> set[str]:
-    """Return the names of the entries for which a change waits in an outbox."""
-    names: set[str] = set()
-    for backend in entries.application.used_databases(entries.using):
-        outbox = outbox_of(backend, entries.outbox_name)
-        if outbox.access() in (Access.WRITABLE, Access.READ_ONLY):
-            names.update(outbox.table.names(entries.outbox_name).values())
-    return names
+        identity, stage = self._before[name]
+        # A recurring timer may run more often than the function can be called.  That matters only
+        # if a run may have done the work of the one-off timer that is to replace it.
+        may_advance = stored.is_recurring and (expected is None or expected.is_recurring)
+        if identity == stored.identity and (may_advance or stage == stored.stage):
+            return Difference(name, kind, stored)
+        self.undecided.add(name)
+        if stored.exists and identity != stored.identity:
+            self.set_again.add(name)
+        return None

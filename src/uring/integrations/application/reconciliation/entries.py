@@ -2,49 +2,53 @@
 
 from __future__ import annotations
 
-import hashlib
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, TypeVar
 
-import msgspec
 from attrs import define
 
+from uring.client import compare
 from uring.client.internal import (
+    Changed,
     ClientStore,
+    TimerChange,
+    change_timers,
     check_item_name,
     data_type_of,
     encode_item,
     job_time,
+    keep_of,
     prepare_change,
+    store_keep,
 )
 from uring.core.recipes import assignments, timers
-from uring.core.recipes.stored_json import HasValue
-from uring.core.recipes.timer_store import Scan, get_many
+from uring.core.recipes.timer_store import Scan, Versioned, get_many
 from uring.integrations.application.base import Application
-from uring.integrations.sql.fence_table import FenceTable
+from uring.integrations.application.reconciliation.recorded_runs import (
+    committing_among,
+    recorded_among,
+)
+from uring.integrations.application.reconciliation.rules import (
+    ABSENT,
+    Expectation,
+    Stored,
+    fingerprint,
+    timer_fingerprint,
+)
+from uring.integrations.application.reconciliation.timer_states import (
+    read_claims,
+    state_of,
+    timers_with_calls,
+)
+from uring.integrations.sql.backend import Backend
 from uring.integrations.sql.item_backend import outbox_name
-from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
+from uring.integrations.sql.item_changes import change_items, rows_to_add
 from uring.integrations.sql.outbox_table import Row
-from uring.integrations.sql.table_access import has_table
-from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set
+from uring.integrations.sql.timer_changes import rows_to_set
 
-
-class Stored(NamedTuple):
-    """The part of a stored entry that a comparison needs."""
-
-    id: str
-    fingerprints: tuple[bytes, ...]
-    """The fingerprints of the expectations that this entry meets."""
-    is_active: bool = False
-    """Whether the timer is running, retrying or given up."""
-    recorded_run: str | None = None
-    """The ID of the timer's current run, if an atomic job has already committed that run."""
-
-    @property
-    def version(self) -> int:
-        """A number that changes if the entry is set, but not with the runs of a recurring timer."""
-        return hash((self.id, self.fingerprints[:1], self.recorded_run))
+T = TypeVar("T")
 
 
 @define
@@ -69,42 +73,59 @@ class Entries(ABC):
     @abstractmethod
     def outbox_name(self) -> str: ...
 
+    @property
+    def backend(self) -> Backend:
+        backend: Backend = self.application.database_of(self.using)
+        return backend
+
+    def now(self) -> int:
+        """Return the time by which timers fall due, in milliseconds."""
+        return int(job_time(self.application.context) * 1000)
+
     @abstractmethod
-    def fingerprint(self, name: str, value: Any) -> bytes:
-        """Validate what the function has yielded, and return a hash of what is compared."""
+    def expectation(self, name: str, value: Any) -> Expectation:
+        """Validate what the function has yielded, and return what is compared."""
 
     @abstractmethod
     def rows_to_store(self, name: str, value: Any) -> list[Row]: ...
 
     @abstractmethod
-    def rows_to_remove(self, name: str) -> list[Row]: ...
-
-    @abstractmethod
     def pages(self) -> Iterator[dict[str, Stored]]:
-        """Yield all stored entries by name, a page at a time."""
+        """Yield all stored entries by name, a page at a time, without setting ``has_call``."""
 
     @abstractmethod
     def read(self, names: Collection[str]) -> dict[str, Stored]:
-        """Return those of the entries that exist."""
+        """Return an entry for each name, even if it is absent."""
 
-    def _scan(self, prefix: str) -> Iterator[Mapping[str, HasValue]]:
+    @abstractmethod
+    def is_unchanged(self, name: str, stored: Stored) -> list[dict[str, Any]]:
+        """Return the transaction conditions that hold while an entry is as it was read."""
+
+    @abstractmethod
+    def change(self, changes: Sequence[TimerChange]) -> list[Changed]:
+        """Apply those of the changes to the cluster whose conditions hold."""
+
+    def committing(self, entries: Mapping[str, Stored]) -> set[str]:
+        """Return the entries whose job has committed since they were read, or can still do so."""
+        return set()
+
+    def ask(self, request: Callable[[ClientStore], Awaitable[T]]) -> T:
+        context = self.application.context
+
+        async def ask() -> T:
+            return await request(ClientStore(context.calls, context.runtime))
+
+        return self.backend.wait(ask())
+
+    def _scan(self, prefix: str) -> Iterator[Mapping[str, Versioned]]:
         after: str | None = ""
         while after is not None:
-            [page] = self._ask(lambda store, after=after: store.scan([Scan(prefix, after)]))
+            [page] = self.ask(partial(ClientStore.scan, scans=[Scan(prefix, after)]))
             yield page.items
             after = page.end
 
-    def _get(self, prefix: str, names: Collection[str]) -> Mapping[str, HasValue]:
-        found: Mapping[str, HasValue] = self._ask(lambda it: get_many(it, prefix, list(names)))
-        return found
-
-    def _ask(self, request: Callable[..., Any]) -> Any:
-        context = self.application.context
-
-        async def ask() -> Any:
-            return await request(ClientStore(context.calls, context.runtime))
-
-        return self.application.backend.wait(ask())
+    def _get(self, prefix: str, names: Collection[str]) -> Mapping[str, Versioned]:
+        return self.ask(lambda store: get_many(store, prefix, list(names)))
 
 
 class TimerEntries(Entries):
@@ -120,58 +141,95 @@ class TimerEntries(Entries):
     def _keys(self) -> timers.Keys:
         return timers.Keys(self.outbox_name)
 
-    def fingerprint(self, name: str, value: Any) -> bytes:
+    def expectation(self, name: str, value: Any) -> Expectation:
         if not isinstance(value, Mapping):
             raise TypeError(
                 f"give the arguments of set(), such as {{'at': time}}, not {value!r:.100}"
             )
         now = job_time(self.application.context)
         change = prepare_change(now, name, self.convert(value), data_type_of(self.in_client))
-        assert change.record is not None
-        any_time, exact_time = _fingerprints(change.record)
-        return any_time if value.get("at") is None else exact_time
+        record = change.record
+        assert record is not None
+        due = None if value.get("at") is None else record.due
+        return Expectation(timer_fingerprint(record), due, record.is_recurring)
 
     def rows_to_store(self, name: str, value: Any) -> list[Row]:
         return rows_to_set(self.in_client, name, {**self.convert(value), "replace": True})
 
-    def rows_to_remove(self, name: str) -> list[Row]:
-        return rows_to_cancel(self.in_client, name)
-
     def pages(self) -> Iterator[dict[str, Stored]]:
         prefix = self._keys.timer
         for page in self._scan(prefix):
-            yield self._describe({key.removeprefix(prefix): item for key, item in page.items()})
+            items = {key.removeprefix(prefix): item for key, item in page.items()}
+            yield self._describe(items, items.keys())
 
     def read(self, names: Collection[str]) -> dict[str, Stored]:
-        return self._describe(self._get(self._keys.timer, names))
-
-    def _describe(self, items: Mapping[str, HasValue]) -> dict[str, Stored]:
-        if not items:
+        if not names:
             return {}
-        records = {name: timers.Record.of(item) for name, item in items.items()}
-        readable = {name: record for name, record in records.items() if record is not None}
-        claims = {key for page in self._scan(self._keys.run) for key in page}
-        recorded = self._recorded(readable)
-        # A record that cannot be read meets no expectation.
-        stored = dict.fromkeys(records, Stored("", ()))
-        for name, record in readable.items():
-            is_active = record.failed or record.past_attempts > 0 or self._keys.run + name in claims
-            recorded_run = record.run_id if name in recorded else None
-            stored[name] = Stored(record.id, _fingerprints(record), is_active, recorded_run)
+        stored = self._describe(self._get(self._keys.timer, names), names)
+        records = {name: each.record for name, each in stored.items()}
+        for name in self.ask(lambda store: timers_with_calls(store, self.outbox_name, records)):
+            stored[name] = stored[name]._replace(has_call=True)
         return stored
 
-    def _recorded(self, records: Mapping[str, timers.Record]) -> set[str]:
-        """Return the timers whose current run an atomic handler would skip."""
+    def is_unchanged(self, name: str, stored: Stored) -> list[dict[str, Any]]:
+        keys = self._keys
+        return [
+            compare(keys.timer + name, "revision", stored.revision),
+            compare(keys.run + name, "revision", stored.claim_revision),
+        ]
+
+    def change(self, changes: Sequence[TimerChange]) -> list[Changed]:
+        async def change(store: ClientStore) -> list[Changed]:
+            await store_keep(self.application.context, self._keys, keep_of(self.in_client))
+            return await change_timers(store.calls, self._keys, changes, self.now())
+
+        return self.ask(change)
+
+    def committing(self, entries: Mapping[str, Stored]) -> set[str]:
+        attempted = {
+            name: each.record
+            for name, each in entries.items()
+            if each.record
+            and (each.record.attempts or each.claim_revision)
+            and not each.is_recorded
+        }
+        return self._select_by_run(committing_among, attempted)
+
+    def _describe(
+        self, items: Mapping[str, Versioned], names: Collection[str]
+    ) -> dict[str, Stored]:
+        records = {name: it for name, item in items.items() if (it := timers.Record.of(item))}
+        claims = self.ask(lambda store: read_claims(store.calls, self._keys))
+        recorded = self._select_by_run(recorded_among, records)
+        stored = {}
+        for name in names:
+            record = records.get(name)
+            claim = claims.get(name)
+            stored[name] = Stored(
+                state=state_of(record, claim),
+                # A record that cannot be read meets no expectation.
+                fingerprint=timer_fingerprint(record) if record else b"",
+                revision=items[name].revision if name in items else 0,
+                record=record,
+                claim_revision=claim.revision if claim else 0,
+                is_recorded=name in recorded,
+            )
+        return stored
+
+    def _select_by_run(
+        self,
+        select: Callable[[Backend, Mapping[str, str]], set[str]],
+        records: Mapping[str, timers.Record],
+    ) -> set[str]:
+        """Return the timers whose current run ``select`` finds in the handler's database."""
+        if not records:
+            return set()
         application = self.application
         handlers = (job for job in application.registry.jobs if job.handles_timers(self.name))
         backend = application.database_of(next((job.using for job in handlers), self.using))
         prefix = self._keys.timer
         runs = {prefix + name: record.run_id for name, record in records.items()}
-        with backend.connect() as connection:
-            if not has_table(connection, connection.fence_table):
-                return set()
-            keys = FenceTable(backend, connection).recorded_among(runs)
-        return {key.removeprefix(prefix) for key in keys}
+        return {key.removeprefix(prefix) for key in select(backend, runs)}
 
 
 class ItemEntries(Entries):
@@ -187,47 +245,31 @@ class ItemEntries(Entries):
     def _keys(self) -> assignments.Keys:
         return assignments.Keys(self.in_client.name)
 
-    def fingerprint(self, name: str, value: Any) -> bytes:
+    def expectation(self, name: str, value: Any) -> Expectation:
         check_item_name(name)
         data = data_type_of(self.in_client).to_json(self.convert(value))
-        return _hash(_canonical(encode_item(data)))
+        return Expectation(fingerprint(encode_item(data)))
 
     def rows_to_store(self, name: str, value: Any) -> list[Row]:
         return rows_to_add(self.in_client, name, self.convert(value))
-
-    def rows_to_remove(self, name: str) -> list[Row]:
-        return rows_to_remove(self.in_client, name)
 
     def pages(self) -> Iterator[dict[str, Stored]]:
         return map(self._describe, self._scan(self._keys.items))
 
     def read(self, names: Collection[str]) -> dict[str, Stored]:
-        return self._describe(self._get("", list(map(self._keys.item, names))))
+        items = self._get("", list(map(self._keys.item, names)))
+        return dict.fromkeys(names, ABSENT) | self._describe(items)
 
-    def _describe(self, items: Mapping[str, HasValue]) -> dict[str, Stored]:
+    def is_unchanged(self, name: str, stored: Stored) -> list[dict[str, Any]]:
+        return [compare(self._keys.item(name), "revision", stored.revision)]
+
+    def change(self, changes: Sequence[TimerChange]) -> list[Changed]:
+        return self.ask(lambda store: change_items(store.calls, self._keys, changes))
+
+    def _describe(self, items: Mapping[str, Versioned]) -> dict[str, Stored]:
         keys = self._keys
         return {
-            name: Stored("", (_hash(_canonical(item.value)),))
+            name: Stored(fingerprint=fingerprint(item.value), revision=item.revision)
             for key, item in items.items()
             if (name := keys.name_in(key)) is not None
         }
-
-
-def _fingerprints(record: timers.Record) -> tuple[bytes, bytes]:
-    """Return the timer's fingerprint without its due time, and the one with it."""
-    timetable = record.timetable
-    zone = timetable.zone if timetable.cron else None
-    fields = _canonical(record.data), record.concurrency_key, timetable.cron, timetable.every, zone
-    return _hash(fields), _hash((fields, record.due))
-
-
-def _canonical(text: str | bytes | msgspec.Raw) -> bytes | None:
-    """Return JSON in a form that does not depend on spaces or the order of keys."""
-    try:
-        return msgspec.json.encode(msgspec.json.decode(text), order="sorted")
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
-        return None
-
-
-def _hash(value: object) -> bytes:
-    return hashlib.blake2b(ascii(value).encode(), digest_size=16).digest()

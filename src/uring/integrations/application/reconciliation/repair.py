@@ -1,130 +1,168 @@
-"""Repairs a set, without undoing the changes that the program commits meanwhile.
+"""Repairs a set in rounds, while the program and its workers keep changing it.
 
-A placeholder is put into the outbox for each suspect, before the ``expected`` function is called.
-A change that commits earlier is seen by the function.  One that commits later overwrites the
-placeholder, and the repair only replaces placeholders.  So no lock is held while the function runs.
+Each round compares some entries, and writes those that differ.  An entry that has changed in
+between, or whose job is running, is left to the next round.  No lock is held during a comparison.
 
-A direct change does not touch the placeholders.  The function is therefore called once more, and
+The writer does not notice all direct changes.  The function is therefore called once more, and
 entries whose expectation has changed since their repair are repaired again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from contextlib import suppress
+import math
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from attrs import define, field
+
+from uring.client.internal import TimerChange, TimerRetry
 from uring.errors import Unavailable
 from uring.integrations.application.reconciliation.comparison import (
     CHUNK_NAMES,
+    ROUNDS,
     Confirmation,
     Difference,
-    Kind,
     Progress,
     read_expected,
 )
 from uring.integrations.application.reconciliation.entries import Entries
-from uring.integrations.sql.outbox import outbox_of
-from uring.integrations.sql.outbox_placeholders import Placeholders
+from uring.integrations.application.reconciliation.rules import Expectation, Kind
+from uring.integrations.application.reconciliation.writer import Write, Writer
 from uring.integrations.sql.outbox_table import Row
-from uring.integrations.sql.table_access import Access
 from uring.utils.batching import batched
 
-ROUNDS = 5
 PAUSE_SECONDS = 1.0
 """The delay before the repair returns to entries that an open transaction has locked."""
+RUNNING_SECONDS = 10.0
+"""How long the repair of a set waits for running timers."""
+POLL_SECONDS = 0.1
 
 
-def relay_waiting_changes(entries: Entries) -> None:
-    """Empty the outbox before a repair, because a restored database can have old changes in it."""
-    backend = entries.application.database_of(entries.using)
-    outbox = outbox_of(backend, entries.outbox_name)
-    if (access := outbox.access()) is not Access.WRITABLE:
-        raise Unavailable(
-            f"{entries.title} cannot be repaired through the outbox of {backend.title}: "
-            f"{access.value}"
-        )
-    with suppress(Unavailable):  # an open transaction has locked a row, and its change will win
-        outbox.flush(outbox.table.names(entries.outbox_name))
+@define
+class _Round:
+    written: dict[str, Expectation | None] = field(factory=dict)
+    """The expectation according to which each entry was repaired."""
+    unsettled: set[str] = field(factory=set)
+    locked: set[str] = field(factory=set)
+    running: set[str] = field(factory=set)
 
 
 class Repair:
-    def __init__(self, entries: Entries, progress: Progress, *, removes: bool) -> None:
-        self._differences: dict[str, Kind] = {}
+    def __init__(self, entries: Entries, progress: Progress, *, removes: bool, force: bool) -> None:
+        self.repaired: dict[str, Kind] = {}
+        """How each repaired entry had differed."""
+        self.left: dict[str, Kind] = {}
+        """The entries that still differ."""
         self._entries = entries
         self._progress = progress
         self._removes = removes
-        self._backend = entries.application.database_of(entries.using)
-        self._outbox = outbox_of(self._backend, entries.outbox_name)
-        self._written: dict[str, bytes | None] = {}
-        """The expectation according to which each entry was repaired in this round."""
-        self._created: set[str] = set()
-        self._unsettled: set[str] = set()
-        self._locked: set[str] = set()
+        self._force = force
+        self._runtime = entries.application.context.runtime
+        self._writer = Writer(entries)
+        self._round = _Round()
+        self._deadline = math.inf
 
-    def run(self, suspects: Collection[str]) -> dict[str, Kind]:
-        """Repair the suspects that really differ, and return how they differed."""
+    def run(self, suspects: Collection[str]) -> None:
+        """Repair the suspects that really differ."""
+        self._writer.take_over()
         names = set(suspects)
-        placeholders = Placeholders(self._outbox, self._entries.outbox_name)
-        placeholders.delete_all()  # an earlier repair may have been killed
-        for _ in range(ROUNDS):
-            if not names:
-                break
-            self._written = {}
-            self._unsettled = set()
-            self._locked = set()
+        rounds = 0
+        while names and rounds < ROUNDS:
+            self._round = _Round()
             for chunk in batched(sorted(names), CHUNK_NAMES):
-                with placeholders:
-                    self._repair(placeholders, chunk)
-            if self._locked:
-                self._backend.wait(self._backend.context.runtime.sleep(PAUSE_SECONDS))
-            names = self._unsettled | self._locked | self._outdated()
-        if self._locked:
+                with self._writer.watching(chunk) as locked:
+                    self._repair(set(chunk), locked)
+            names = self._round.unsettled | self._outdated()
+            if self._round.locked:
+                self._sleep(PAUSE_SECONDS)
+            if self._wait_for_running(has_other_work=bool(names)):
+                names |= self._round.running
+            else:
+                rounds += 1
+        if locked := self._round.locked:
             raise Unavailable(
-                f"{len(self._locked)} of {self._entries.title}, such as {min(self._locked)!r}, "
+                f"{len(locked)} of {self._entries.title}, such as {min(locked)!r}, "
                 "were not repaired, because open transactions are changing them; try again"
             )
-        return self._differences
 
-    def _repair(self, placeholders: Placeholders, names: Collection[str]) -> None:
+    def _repair(self, names: set[str], locked: set[str]) -> None:
         rows: dict[str, Row] = {}
 
         def keep_row(name: str, value: Any) -> None:
             [rows[name]] = self._entries.rows_to_store(name, value)
 
-        placed, locked = placeholders.insert(names)
-        self._locked |= locked
-        if not placed:
-            return
-        confirmation = Confirmation(self._entries, self._progress, placed, keep_row)
+        for name in names:
+            self.left.pop(name, None)
+        confirmation = Confirmation(
+            self._entries, self._progress, names, keep_row, force=self._force
+        )
         for differences in confirmation.differences():
-            wanted = {}
-            for each in differences:
-                self._differences.setdefault(each.name, each.kind)
-                if row := self._row_for(each, rows.pop(each.name, None)):
-                    wanted[each.name] = row
-            replaced = placeholders.replace(wanted)
-            self._unsettled |= wanted.keys() - replaced
-            self._written |= {name: confirmation.expected.get(name) for name in replaced}
-            self._created |= {it.name for it in differences if it.kind == "missing"} & replaced
-            self._outbox.flush([wanted[name].digest for name in replaced])
+            writes = self._plan(differences, rows)
+            written = self._writer.write(writes)
+            self._round.unsettled |= writes.keys() - written
+            self._round.locked |= (writes.keys() - written) & locked
+            for name, kind, _ in differences:
+                if name in written:
+                    self.repaired.setdefault(name, kind)
+                    self._round.written[name] = confirmation.expected.get(name)
+                elif name in writes or name in self._round.running:
+                    self.left[name] = "skipped"
+                else:
+                    self.left[name] = kind
         # An outdated timer may have run and finished meanwhile, and is then missing.
-        self._unsettled |= confirmation.undecided
+        self._round.unsettled |= confirmation.undecided
+        for name in confirmation.undecided - confirmation.set_again:
+            self.left[name] = "skipped"
 
-    def _row_for(self, difference: Difference, to_store: Row | None) -> Row | None:
-        [to_remove] = self._entries.rows_to_remove(difference.name)
-        if to_store is None:
-            return to_remove if self._removes or difference.name in self._created else None
-        # Setting a recurring timer again would keep its ID, and with it the recorded run.
-        if difference.stored is not None and difference.stored.recorded_run is not None:
-            return to_remove.followed_by(to_store)
-        return to_store
+    def _plan(self, differences: Sequence[Difference], rows: Mapping[str, Row]) -> dict[str, Write]:
+        """Return the writes for the differences, and note those that must wait for their job."""
+        writes = {}
+        for each in differences:
+            if each.stored.state == "running":
+                self._round.running.add(each.name)
+            elif change := self._change_for(each, rows):
+                writes[each.name] = Write(change, each.stored)
+        # A new timer has another ID, so the row of the old one's run would not stop it.
+        for name in self._entries.committing({name: it.compared for name, it in writes.items()}):
+            self._round.running.add(name)
+            del writes[name]
+        return writes
+
+    def _change_for(self, difference: Difference, rows: Mapping[str, Row]) -> TimerChange | None:
+        name, kind, stored = difference
+        if kind == "skipped" or stored.has_call:
+            return None
+        now = self._entries.now()
+        if kind == "given_up":
+            is_retried = self._force and name not in self.repaired
+            return TimerRetry(name, None, now=now) if is_retried else None
+        if kind == "extra":
+            is_own = self.repaired.get(name) == "missing"
+            return TimerChange(name, None) if self._removes or is_own else None
+        row = rows[name]
+        return row._replace(committed=row.committed or now).as_change()
+
+    def _wait_for_running(self, has_other_work: bool) -> bool:
+        """Wait until another round is useful, and return whether it includes the running timers."""
+        running = sorted(self._round.running)
+        seconds = self._runtime.seconds
+        if not running or seconds() >= self._deadline:
+            return False
+        self._deadline = min(self._deadline, seconds() + RUNNING_SECONDS)
+        while not has_other_work and seconds() < self._deadline:
+            self._sleep(POLL_SECONDS)
+            if any(each.state != "running" for each in self._entries.read(running).values()):
+                break
+        return True
+
+    def _sleep(self, seconds: float) -> None:
+        self._entries.backend.wait(self._runtime.sleep(seconds))
 
     def _outdated(self) -> set[str]:
         """Return the repaired entries of which the program now expects something else.
 
         The cluster is not compared, because a recreated timer may have run and finished already.
         """
-        written = self._written
+        written = self._round.written
         expected = read_expected(self._entries, self._progress, written) if written else {}
         return {name for name in written if expected.get(name) != written[name]}
