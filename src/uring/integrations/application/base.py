@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar, cast
 
@@ -236,14 +236,6 @@ class Application(ABC, Generic[B]):
         result = self.wait(directly())
         self.note_activity(set_name, using)
         return result
-
-    def clear_divergence(self) -> None:
-        """End the alarms of all declared sets, in every process."""
-        used = self.used_databases()
-        for backend, detector in self._detectors(self.databases()):
-            # A database that the program is not known to use may be a replica, or may be down.
-            with nullcontext() if backend in used else suppress(Exception):
-                backend.wait(detector.clear(self._sets_in(backend), is_used=backend in used))
 
     def _detectors(self, backends: Iterable[B]) -> list[tuple[B, Detector]]:
         return [(each, each.wait(Detector.of(each))) for each in backends if is_enabled(each)]
