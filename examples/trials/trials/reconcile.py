@@ -8,7 +8,7 @@ from .database import client, database, engine
 
 async def reconcile() -> None:
     async with client:
-        print(await database.reconcile(apply=True, remove=True))
+        print(await database.reconcile(apply=True, remove=True, force=True))
     await engine.dispose()
 
 

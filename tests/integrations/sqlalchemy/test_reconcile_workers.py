@@ -7,6 +7,7 @@ from unittest import mock
 from sqlalchemy import text
 
 from tests.integrations.sqlalchemy.outbox_support import Killed, full_cluster
+from tests.integrations.sqlalchemy.test_divergence import DivergenceTestCase
 from tests.integrations.sqlalchemy.test_reconcile import LATER, ReconcileTestCase, names
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -173,6 +174,27 @@ class RaceTests(WorkerTestCase):
         self.assertRaises(Killed, self.repair_with, mock.Mock(side_effect=Killed))
         self.after_reading[self.calls + 2] = lambda: send(*self.requests[0])
         self.assertEqual(self.listed(apply=True), {"a": "missing"})
+
+
+class AlarmTests(DivergenceTestCase):
+    def test_skipped_timer_keeps_an_alarm_but_raises_none(self):
+        self.timers.expected(lambda session: {"a": NEW})
+        self.change()
+        restore = self.back_up_database()
+        self.change()
+        self.client.put(KEYS.run + "a", ClaimInfo("", 99, "dead", 0).encode())
+        self.database.reconcile(apply=True)
+        self.assertEqual(self.alarms(self.program()), [])
+        restore()
+        self.database.reconcile(apply=True)
+        self.assertEqual(self.alarms(self.program()), ["the database"])
+        self.database.reconcile(apply=True, force=True)
+        self.assertEqual(self.alarms(self.program()), [])
+
+    def test_delayed_tasks_of_another_process_are_unchecked(self):
+        self.commit(self.program().timers("delayed-tasks").set, "a", **LATER)
+        wait_until(lambda: self.counts()[0])
+        self.assertEqual(self.database.reconcile().unchecked, ["delayed-tasks", "reminders"])
 
 
 @slow

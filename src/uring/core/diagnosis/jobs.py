@@ -19,7 +19,7 @@ _ADVICE = {
     Kind.NO_PROGRESS: ["read the log of that process; the work continues once the cause is fixed"],
     Kind.DIVERGENCE: [
         "manage.py uring_reconcile  # or database.reconcile(); lists the differences",
-        "manage.py uring_reconcile --apply  # or database.reconcile(apply=True); ends this alarm",
+        "manage.py uring_reconcile --apply --force  # or apply=True, force=True; ends this alarm",
     ],
 }
 

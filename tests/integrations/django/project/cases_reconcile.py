@@ -5,15 +5,17 @@ from unittest import mock
 from uuid import UUID
 
 from django.core.management import CommandError, call_command
-from django.db import transaction
+from django.db import connections, transaction
 from django.test import TestCase, override_settings
 
 from tests.integrations.django.project.cases_outbox import OutboxTestCase, stored
 from tests.integrations.django.project.jobs import reminders
 from tests.integrations.django.project.models import Effect
-from uring.integrations.django import reconcile, timers
+from uring.core.recipes.timers import ClaimInfo
+from uring.integrations.django import client, reconcile, timers
 from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import UringMixin
+from uring.integrations.sql.outbox import Outbox
 
 KEY = UUID(int=7)
 
@@ -58,6 +60,32 @@ class ReconcileTests(OutboxTestCase):
 
     def test_remove_without_apply_is_refused(self):
         self.assertRaisesMessage(CommandError, "needs --apply", command, "--remove")
+
+    def test_force_without_apply_is_refused(self):
+        self.assertRaisesMessage(CommandError, "needs --apply", command, "--force")
+
+    def test_command_says_repaired_only_if_nothing_is_left(self):
+        self.enterContext(mock.patch.object(registry, "sets_without_expectation", return_value=[]))
+        reminders.set("extra", after=3600)
+        client.put("timers/reminders/run/extra", ClaimInfo("", 99, "a dead worker", 0).encode())
+        self.assertIn("skipped: 'extra' in reminders", command("--apply"))
+        self.assertIn("1 skipped", command())
+        for options, advice in [(["--remove"], "Pass --force"), (["--force"], "Pass --remove")]:
+            output = command("--apply", *options)
+            self.assertIn(advice, output)
+            self.assertNotIn("Repaired", output)
+        self.assertIn("Repaired", command("--apply", "--remove", "--force"))
+
+    def test_change_in_the_outbox_of_another_database_is_no_difference(self):
+        with mock.patch.object(Outbox, "after_commit"), transaction.atomic(using="other"):
+            timers("reminders", using="other").set("lost", after=3600)
+        self.enterContext(mock.patch.dict(registry.timer_sets))
+        del registry.timer_sets["other"]
+        self.assertEqual(reconcile(apply=True).missing, [])
+
+    def test_mysql_is_refused(self):
+        with mock.patch.object(connections["default"], "vendor", "mysql"):
+            self.assertRaisesMessage(CommandError, "needs PostgreSQL or SQLite", command)
 
     @override_settings(DATABASE_ROUTERS=[ReplicaRouter()])
     def test_only_the_function_reads_from_the_primary(self):

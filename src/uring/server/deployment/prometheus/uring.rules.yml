@@ -141,7 +141,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A program's database or the cluster went back in time, so jobs may be lost"
-          description: "uring doctor says which store, and since when. The alert lasts until reconcile(apply=True)."
+          description: "uring doctor says which store, and since when. The alert lasts until reconcile(apply=True, force=True) has repaired the sets."
   # Only the leader exports these metrics.  "max by" keeps an alert firing when the leader changes.
   - name: uring-work
     rules:
