@@ -8,8 +8,9 @@ chooses one workload:
   ``shared_limit.py`` check their concurrency keys and rate limits.  ``give_up_calls.py`` checks
   ``on_give_up``, and ``shutdowns.py`` checks ``shutdown_timeout``.
 - ``recovery.py`` reconciles timers with a table, usually after ``rewinds.py`` has taken the
-  database or the cluster back.  ``repair_model.py`` checks the result.  ``alarm_model.py`` checks
-  the alarms, in every run that has a database.
+  database or the cluster back.  Meanwhile, timers fall due, retry, snooze, catch up or are given
+  up, and some repairs are killed.  ``repair_writes.py`` checks each change, and ``repair_model.py``
+  the report and the result.  ``alarm_model.py`` checks the alarms in every run with a database.
 - ``schedules.py``, ``rate_limits.py`` and ``assignments.py`` have their own calls and checks.
 
 Jobs succeed, fail, snooze, give up, hang, kill their process or set their own timer.  The nodes

@@ -24,7 +24,9 @@ def _stores_named_in(texts):
 
 class AlarmModel:
     def __init__(self, workload):
-        self.may_end = False
+        self._may_end = False
+        self._was_raised = False
+        """Whether there was an alarm at the start of the current repair."""
         self._workload = workload
         self._world = workload.world
         self._store = None
@@ -61,7 +63,16 @@ class AlarmModel:
             require(store == self._store, f"an alarm wrongly says that the {store} went back")
             require(not self._is_over, "the alarm returns after the repair")
         elif ALARM in values:
-            require(self.may_end, "the alarm ends without a repair")
+            require(self._may_end, "the alarm ends without a repair")
+
+    def begin_repair(self):
+        self._may_end = True
+        self._was_raised = ALARM in self._world.values
+
+    def end_repair(self, report):
+        if report.skipped and self._was_raised:
+            is_kept = ALARM in self._world.values
+            self._workload.require(is_kept, "the alarm ends although timers are skipped")
 
     def _noticed(self):
         """Return the stores that each worker's health names."""

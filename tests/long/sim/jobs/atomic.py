@@ -74,7 +74,8 @@ class AtomicWorkload(Workload):
     async def check_database(self, process):
         """Make the final checks, when all timers are gone."""
         effects = Counter(run for (run,) in self.database.rows("SELECT run FROM effects"))
-        self.require(max(effects.values(), default=0) <= 1, f"effects are repeated: {effects}")
+        repeated = [effect for effect, count in effects.items() if count > 1]
+        self.require(not repeated, f"effects are repeated: {repeated}")
         if self.world.size == 1 and self.random.random() < IDLE_SHARE:
             await self._check_idleness(process)
         self.alarms.check_logs()

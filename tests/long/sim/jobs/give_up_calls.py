@@ -72,10 +72,16 @@ class GiveUpCalls:
             if value is None:
                 call = self._calls[name]
                 is_withdrawn = call.withdrawn_at is not None and not call.attempts
-                self._require(call.is_done or is_withdrawn, name, "the call is dropped")
+                is_needless = is_withdrawn or self._has_committed(call)
+                self._require(call.is_done or is_needless, name, "the call is dropped")
                 self._workload.count("calls made" if call.is_done else "calls withdrawn")
             else:
                 self._require(not json.loads(value).get("failed"), name, "the call stays forever")
+
+    def _has_committed(self, call):
+        """Return whether the call is about an atomic run that took effect after all."""
+        attempts = self._model.attempts[call.timer]
+        return self._workload.has_database and attempts.has_succeeded(call.run_id)
 
     def _add(self, timer, run_id, added):
         name = next((each for each in added if each.startswith(f"{timer}/")), None)
@@ -114,6 +120,7 @@ class GiveUpCalls:
         self._require(is_right and run.data in call.versions, name, f"{run} is not {call}")
         is_late = call.withdrawn_at is not None and call.withdrawn_at < call.claimed_at
         self._require(not is_late, name, "it is called although it was withdrawn")
+        self._require(not self._has_committed(call), name, "it is called for a committed run")
         attempt = Attempt(process, run, self._world.now)
         call.attempts.append(attempt)
         return attempt

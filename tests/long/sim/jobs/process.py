@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import cycle
 
 from twisted.internet.task import deferLater
@@ -12,6 +13,8 @@ from tests.long.sim.remote import DELAY
 from tests.long.sim.sockets import Program, Socket
 from uring.client.jobs.session import JobSession
 
+SLOW_WRITE_SECONDS = 0.3
+"""Less than the time after which the client gives up on a node."""
 EXPECTED_FAILURES = ("has failed", "failed after")
 """Parts of the messages with which the client logs the exceptions of jobs."""
 
@@ -46,15 +49,35 @@ class UnreliableSocket(Socket):
         self.program.schedule(self.arrives_at - now, lambda: self._for_client.popleft()())
 
 
+class SlowWritingSocket(UnreliableSocket):
+    """Delays the transactions that change the index of due times."""
+
+    def write(self, data):
+        request = _first_transaction(data)
+        if request and b"/due/" in _payload(request):
+            self.program.schedule(SLOW_WRITE_SECONDS, partial(super().write, data))
+        else:
+            super().write(data)
+
+
 def _first_transaction(data):
     """Return the first WebSocket frame in ``data`` if it has a transaction."""
     if data[0] != 0x81 or data[1] == 0xFF:
         return None
-    start = 4 if data[1] == 0xFE else 2
+    start = _mask_offset(data)
     size = int.from_bytes(data[2:4]) if start == 4 else data[1] & 0x7F
-    head = zip(data[start + 4 : start + 64], cycle(data[start : start + 4]))
-    is_transaction = b'"Txn"' in bytes(byte ^ mask for byte, mask in head)
+    is_transaction = b'"Txn"' in _payload(data[: start + 64])
     return data[: start + 4 + size] if is_transaction else None
+
+
+def _mask_offset(frame):
+    return 4 if frame[1] == 0xFE else 2
+
+
+def _payload(frame):
+    start = _mask_offset(frame)
+    pairs = zip(frame[start + 4 :], cycle(frame[start : start + 4]))
+    return bytes(byte ^ mask for byte, mask in pairs)
 
 
 class JobProcess(Program):
@@ -145,3 +168,9 @@ class JobProcess(Program):
         """Kill this process from within, as a job does that runs out of memory."""
         self.kill(has_witness=self.random.random() < 0.7)
         await self.sleep(0)
+
+
+class SlowWriter(JobProcess):
+    """Whole jobs can run between its reading of a timer and its write."""
+
+    socket_class = SlowWritingSocket

@@ -1,28 +1,27 @@
 """An application whose table says which timers should exist, and an operator who reconciles them.
 
-Before that, most seeds take one of the two stores back.  Each plan has a number of its own, its
-*version*, which is the data of its timer.
+Before that, most seeds take one of the two stores back, and edit plans without their timers.  A job
+takes effect even if its plan is gone, so only uring keeps it from doing its work twice.
 """
 
 from __future__ import annotations
 
 import sqlite3
 from contextlib import suppress
-from datetime import UTC, datetime
 from functools import partial
 from itertools import count
-from typing import NamedTuple
 
 from tests.long.sim.jobs.application import SimApplication
 from tests.long.sim.jobs.atomic import AtomicWorkload
 from tests.long.sim.jobs.attempts import JobFailed
 from tests.long.sim.jobs.database import in_thread, wait
-from tests.long.sim.jobs.process import JobProcess
+from tests.long.sim.jobs.plans import DELAYS, Plan
+from tests.long.sim.jobs.process import JobProcess, SlowWriter
 from tests.long.sim.jobs.repair_model import RepairModel
 from tests.long.sim.jobs.rewinds import Rewind
 from tests.long.sim.jobs.timer_model import PREFIX
 from tests.long.sim.jobs.workload import TTL
-from uring.client import GiveUp
+from uring.client import GiveUp, Snooze
 from uring.errors import UringError
 from uring.integrations.application.reconciliation.report import reconcile
 from uring.integrations.sql.outbox import Outbox, sets_by_digest
@@ -33,24 +32,15 @@ NAMES = [f"t{number}" for number in range(24)]
 NAMES_AFTER_REWIND = NAMES[:2]
 NAMES_IN_REPAIR = NAMES[:12]
 """Few timers change after a rewind, because each change also repairs its timer."""
-DELAYS = {"soon": 2.0, "distant": 7200.0, "recurring": 0.0, "chain": 0.0}
-"""The longest delay of each kind of plan.  The job of a chain sets its own next timer."""
+NAMES_FALLING_DUE = [f"d{number}" for number in range(4)]
+ALL_NAMES = NAMES + NAMES_FALLING_DUE
+TROUBLES = {"retrying": JobFailed, "snoozed": partial(Snooze, 4), "given up": GiveUp}
+EDIT_SHARE = 0.85
+"""The share of runs in which plans are edited without their timers."""
+CHANGES_IN_REPAIR = 15
 CANCEL_SHARE = 0.25
 IS_BEING_REPAIRED = "SELECT 1 FROM uring_outbox WHERE name = :name AND prefix = '/'"
 ERRORS = (sqlite3.OperationalError, UringError)
-
-
-class Plan(NamedTuple):
-    name: str
-    version: int
-    kind: str
-    due: float
-
-    @property
-    def arguments(self):
-        at = {"at": datetime.fromtimestamp(self.due, UTC)}
-        when = {"recurring": {"every": 2}, "chain": {"after": 1.5}}.get(self.kind, at)
-        return {"data": self.version, **when}
 
 
 class RecoveryWorkload(AtomicWorkload):
@@ -61,7 +51,9 @@ class RecoveryWorkload(AtomicWorkload):
     def __init__(self, world):
         super().__init__(world)
         self.rewind = Rewind(world, self.database)
-        self.model = RepairModel(self, NAMES)
+        self.model = RepairModel(self, ALL_NAMES)
+        self.originals = {}
+        """For each version, its plan before any edit."""
         self._is_repaired_early = self.random.random() < 0.5
         """Whether the repair begins while the faults last."""
         self._workers_wait = False
@@ -77,6 +69,11 @@ class RecoveryWorkload(AtomicWorkload):
     def plans(self):
         return {row[0]: Plan(*row) for row in self.database.rows("SELECT * FROM plans")}
 
+    def waiting_names(self):
+        """Return the timers that have a change in the outbox."""
+        rows = self.database.rows("SELECT name FROM uring_outbox WHERE prefix = ''")
+        return {name for (name,) in rows}
+
     def changed(self, revision, values):
         super().changed(revision, values)
         self.model.changed(values)
@@ -84,7 +81,7 @@ class RecoveryWorkload(AtomicWorkload):
     # -- workers ---------------------------------------------------------------------------------
 
     async def run_worker(self, process, job):
-        options = {"concurrency": 2, "retries": 100, "backoff": (0.1, 1.0)}
+        options = {"concurrency": 2, "retries": 100, "backoff": (0.5, 4.0)}
         await self.timers(process).run(job, **options)
 
     async def serve(self, process):
@@ -98,23 +95,33 @@ class RecoveryWorkload(AtomicWorkload):
     def _work(self, process, run, connection):
         end_preparation(run)
         process.note(f"starts {run.timer} {run.id}, version {run.data}")
-        connection.execute("INSERT INTO effects VALUES (:run)", run=run.id)
-        select = "SELECT * FROM plans WHERE name = :name AND version = :version"
-        for row in connection.execute(select, name=run.timer, version=run.data):
+        original = self.originals[run.data]
+        if original.kind in TROUBLES and not self.model.finished_repairs:
+            raise TROUBLES[original.kind]()
+        self._take_effect(connection, run, original)
+        for row in connection.execute("SELECT * FROM plans WHERE name = :name", name=run.timer):
             plan = Plan(*row)
-            if plan.kind == "chain":
-                self.count("jobs that set their own timer")
-                self._add(
-                    process,
-                    connection,
-                    rows_to_set(self.timers(process), plan.name, plan.arguments),
-                )
-            elif plan.kind != "recurring":
-                connection.execute("DELETE FROM plans WHERE name = :name", name=plan.name)
-            connection.when_committed.append(partial(self.model.has_run.add, plan.name))
+            if self.originals[plan.version] == original:
+                self._advance(process, connection, plan)
         wait(process.sleep(process.random.choice((0.0, 0.0, 0.02, 0.1))))
         if self.world.faults.active and process.random.random() < 0.15:
             raise process.random.choice((JobFailed, JobFailed, GiveUp))()
+
+    def _take_effect(self, connection, run, original):
+        insert = "INSERT INTO effects VALUES (:effect)"
+        connection.execute(insert, effect=run.id)
+        if original.runs_once:  # a recreated timer would do the same work under another run ID
+            connection.execute(insert, effect=f"{run.timer} version {original.version}")
+        connection.when_committed.append(partial(self.model.committed_runs.add, run.id))
+
+    def _advance(self, process, connection, plan):
+        if plan.kind == "chain":
+            self.count("jobs that set their own timer")
+            rows = rows_to_set(self.timers(process), plan.name, plan.arguments)
+            self._add(process, connection, rows)
+        elif plan.runs_once:
+            connection.execute("DELETE FROM plans WHERE name = :name", name=plan.name)
+        connection.when_committed.append(partial(self.model.has_run.add, plan.name))
 
     # -- callers ---------------------------------------------------------------------------------
 
@@ -138,14 +145,14 @@ class RecoveryWorkload(AtomicWorkload):
                 if kind is None:
                     rows = rows_to_cancel(timers, name)
                 else:
-                    delay = DELAYS[kind] * process.random.uniform(0.5, 1)
+                    delay = DELAYS[kind] * process.random.uniform(0.2, 1)
                     plan = Plan(name, version, kind, round(process.wall_time() + delay, 1))
+                    self.originals[version] = plan
                     insert = "INSERT INTO plans VALUES (:name, :version, :kind, :due)"
                     connection.execute(insert, **plan._asdict())
                     rows = rows_to_set(timers, name, plan.arguments)
                 if connection.execute(IS_BEING_REPAIRED, name=name):
                     self.count("changes that race with a repair")
-                    connection.when_committed.append(partial(self.model.must_win, name, version))
                 self._add(process, connection, rows)
                 connection.when_committed.append(partial(self.model.committed, name, version, kind))
         self.count("commits")
@@ -155,11 +162,38 @@ class RecoveryWorkload(AtomicWorkload):
         outbox.add(connection, rows)
         connection.on_commit(partial(outbox.after_commit, sets_by_digest(rows)))
 
+    async def _make_differences(self, process):
+        kinds = dict.fromkeys(NAMES_FALLING_DUE, "soon")
+        names = NAMES_FALLING_DUE + self.random.sample(NAMES, 8)
+        with suppress(*ERRORS):
+            await in_thread(self.world, partial(self._transact, process, kinds))
+            await process.sleep(0.3)
+            await in_thread(self.world, partial(self._edit_plans, process, names))
+
+    def _edit_plans(self, process, names):
+        """Change plans but not their timers, as a data migration does."""
+        relayed = "SELECT * FROM plans WHERE name NOT IN (SELECT name FROM uring_outbox)"
+        edits = (
+            *["UPDATE plans SET version = :version"] * 3,
+            "UPDATE plans SET due = due - 10",
+            "UPDATE plans SET due = due + 2",
+            "DELETE FROM plans",
+        )
+        with self.backend(process).connect() as connection, connection.atomic():
+            for plan in map(Plan._make, connection.execute(relayed)):
+                if plan.name in names:
+                    version = next(self._versions)
+                    self.originals[version] = plan
+                    self.model.edited.add(plan.name)
+                    edit = f"{self.random.choice(edits)} WHERE name = :name"
+                    process.note(f"edits {plan.name}, version {version}: {edit}")
+                    connection.execute(edit, name=plan.name, version=version)
+
     # -- the operator ----------------------------------------------------------------------------
 
     def intervene(self):
         self.rewind.run(self._rewound)
-        self.model.read_cluster()
+        self.model.writes.read_cluster()
         self.alarms.measure_loss()
         if self._is_repaired_early:
             self._begin_repair()
@@ -173,31 +207,40 @@ class RecoveryWorkload(AtomicWorkload):
             for process in self.world.processes():
                 process.kill()
 
-    def _new_process(self, name):
-        process = JobProcess(self.world, f"{name} {len(self.world.remotes)}")
+    def _new_process(self, name, process_class=JobProcess):
+        process = process_class(self.world, f"{name} {len(self.world.remotes)}")
         self.world.remotes.append(process)
         return process
 
     def _begin_repair(self):
         self._repairing = self._new_process("shell")
-        self._repairing.spawn(self._repair(self._repairing))
-        self._repairing.spawn(self._keep_changing(self._repairing))
+        self._repairing.spawn(self._repair_under_load(self._repairing))
+
+    async def _repair_under_load(self, shell):
+        if self.random.random() < EDIT_SHARE:
+            await self._make_differences(shell)
+        shell.spawn(self._keep_changing(shell))
+        await self._repair(shell)
+        self._workers_wait = False
 
     async def _keep_changing(self, process):
-        while not self.model.is_repaired:
+        for _ in range(CHANGES_IN_REPAIR):
+            if self.model.finished_repairs:
+                return
             await self.act(process, NAMES_IN_REPAIR)
-            await process.sleep(process.random.expovariate(5))
+            await process.sleep(process.random.expovariate(3))
 
     async def _repair(self, shell):
-        while not self.model.is_repaired:
-            process = self._new_process("repair")
+        """Start repairs, and kill some of them, until one has finished."""
+        before = self.model.finished_repairs
+        while self.model.finished_repairs == before:
+            process = self._new_process("repair", JobProcess if before else SlowWriter)
             if self.random.random() < 0.3:
                 process.steps_left = self.random.randrange(150)
                 process.fate = process.kill
             process.spawn(self._reconcile(process))
             while not process.has_ended:
                 await shell.sleep(0.25)
-        self._workers_wait = False
 
     async def _reconcile(self, process):
         backend = self.backend(process)
@@ -205,21 +248,24 @@ class RecoveryWorkload(AtomicWorkload):
         application = SimApplication(process.client, backend, self.timers(process), expected)
         self.count("repairs")
         self.model.begin_repair()
-        self.alarms.may_end = True
+        self.alarms.begin_repair()
+        options = {"apply": True, "remove": self.model.removes, "force": self.model.forces}
+        process.note(f"reconciles with {options}")
         try:
-            call = partial(reconcile, application, True, True, process.note)
+            call = partial(reconcile, application, write=process.note, **options)
             report = await in_thread(self.world, call)
         except ERRORS as error:
             process.note(f"fails: {error}")
         else:
             process.note(str(report))
             self.model.end_repair(report)
+            self.alarms.end_repair(report)
         process.kill()
 
     def _expected(self, process):
         with self.backend(process).connect() as connection:
             plans = [Plan(*row) for row in connection.execute("SELECT * FROM plans")]
-        wait(process.sleep(process.random.choice((0.0, 0.3, 1.0))))
+        wait(process.sleep(process.random.choice((0.0, 0.1, 0.3, 1.0))))
         for plan in plans:
             yield plan.name, plan.arguments
 
@@ -229,18 +275,29 @@ class RecoveryWorkload(AtomicWorkload):
         if self._repairing is None:
             await self.alarms.check_alarm(process)
             self._begin_repair()
-        await self.until(process, "the repair does not end", lambda: not self.model.is_repaired)
+        model = self.model
+        await self.until(process, "the repair does not end", lambda: not model.finished_repairs)
+        await self._check_agreement(process)
+        while model.left:
+            self.world.waits_for = f"force and remove leave {sorted(model.left)}"
+            model.forces = True
+            model.removes = True
+            await self._repair(process)
         await self.alarms.check_end(process)
         await self.until(process, "rows are left", self._waiting_rows)
-        await self.until(process, "timers differ from their plans", self.model.differences)
+        await self._check_agreement(process)
         await self.until(process, "timers do not run", self.model.idle_timers)
         count = self.alarms.counts().cluster
-        await in_thread(self.world, partial(self._transact, process, dict.fromkeys(NAMES)))
+        await in_thread(self.world, partial(self._transact, process, dict.fromkeys(ALL_NAMES)))
         await self.until(process, "rows are left", self._waiting_rows)
         await self.until(
             process, "activity leaves no trace", lambda: self.alarms.counts().cluster < count + 2
         )
         await self.check_database(process)
+
+    async def _check_agreement(self, process):
+        await self.until(process, "changes are not relayed", lambda: sorted(self.waiting_names()))
+        await self.until(process, "timers differ from their plans", self.model.differences)
 
     def _waiting_rows(self):
         return self.database.rows("SELECT name FROM uring_outbox")

@@ -1,126 +1,134 @@
-"""The guarantees of ``reconcile``, for the application in ``recovery.py``."""
+"""What ``reconcile`` must report and achieve, for the application in ``recovery.py``."""
 
 from __future__ import annotations
 
-import json
-
+from tests.long.sim.jobs.repair_writes import RepairWrites, read_timer
 from tests.long.sim.jobs.timer_model import PREFIX
+
+LISTS = ("missing", "changed", "extra", "given_up", "skipped")
 
 
 class RepairModel:
     def __init__(self, workload, names):
+        self.writes = RepairWrites(workload, names)
+        self.forces = workload.random.random() < 0.4
+        self.removes = workload.random.random() < 0.8
         self.is_rewound = False
-        self.is_repaired = False
+        self.finished_repairs = 0
+        self.left = set()
+        """The timers that need another repair, with ``force`` and ``remove``."""
+        self.edited = set()
+        """The timers whose plans were changed without them."""
+        self.committed_runs = set()
         self.has_run = set()
-        """The timers whose job has done its work since the repair."""
+        """The timers whose job has done its work since the last repair."""
         self._workload = workload
         self._world = workload.world
         self._names = names
-        self._is_repairing = False
-        self._surviving = set()
-        """The versions that were committed since the rewind, or else since the start."""
-        self._newest = {}
-        """For each timer, the version below which the cluster must not be set any more."""
-        self._seen = {}
-        self._ids = {}
+        self._lost_runs = set()
+        self._before = {}
+        """The timers at the start of the current repair."""
         self._changed_meanwhile = set()
-        self._left_alone = set()
+        self._claimed_meanwhile = set()
 
-    def _stored(self, name, kind="timer"):
-        return json.loads(self._world.values.get(f"{PREFIX}{kind}/{name}", "null"))
+    def _require(self, holds, name, what):
+        self._workload.require(holds, f"{name}: {what}")
+
+    def may_differ(self, name):
+        return self.is_rewound or name in self.edited
 
     def committed(self, name, version, kind):
         self._world.note(None, f"commits {name} version {version}: {kind}")
-        self._surviving.add(version)
+        self.writes.committed(name, version)
         self._changed_meanwhile.add(name)
-        if kind in ("soon", "distant"):
-            self._ids[version] = None
-
-    def must_win(self, name, version):
-        """Note a set or cancellation that no earlier change is waiting in front of."""
-        self._newest[name] = version
 
     def rewound(self):
         self.is_rewound = True
-        self._surviving.clear()
-        self._newest.clear()
-
-    def read_cluster(self):
-        """Note the timers of a restored cluster, which no change has brought there."""
-        records = {name: self._stored(name) for name in self._names}
-        self._seen = {name: (it["id"], it["data"]) for name, it in records.items() if it}
+        self.writes.rewound()
+        kept = {run for (run,) in self._workload.database.rows("SELECT run FROM effects")}
+        self._lost_runs = self.committed_runs - kept
+        self.committed_runs &= kept
 
     def changed(self, values):
-        for name in self._names:
-            is_changed = f"{PREFIX}timer/{name}" in values or f"{PREFIX}run/{name}" in values
-            if is_changed and (record := self._stored(name)):
-                self._check_version(name, record)
-                if self._is_repairing:
-                    self._note_if_active(name, is_old_run=False)
-
-    def _check_version(self, name, record):
-        version = record["data"]
-        if self._seen.get(name) == (record["id"], version):
-            return
-        self._seen[name] = (record["id"], version)
-        newest = self._newest.get(name, 0)
-        self._workload.require(version >= newest, f"{name}: version {version} undoes {newest}")
-        if version in self._surviving:
-            self._newest[name] = version
-        if version in self._ids and not self.is_rewound:
-            is_same = self._ids[version] in (None, record["id"])
-            self._workload.require(is_same, f"{name}: version {version} is set twice")
-            self._ids[version] = record["id"]
-
-    def _note_if_active(self, name, is_old_run):
-        """A repair leaves a timer alone that is running, retrying or given up, even a wrong one.
-
-        A run from before the repair can be wrong in a second way: its commit may have been lost.
-        """
-        record = self._stored(name)
-        if not record or not (self._stored(name, "run") or record.get("attempts")):
-            return
-        plan = self._workload.plans().get(name)
-        run_id = f"{record['id']}-{record['due']}"
-        is_recorded = (run_id,) in self._workload.database.rows("SELECT run FROM effects")
-        is_wrong = plan is None or plan.version != record["data"]
-        if (is_wrong or is_old_run) and not (plan and is_recorded):
-            self._left_alone.add(name)
+        for key in values:
+            kind, _, name = key.removeprefix(PREFIX).partition("/")
+            if kind in ("timer", "run"):
+                self.writes.changed(name)
+            if kind == "run":
+                self._claimed_meanwhile.add(name)
 
     def begin_repair(self):
-        self._is_repairing = True
-        self._changed_meanwhile.clear()
-        self._left_alone.clear()
-        for name in self._names:
-            self._note_if_active(name, is_old_run=True)
+        timers = {name: read_timer(self._world, name) for name in self._names}
+        self._before = {name: timer for name, timer in timers.items() if timer}
+        self._changed_meanwhile = self._workload.waiting_names()
+        self._claimed_meanwhile = {name for name, timer in self._before.items() if timer.claim}
 
     def end_repair(self, report):
-        self._is_repairing = False
-        self.is_repaired = True
+        self.finished_repairs += 1
         self.has_run.clear()
-        for kind in ("missing", "changed", "extra"):
-            self._world.operations[f"{kind} timers"] += len(getattr(report, kind))
-        is_needed = self.is_rewound or not report.has_differences
-        self._workload.require(is_needed, f"without a rewind, a repair has found {report}")
+        listed = {kind: {name for _, name in getattr(report, kind)} for kind in LISTS}
+        for kind, names in listed.items():
+            self._world.operations[f"{kind} timers"] += len(names)
+        self._check_findings(listed)
+        self._check_given_up(listed)
+        self.left = listed["skipped"] | self._ending_without_effect()
+        if not self.removes:
+            self.left |= listed["extra"]
+        if not self.forces:
+            self.left |= listed["given_up"]
+        hidden = sorted(set(self.differences()) - self._workload.waiting_names())
+        self._require(not hidden, hidden, f"neither repaired nor named in {report}")
 
-    def _promised_names(self):
-        exempt = self._left_alone - self._changed_meanwhile if self.is_rewound else ()
-        return [name for name in self._names if name not in exempt]
+    def _check_findings(self, listed):
+        active = self._claimed_meanwhile | self._changed_meanwhile
+        found = listed["missing"] | listed["changed"] | listed["extra"]
+        if self.forces:
+            idle = sorted(listed["skipped"] - active)
+            self._require(not idle, idle, "skipped in spite of force")
+            # A job that has committed may be waiting for a retry, which no plan expects.
+            done = {name for name, it in self._before.items() if it.run_id in self.committed_runs}
+            found -= listed["extra"] & (done | self._claimed_meanwhile)
+        wrong = sorted(name for name in found if not self.may_differ(name))
+        self._require(not wrong, wrong, "reported as different, although nothing was lost")
+
+    def _check_given_up(self, listed):
+        for name in sorted(self._workload.plans().keys() - self._changed_meanwhile):
+            timer = read_timer(self._world, name)
+            if timer and timer.is_given_up and name not in self._claimed_meanwhile:
+                self._require(not self.forces, name, "it stays given up in spite of force")
+                is_named = name in listed["given_up"] | listed["skipped"]
+                self._require(is_named, name, "it is given up, but not named")
+
+    def _ending_without_effect(self):
+        """No repair can know that a running job has committed, if the database has lost that."""
+        timers = self._before.items()
+        return {name for name, it in timers if it.claim and it.run_id in self._lost_runs}
 
     def differences(self):
-        versions = {name: plan.version for name, plan in self._workload.plans().items()}
-        return [
-            name
-            for name in self._promised_names()
-            if versions.get(name) != (self._stored(name) or {}).get("data")
-        ]
-
-    def idle_timers(self):
-        """Return the timers that are due soon or again and again, but have not run."""
+        """Return the timers that disagree with their plans, although no report has left them."""
         plans = self._workload.plans()
         return [
             name
-            for name in self._promised_names()
-            if name in plans and plans[name].kind != "distant" and name not in self.has_run
-            if not (self._stored(name) or {}).get("failed")
+            for name in self._names
+            if name not in self.left
+            if not self._agrees(plans.get(name), read_timer(self._world, name))
+        ]
+
+    def _agrees(self, plan, timer):
+        if timer is None:
+            return plan is None
+        if plan is None:
+            is_done = not timer.is_recurring and timer.run_id in self.committed_runs
+            return is_done or timer.is_given_up
+        due = timer.record["due"] / 1000
+        is_timed = plan.runs_once and max(due, plan.due) > self._world.wall_time()
+        return timer.version == plan.version and not (is_timed and abs(due - plan.due) >= 1)
+
+    def idle_timers(self):
+        """Return the timers that are due soon or again and again, but have not run."""
+        return [
+            name
+            for name, plan in self._workload.plans().items()
+            if plan.kind != "distant" and name not in self.has_run
+            if not ((timer := read_timer(self._world, name)) and timer.is_given_up)
         ]
