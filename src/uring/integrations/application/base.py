@@ -207,7 +207,7 @@ class Application(ABC, Generic[B]):
                 backend.wait(outbox.start_relay(is_used=backend in used))
                 started.append(outbox)
         for backend, detector in self._detectors(self.databases()):
-            backend.wait(detector.start(partial(self._sets_in, backend), is_used=backend in used))
+            backend.wait(detector.start(partial(self.sets_in, backend), is_used=backend in used))
         return started
 
     def open_detectors(self) -> list[Detector]:
@@ -221,7 +221,7 @@ class Application(ABC, Generic[B]):
             problems += database_problems(backend, self.outboxes(backend), query)
         if not any(each.kind == "database" for each in problems):
             for backend, detector in self._detectors(self.used_databases()):
-                backend.wait(detector.refresh(partial(self._sets_in, backend)))
+                backend.wait(detector.refresh(partial(self.sets_in, backend)))
         found = self.client.health()
         return Health([*found.problems, *problems], found.notices)
 
@@ -240,7 +240,7 @@ class Application(ABC, Generic[B]):
     def _detectors(self, backends: Iterable[B]) -> list[tuple[B, Detector]]:
         return [(each, each.wait(Detector.of(each))) for each in backends if is_enabled(each)]
 
-    def _sets_in(self, backend: B) -> set[str]:
+    def sets_in(self, backend: B) -> set[str]:
         """Return the outbox names of the declared sets that can use a database."""
 
         def among(sets: Mapping[str | None, set[str]]) -> list[str]:

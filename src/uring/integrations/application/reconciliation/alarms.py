@@ -10,7 +10,6 @@ from uring.core.recipes.celery_names import DELAYED_TASKS
 from uring.integrations.application.base import Application
 from uring.integrations.sql.divergence.detector import Detector, is_enabled
 from uring.integrations.sql.divergence.rows import CounterRows, Unusable
-from uring.integrations.sql.item_backend import outbox_name
 
 
 def unchecked_sets(application: Application[Any]) -> list[str]:
@@ -27,15 +26,9 @@ def unchecked_sets(application: Application[Any]) -> list[str]:
 
 def clear_alarms(application: Application[Any], kept: Collection[str]) -> None:
     """End the alarms of the declared sets, except for those with the outbox names ``kept``."""
-    registry = application.registry
     used = application.used_databases()
     for backend in filter(is_enabled, application.databases()):
-        names = set()
-        for using in {*registry.timer_sets, *registry.item_sets}:
-            if backend in application.databases(using):
-                timers = map(application.prefixed, registry.timer_sets.get(using, ()))
-                items = map(application.prefixed, registry.item_sets.get(using, ()))
-                names |= {*timers, *map(outbox_name, items)}
+        names = application.sets_in(backend)
         # A database that the program is not known to use may be a replica, or may be down.
         with nullcontext() if backend in used else suppress(Exception):
             detector = backend.wait(Detector.of(backend))
