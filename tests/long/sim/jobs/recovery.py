@@ -181,7 +181,7 @@ class RecoveryWorkload(AtomicWorkload):
         )
         with self.backend(process).connect() as connection, connection.atomic():
             for plan in map(Plan._make, connection.execute(relayed)):
-                if plan.name in names:
+                if plan.name in names or plan.kind == "recurring":
                     version = next(self._versions)
                     self.originals[version] = plan
                     self.model.edited.add(plan.name)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from itertools import groupby
 from operator import attrgetter
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ from tests.long.sim.migrations import Operator, UncheckedProperties, UncheckedRe
 from tests.long.sim.sockets import KIND as LATE_COPY
 from tests.long.sim.versions import NEWER
 from uring.core.keyspace.changes import Change
+from uring.errors import Unavailable
 from uring.server import new_cluster
 
 KIND = "rewind"
@@ -54,7 +56,7 @@ class Rewind(Operator):
         if self.store == "database":
             snapshot = self._database.snapshot()
         elif self.way == "restored cluster":
-            self._back_up()
+            self._until(self._try_backup, "no backup has succeeded")
         world.run_until(second)
         if self.way is None:
             return
@@ -65,6 +67,11 @@ class Rewind(Operator):
             on_rewind()
         else:
             self._replace_cluster(on_rewind)
+
+    def _try_backup(self):
+        with suppress(Unavailable):  # the leader can fall behind between two pieces
+            self._back_up()
+        return self.backups
 
     def _replace_cluster(self, on_rewind):
         world = self.world
