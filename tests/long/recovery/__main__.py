@@ -7,7 +7,7 @@ In the scenarios that end in "-restarted", no process of the application sees th
 
 from functools import partial
 
-from tests.long.recovery import drills, harmless
+from tests.long.recovery import drills, harmless, large_sets
 from tests.long.recovery.site import running_site
 from tests.long.runner import Parser, Report
 
@@ -20,6 +20,8 @@ SCENARIOS = {
     },
     "etcd": partial(drills.drill, drills.LOSSES["emptied"]),
     "race": drills.race,
+    "falling-due": large_sets.falling_due,
+    "comparison": large_sets.comparison,
     "restarts": harmless.restarts,
     "outages": harmless.outages,
     "failover": harmless.failover,

@@ -1,13 +1,11 @@
 """The scenarios in which nothing is lost, so that there must be no alarm and no difference."""
 
-import os
 import time
 
-from contrib import ROOT
+from tests.long.recovery.site import summary
 from tests.long.runner import none_of
 from tests.support.etcd import wait_until_healthy
 from tests.support.nodes import running_nodes
-from tests.support.older_release import extract_source
 from tests.support.postgres import running_standby
 from tests.support.programs import killed, paused
 from tests.support.waiting import wait_until
@@ -71,8 +69,7 @@ def failover(site):
 
 def upgrade(site):
     """Processes of the release run first, then beside new ones, then alone, and finally stop."""
-    source = extract_source(RELEASE, site.directory)
-    site.start_application("old-", PYTHONPATH=f"{source}{os.pathsep}{ROOT}")
+    site.start_application("old-", PYTHONPATH=site.path_of(RELEASE))
     site.start_application()
     site.wait_for_load(200)
     with killed(site.workers[1], site.webs[1]):
@@ -113,7 +110,7 @@ def staging(site, **variables):
     variables["PGDATABASE"] = "staging"
     copies = [site.start_role(f"staging-{role}", role, **variables) for role in ("worker", "web")]
     wait_until(lambda: "notices:" in copies[0].output, "the staging worker's start")
-    found = site.repair(**variables)
+    found = summary(site.repair(**variables))
     yield f"a repair in staging finds {found}", found["missing"] > 0
     yield from check_no_alarm(site)
     yield none_of("changes in production", before ^ site.stored())

@@ -8,15 +8,17 @@ import json
 import logging
 import os
 import random
+import re
 import sys
 import threading
 import time
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from importlib import import_module
+from pathlib import Path
 
 from tests.long.outbox import TTL_SECONDS
-from tests.long.recovery import CHAIN, RACING_TRANSACTIONS, TIMERS
+from tests.long.recovery import BILLS, CHAIN, LISTS, RACING_TRANSACTIONS, REPORTS, TIMERS, billing
 from tests.support.waiting import wait_until
 
 TIMER_NAMES = 1000
@@ -88,6 +90,7 @@ def migrate():
     framework.migrate()
     with framework.begin() as transaction:
         transaction.execute(TABLES)
+        transaction.execute(billing.TABLES)
         transaction.change(CHAIN, "set", CHAIN, after=0, data=0)
         for number in range(0, TIMER_NAMES, 5):
             set_timer(transaction, str(number))
@@ -123,22 +126,67 @@ def print_notices():
         time.sleep(1)
 
 
+def commit(change):
+    with framework.begin() as transaction:
+        change(transaction)
+
+
+def work_on(set_name):
+    """Run the jobs of one of the billing sets, and all that were declared before."""
+    timer_set = framework.timers(set_name, ttl=TTL_SECONDS)
+    framework.handle(timer_set, billing.charge, retries=1000, backoff=(2, 5), concurrency=4)
+    framework.work()
+
+
 def worker():
     options = {"retries": 100, "backoff": (0.1, 1)}
     framework.handle(framework.timers(TIMERS, ttl=TTL_SECONDS), finish_timer, **options)
     framework.handle(framework.timers(CHAIN, ttl=TTL_SECONDS), continue_chain, **options)
     framework.items().handler(lambda item: item.wait_lost())
     threading.Thread(target=print_notices, daemon=True).start()
-    framework.work()
+    work_on(BILLS)
 
 
-def repair(timers=expected_timers):
-    """Print how many differences of each kind were found."""
+def reconcile(**options):
+    """Print the names in each list of the report, and what the call has cost."""
+    began = time.monotonic()
+    cpu_before = time.process_time()
+    report = framework.reconcile(**options)
+    [peak_kib] = re.findall(r"VmHWM:\s*(\d+)", Path("/proc/self/status").read_text())
+    costs = {
+        "seconds": time.monotonic() - began,
+        "cpu_seconds": time.process_time() - cpu_before,
+        "peak_mb": int(peak_kib) * 1024 / 1e6,
+    }
+    names = {kind: [name for _, name in getattr(report, kind)] for kind in LISTS}
+    print(json.dumps(names | costs))
+
+
+def expect_billing(set_name):
+    framework.expect(framework.timers(set_name), partial(billing.expected, set_name))
+
+
+def compare():
+    expect_billing(BILLS)
+    reconcile()
+
+
+def keep_repairing():
+    expect_billing(BILLS)
+    while True:
+        is_forced = random.random() < 0.5
+        reconcile(apply=True, remove=is_forced, force=is_forced)
+        with framework.begin() as transaction:
+            transaction.execute(billing.SHIFT_DUE_TIMES)
+
+
+def repair(timers=expected_timers, *, remove=True, force=False):
+    expect_billing(BILLS)
+    expect_billing(REPORTS)
     framework.expect(framework.timers(TIMERS), timers)
     framework.expect(framework.timers(CHAIN), expected_chain)
     framework.expect(framework.items(), expected_items)
-    report = framework.reconcile(apply=True, remove=True)
-    print(json.dumps({it: len(getattr(report, it)) for it in ("missing", "changed", "extra")}))
+    reconcile(apply=True, remove=remove, force=force)
 
 
 def slow_repair():
@@ -160,6 +208,15 @@ def slow_repair():
 
 if __name__ == "__main__":
     logging.basicConfig(format="%(levelname)s %(asctime)s %(name)s: %(message)s")
-    roles = {role.__name__: role for role in (migrate, web, worker, repair, slow_repair)}
-    roles["busy_web"] = partial(web, pause=0)
+    functions = (migrate, web, worker, compare, repair, slow_repair, keep_repairing)
+    roles = {
+        **{function.__name__: function for function in functions},
+        "busy_web": partial(web, pause=0),
+        "create_bills": partial(commit, billing.create_bills),
+        "change_bills": partial(commit, billing.change_bills),
+        "bill_worker": partial(work_on, BILLS),
+        "report_worker": partial(work_on, REPORTS),
+        "gentle_repair": partial(repair, remove=False),
+        "forced_repair": partial(repair, force=True),
+    }
     roles[sys.argv[2]]()

@@ -7,12 +7,14 @@ import shutil
 import subprocess
 from contextlib import contextmanager, suppress
 
+from contrib import ROOT
 from tests.long.deployment import Deployment
 from tests.long.outbox import ITEMS
-from tests.long.recovery import TIMERS
+from tests.long.recovery import LISTS, TIMERS
 from tests.long.runner import none_of
 from tests.support.etcd import running_etcd, wait_until_healthy
 from tests.support.nodes import running_nodes
+from tests.support.older_release import extract_source
 from tests.support.programs import killed, python
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS, TimedOut, wait_until
@@ -50,6 +52,10 @@ class Site(Deployment):
     def start_role(self, name, role, **variables):
         return self.start(name, self._command(role), env=os.environ | variables)
 
+    def path_of(self, release):
+        """Return the PYTHONPATH with which the program runs on a release."""
+        return f"{extract_source(release, self.directory)}{os.pathsep}{ROOT}"
+
     def start_application(self, name="", **variables):
         """Start a worker and a web process, and wait until they are at work."""
         worker = self.start_role(f"{name}worker", "worker", **variables)
@@ -85,7 +91,7 @@ class Site(Deployment):
         self.proxy.target = standby.port
 
     def repair(self, role="repair", **variables):
-        """Return the number of differences of each kind."""
+        """Return the names in each list of the report, and what the call has cost."""
         return json.loads(self.run(role, **variables))
 
     def lines(self, start):
@@ -138,6 +144,10 @@ class Site(Deployment):
         [step] = self.postgres.rows("SELECT step FROM chain")
         is_running = soon(lambda: self.postgres.count(f"chain WHERE step > {step} + 2"))
         yield "the job that sets its own next timer runs", is_running
+
+
+def summary(report):
+    return {kind: len(report[kind]) for kind in LISTS}
 
 
 def stores_in(output):
