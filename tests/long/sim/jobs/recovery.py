@@ -28,12 +28,14 @@ from uring.integrations.sql.outbox import Outbox, sets_by_digest
 from uring.integrations.sql.preparation import end_preparation
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set
 
-NAMES = [f"t{number}" for number in range(24)]
+NAMES = [f"t{number}" for number in range(16)]
 NAMES_AFTER_REWIND = NAMES[:2]
-NAMES_IN_REPAIR = NAMES[:12]
+NAMES_IN_REPAIR = NAMES[:8]
 """Few timers change after a rewind, because each change also repairs its timer."""
 NAMES_FALLING_DUE = [f"d{number}" for number in range(4)]
-ALL_NAMES = NAMES + NAMES_FALLING_DUE
+STANDING_PLANS = {"report": "recurring", "poll": "chain"}
+"""These are set only once, so that no later change makes up for a faulty repair."""
+ALL_NAMES = [*NAMES, *NAMES_FALLING_DUE, *STANDING_PLANS]
 TROUBLES = {"retrying": JobFailed, "snoozed": partial(Snooze, 4), "given up": GiveUp}
 EDIT_SHARE = 0.85
 """The share of runs in which plans are edited without their timers."""
@@ -132,6 +134,8 @@ class RecoveryWorkload(AtomicWorkload):
             name: None if random.random() < CANCEL_SHARE else random.choice(list(DELAYS))
             for name in random.choices(names, k=random.choice((1, 2, 4, 6)))
         }
+        if not self.originals:
+            kinds |= STANDING_PLANS
         with suppress(*ERRORS):
             await in_thread(self.world, partial(self._transact, process, kinds))
 
@@ -164,7 +168,7 @@ class RecoveryWorkload(AtomicWorkload):
 
     async def _make_differences(self, process):
         kinds = dict.fromkeys(NAMES_FALLING_DUE, "soon")
-        names = NAMES_FALLING_DUE + self.random.sample(NAMES, 8)
+        names = NAMES_FALLING_DUE + self.random.sample(NAMES, 6)
         with suppress(*ERRORS):
             await in_thread(self.world, partial(self._transact, process, kinds))
             await process.sleep(0.3)
