@@ -18,6 +18,7 @@ from tests.long.sim.jobs.database import in_thread, wait
 from tests.long.sim.jobs.plans import DELAYS, Plan
 from tests.long.sim.jobs.process import JobProcess, SlowWriter
 from tests.long.sim.jobs.repair_model import RepairModel
+from tests.long.sim.jobs.repair_writes import read_timer
 from tests.long.sim.jobs.rewinds import Rewind
 from tests.long.sim.jobs.timer_model import PREFIX
 from tests.long.sim.jobs.workload import TTL
@@ -41,7 +42,7 @@ EDIT_SHARE = 0.85
 """The share of runs in which plans are edited without their timers."""
 CHANGES_IN_REPAIR = 15
 CANCEL_SHARE = 0.25
-IS_BEING_REPAIRED = "SELECT 1 FROM uring_outbox WHERE name = :name AND prefix = '/'"
+BEING_REPAIRED = "SELECT name FROM uring_outbox WHERE prefix = '/'"
 ERRORS = (sqlite3.OperationalError, UringError)
 
 
@@ -155,7 +156,7 @@ class RecoveryWorkload(AtomicWorkload):
                     insert = "INSERT INTO plans VALUES (:name, :version, :kind, :due)"
                     connection.execute(insert, **plan._asdict())
                     rows = rows_to_set(timers, name, plan.arguments)
-                if connection.execute(IS_BEING_REPAIRED, name=name):
+                if (name,) in connection.execute(BEING_REPAIRED):
                     self.count("changes that race with a repair")
                 self._add(process, connection, rows)
                 connection.when_committed.append(partial(self.model.committed, name, version, kind))
@@ -269,9 +270,17 @@ class RecoveryWorkload(AtomicWorkload):
     def _expected(self, process):
         with self.backend(process).connect() as connection:
             plans = [Plan(*row) for row in connection.execute("SELECT * FROM plans")]
+            suspects = {name for (name,) in connection.execute(BEING_REPAIRED)}
+        self._cancel_a_missing_timer(process, suspects.intersection(NAMES))
         wait(process.sleep(process.random.choice((0.0, 0.1, 0.3, 1.0))))
         for plan in plans:
             yield plan.name, plan.arguments
+
+    def _cancel_a_missing_timer(self, process, names):
+        """This leaves the timer absent, so only its placeholder tells the repair about it."""
+        missing = sorted(name for name in names if read_timer(self.world, name) is None)
+        if missing and process.random.random() < 0.5:
+            self._transact(process, {missing[0]: None})
 
     # -- the end ---------------------------------------------------------------------------------
 

@@ -118,7 +118,9 @@ class RepairWrites:
         if old is None:
             return
         is_claimed = old.claim and old.claim["id"] == old.record["id"]
-        is_running = is_claimed and f"{PREFIX}worker/{old.claim['lease']:016x}" in self._world.values
+        is_running = (
+            is_claimed and f"{PREFIX}worker/{old.claim['lease']:016x}" in self._world.values
+        )
         self._require(not is_running, name, "a repair changes it while it is running")
         if old.has_failed and not model.forces:
             is_missing = not old.is_recurring and old.run_id in model.committed_runs
