@@ -107,6 +107,22 @@ class StateTests(WorkerTestCase):
         self.assertEqual(self.listed(apply=True, force=True), {"a": "changed"})
         self.assert_agree()
 
+    def test_force_names_a_committed_timer_whose_claim_comes_from_a_backup(self):
+        self.do_not_wait()
+        self.plain.set("a", after=0)
+        self.wanted = {"a": {"after": 60}}
+        self.client.put(KEYS.worker_key(99), "{}")
+        run_id = self.claim_for_dead_worker("a").run_id
+        key = KEYS.timer + "a"
+        self.sql(
+            'INSERT INTO uring_fence (kind, "key", digest, run, token, used) '
+            f"VALUES ('run', '{key}', '{digest_of(f'run {key}')}', '{run_id}', 1, '2026-01-01')"
+        )
+        self.assertEqual(self.listed(), {})
+        self.assertEqual(self.listed(apply=True, force=True), {"a": "skipped"})
+        self.client.delete(KEYS.worker_key(99))
+        self.assertEqual(self.listed(apply=True, force=True), {"a": "missing"})
+
     def test_force_leaves_timers_with_an_unfinished_callback_alone(self):
         self.timers.on_give_up(lambda run, error: self.may_finish.wait(WAIT_SECONDS))
         self.wanted = {"failed same": LATER, "failed other": NEW}

@@ -100,9 +100,15 @@ class RepairModel:
                 self._require(is_named, name, "it is given up, but not named")
 
     def _ending_without_effect(self):
-        """No repair can know that a running job has committed, if the database has lost that."""
+        """No repair can know that a running job has committed, if the database has lost that.
+
+        Without ``force``, a repair also trusts a running job whose claim comes from a backup.
+        """
+        ended = set(self._lost_runs)
+        if self.is_rewound and not self.forces:
+            ended |= self.committed_runs
         timers = self._before.items()
-        return {name for name, it in timers if it.claim and it.run_id in self._lost_runs}
+        return {name for name, it in timers if it.claim and it.run_id in ended}
 
     def differences(self):
         """Return the timers that disagree with their plans, although no report has left them."""

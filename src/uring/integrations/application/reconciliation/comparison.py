@@ -54,7 +54,7 @@ def find_suspects(entries: Entries, progress: Progress) -> list[str]:
     for page in entries.pages():
         now = entries.now()
         for name, stored in page.items():
-            if classify(expected.pop(name, None), stored, now):
+            if classify(expected.pop(name, None), stored, now, force=True):
                 suspects.append(name)
         count += len(page)
         progress.note("compared", count)

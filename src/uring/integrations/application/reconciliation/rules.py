@@ -71,7 +71,7 @@ def classify(
     expected: Expectation | None, stored: Stored, now: int, force: bool = False
 ) -> Kind | None:
     """Return the list of the report in which an entry belongs, or None if it agrees."""
-    kind = _difference(expected, stored, now)
+    kind = _difference(expected, stored, now, force)
     if kind is None or kind == "given_up":
         return kind
     if stored.has_call or stored.state == "running":
@@ -79,11 +79,15 @@ def classify(
     return kind if force or kind == "missing" or stored.state == "waiting" else "skipped"
 
 
-def _difference(expected: Expectation | None, stored: Stored, now: int) -> Kind | None:
+def _difference(expected: Expectation | None, stored: Stored, now: int, force: bool) -> Kind | None:
     if expected is None:
         return "extra" if stored.exists and stored.state != "given_up" else None
     # A worker would skip the recorded run.  Only a recurring timer has another one after it.
-    is_used_up = stored.is_recorded and not stored.is_recurring and stored.state != "running"
+    is_used_up = stored.is_recorded and not stored.is_recurring
+    # A running job may be about to set its timer again.  But a restored cluster has the claims of
+    # jobs that ended long ago, until their leases expire, so a forced repair waits to find out.
+    if stored.state == "running" and not force:
+        is_used_up = False
     if not stored.exists or is_used_up:
         return "missing"
     if expected.fingerprint != stored.fingerprint or not _is_due_at(expected.due, stored, now):
