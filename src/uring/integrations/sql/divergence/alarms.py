@@ -102,8 +102,8 @@ class Alarms:
         return (
             f"{_VERDICTS[store]}: it lacks changes since {since:%Y-%m-%d %H:%M:%S} UTC, which "
             f"concern {sets}{more}{where}; repair this divergence with reconcile(apply=True), "
-            "or with manage.py uring_reconcile --apply; add force=True or --force to include "
-            "retrying and given-up timers"
+            "or with manage.py uring_reconcile --apply; after a restore, add the options remove "
+            "and force"
         )
 
 

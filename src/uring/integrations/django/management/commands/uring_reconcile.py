@@ -55,15 +55,18 @@ class Command(BaseCommand):
         except Exception as error:
             if not isinstance(error, UringError):
                 self.stderr.write(traceback.format_exc())
-            raise CommandError(f"the sets were not reconciled: {error}", returncode=2) from None
+            partly = " completely, although some may have changed" if apply else ""
+            text = f"the sets were not reconciled{partly}: {error}"
+            raise CommandError(text, returncode=2) from None
         self._show(report, None if verbosity > 1 else LISTED_MAX)
         if apply:
             if retried := len(report.given_up) - len(left.given_up):
                 self.stdout.write(f"Retried {retried:,} of the given-up timers.")
-            for line in _advice(left, force) or ["Repaired, and cleared the alarm."]:
+            for line in _advice(left, force) or ["Repaired, and cleared any alarm."]:
                 self.stdout.write(line)
         elif report.has_differences:
-            raise CommandError("there are differences; pass --apply to repair them")
+            needed = "--apply --remove" if report.extra else "--apply"
+            raise CommandError(f"there are differences; pass {needed} to repair them")
 
     def _show(self, report: Reconciliation, limit: int | None) -> None:
         kinds = {"missing": report.missing, "changed": report.changed, "extra": report.extra}
