@@ -249,14 +249,19 @@ class TimerWorkload(Workload):
 
     async def _remove_all(self, process):
         """Check that recurring timers go on, and then cancel all that are left."""
+        began = self.world.wall_time()
+
+        def is_behind(record):
+            # Unfit data keeps failing, and a run's retries can take longer than the interval.
+            goal = began if record["data"] < 0 else self.world.wall_time()
+            return record["due"] < (goal - 10) * 1000
 
         def lagging():
             states = {name: self.model.current(name) for name in self.names}
-            now = self.world.wall_time() * 1000
             return [
                 name
                 for name, it in states.items()
-                if it.record and not it.is_failed and it.record["due"] < now - 10_000
+                if it.record and not it.is_failed and is_behind(it.record)
             ]
 
         await self.until(process, "recurring timers do not catch up", lagging)
