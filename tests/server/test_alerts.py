@@ -12,6 +12,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from contrib import SOURCE
 from tests.selection import slow
+from uring.core.diagnosis.findings import Kind
 
 DEPLOYMENT = SOURCE / "uring" / "server" / "deployment"
 RULES = DEPLOYMENT / "prometheus" / "uring.rules.yml"
@@ -53,6 +54,10 @@ def job(**values):
     """Return a job's series.  The gauges that rules compare with each other are 0 by default."""
     values = {"timers_crashing": 0, "timers_hanging": 0, **values}
     return {f'{name}{{name="x"}}': value for name, value in values.items()}
+
+
+def finding(job_type, kind, value=1):
+    return {f'jobs_findings{{name="x",type="{job_type}",kind="{kind}"}}': value}
 
 
 def delays(growth, paused=0):
@@ -215,6 +220,16 @@ CASES = [
         {'jobs_left_out{kind="timers"}': change(0, 1, 2), "jobs_summary_age_seconds": 60},
     ),
     *threshold("UringJobsNotCounted", {"jobs_summary_age_seconds": 301}),
+    *threshold(
+        "UringJobPaused",
+        finding("timers", "paused-work"),
+        finding("timers", "paused-work", change(0, 1, 20)),
+    ),
+    *threshold(
+        "UringJobFinding",
+        finding("partitions", "unserved-work"),
+        finding("timers", "failed-run"),
+    ),
     *threshold("UringItemsFail", job(assignments_failing=1), job(assignments_failing=0)),
     *threshold(
         "UringPartitionsUnserved",
@@ -291,6 +306,30 @@ class PromtoolTests(SynchronousTestCase):
         nodes = [leader(2) | job(timers_failed=1), SERVING, WIPED]
         case = Case(nodes, "UringNodeCutOff UringQuorumAtRisk UringTimersFail")
         self.evaluate([promtool_test({"": case})])
+
+    def test_any_finding_about_any_job_raises_one_alert(self):
+        own = {
+            ("schedule", "crashing-job"): ("UringScheduleCrashes", job(schedule_crashes=2)),
+            ("schedule", "hanging-job"): ("UringScheduleHangs", job(schedule_hanging=1)),
+            ("schedule", "failed-run"): ("UringScheduleFails", job(schedule_failed=1)),
+            ("schedule", "overdue-run"): ("UringScheduleLate", job(schedule_overdue_seconds=61)),
+            ("timers", "crashing-job"): ("UringTimersCrash", job(timers_crashing=1)),
+            ("timers", "hanging-job"): ("UringTimersHang", job(timers_hanging=1)),
+            ("timers", "failed-run"): ("UringTimersFail", job(timers_failed=1)),
+            ("timers", "overdue-run"): ("UringTimersLate", job(timers_overdue_seconds=61)),
+            ("partitions", "unserved-work"): (
+                "UringPartitionsUnserved",
+                job(partitions_unserved=1),
+            ),
+        }
+        cases = {}
+        for job_type in ("schedule", "timers", "on_give_up", "assignments", "partitions"):
+            own[job_type, "paused-work"] = "UringJobPaused", {}
+            own[job_type, "failing-items"] = "UringItemsFail", job(assignments_failing=1)
+            for kind in (each.replace(" ", "-") for each in Kind):
+                alert, series = own.get((job_type, kind), ("UringJobFinding", {}))
+                cases[f"{job_type}-{kind}"] = Case([finding(job_type, kind) | series], alert)
+        self.evaluate([promtool_test(cases)])
 
     def test_panels_have_valid_queries(self):
         queries = [each.replace("$__rate_interval", "1m") for each in panel_queries()]

@@ -43,7 +43,7 @@ class GetJobs(Arguments, frozen=True):
             found = await passes.recent()
         summary = found or _PENDING
         summary = (summary if self.kind is UNSET else summary.only(self.kind)).within(
-            _prefixes(engine)
+            token_prefixes(engine)
         )
         left_out = [asdict(each) for each in summary.left_out]
         reply: dict[str, Any] = {"age": summary.age, "asked": asked, "left_out": left_out}
@@ -57,7 +57,7 @@ async def list_sets(engine: Engine, passes: JobPasses, kind: JobKind, is_stale: 
     found = found or await passes.fresh(is_stale, LIST_WAIT_SECONDS)
     if found is None:
         raise Unavailable(f"{_COUNTING}; GET /jobs can wait for longer")
-    return found.only(kind).within(_prefixes(engine))
+    return found.only(kind).within(token_prefixes(engine))
 
 
 async def summary_for_metrics(engine: Engine, passes: JobPasses) -> Summary | None:
@@ -70,21 +70,21 @@ async def summary_for_metrics(engine: Engine, passes: JobPasses) -> Summary | No
     if status["role"] not in ("Leader", "Gateway"):
         return None
     if status["unavailable"]:
-        return Summary.missing(Unavailable.code, str(status["unavailable"]))
+        return Summary.missing(Unavailable.code, str(status["unavailable"]), passes.kinds)
     try:
-        found = await passes.recent() or _PENDING
+        found = await passes.recent() or Summary.missing("pending", _COUNTING, passes.kinds)
     except UringError as error:
-        found = Summary.missing(error.code, str(error))
-    return found.within(_prefixes(engine))
+        found = Summary.missing(error.code, str(error), passes.kinds)
+    return found.within(token_prefixes(engine))
 
 
 def _require_a_set(engine: Engine, kind: JobKind) -> None:
     """Raise Forbidden rather than answer with a list that could never contain anything."""
-    if not may_cover_a_set(_prefixes(engine), kind):
+    if not may_cover_a_set(token_prefixes(engine), kind):
         raise Forbidden(f"this token's prefixes cover no whole set of {kind}")
 
 
-def _prefixes(engine: Engine) -> tuple[str, ...]:
+def token_prefixes(engine: Engine) -> tuple[str, ...]:
     """Return the token's prefixes.  Call this after waiting, in case the token has been removed."""
     engine.require(READ)
     token = engine.token if isinstance(engine, Guard) and engine.access.required else None

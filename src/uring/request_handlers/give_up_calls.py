@@ -12,6 +12,7 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import RangeResult
 from uring.core.recipes.give_up_calls import calls_keys, is_withdrawn, timer_of
+from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.core.recipes.timer_status import RUNNING, is_late
 from uring.core.recipes.timers import ClaimInfo, Keys, Record
 from uring.request_handlers.named_sets import prefix_range, read_keys
@@ -55,6 +56,7 @@ async def count_calls(
     return {
         "pending": len(calls),
         "failing": len(failing),
+        "crashing": [each["timer"] for each in calls if each["crashes"] >= SUSPECT_CRASHES],
         "late": len(late),
         "overdue": int(now / 1000 - min(each["next"] for each in late)) if late else 0,
         "unexamined": max(0, stored - len(found.items)) if found.more else 0,
@@ -108,6 +110,7 @@ def _view(call: StoredTimer, record: Record, now: int) -> dict[str, Any]:
         "status": status,
         "since": record.due / 1000,
         "attempts": record.past_attempts,
+        "crashes": record.crashes,
         "next": None if call.is_running else start / 1000,
         "error": record.error,
         "traceback": record.traceback,

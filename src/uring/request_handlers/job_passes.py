@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 
 from uring.core.engine.interface import Engine
 from uring.errors import Unavailable, UringError
-from uring.request_handlers.job_summary import Summary, summarize
+from uring.request_handlers.job_summary import KINDS, Summary, SummaryKind, summarize
 from uring.request_handlers.pacing import Pace
 
 WAIT_SECONDS = 1.0
@@ -48,10 +48,19 @@ class JobPasses:
 
     _engine: Engine
     _clock: Any
+    kinds: tuple[SummaryKind, ...] = KINDS
+    _of_partitions: JobPasses | None = field(default=None, init=False)
     _last: _Pass | None = field(default=None, init=False)
     _running: _Pass | None = field(default=None, init=False)
     _next: _Pass | None = field(default=None, init=False)
     _work: Deferred[Summary] | None = field(default=None, init=False)
+
+    @property
+    def of_partitions(self) -> JobPasses:
+        """Separate passes, which only the metrics need, so that no other request waits for them."""
+        if self._of_partitions is None:
+            self._of_partitions = JobPasses(self._engine, self._clock, ("partitions",))
+        return self._of_partitions
 
     async def recent(self) -> Summary | None:
         """Return the newest summary without a long wait, or None if there is none yet.
@@ -92,6 +101,8 @@ class JobPasses:
 
     def stop(self) -> None:
         """Abandon the current pass, and fail the requests that wait."""
+        if self._of_partitions is not None:
+            self._of_partitions.stop()
         waiting, self._next = self._next, None
         if waiting is not None:
             self._settle(waiting, _stopping())
@@ -112,7 +123,7 @@ class JobPasses:
         self._next = None
         started.began_at = time.time()
         started.began = self._clock.seconds()
-        work = summarize(self._engine, Pace(self._clock), started.is_stale)
+        work = summarize(self._engine, Pace(self._clock), started.is_stale, self.kinds)
         self._work = Deferred.fromCoroutine(work)
         self._work.addErrback(_as_error).addCallback(self._finish, started)
 

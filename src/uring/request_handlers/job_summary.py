@@ -10,17 +10,19 @@ from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from uring.core.engine.interface import Engine
-from uring.core.recipes import assignments, timers
+from uring.core.recipes import assignments, partitions, timers
 from uring.core.recipes.schedules.keys import LIVE
 from uring.errors import Forbidden, NotFound, Unavailable, UringError
 from uring.request_handlers.assignments import count_items, counted_prefixes
 from uring.request_handlers.named_sets import set_names
 from uring.request_handlers.pacing import Pace
+from uring.request_handlers.partitions import read_view
 from uring.request_handlers.replies import INTERNAL
 from uring.request_handlers.schedules import read_schedules
 from uring.request_handlers.timer_counts import count_timers
 
 JobKind: TypeAlias = Literal["schedules", "timers", "assignments"]
+SummaryKind: TypeAlias = JobKind | Literal["partitions"]
 KINDS: tuple[JobKind, ...] = ("schedules", "timers", "assignments")
 View: TypeAlias = dict[str, Any]
 
@@ -39,9 +41,10 @@ class _Sets(NamedTuple):
     """Returns the prefixes that a token must cover in order to see a set."""
 
 
-_SETS: dict[JobKind, _Sets] = {
+_SETS: dict[SummaryKind, _Sets] = {
     "timers": _Sets(timers.PREFIX, count_timers, lambda name: [f"{timers.PREFIX}{name}/"]),
     "assignments": _Sets(assignments.PREFIX, count_items, counted_prefixes),
+    "partitions": _Sets(partitions.PREFIX, read_view, lambda name: [f"{partitions.PREFIX}{name}/"]),
 }
 
 
@@ -49,7 +52,7 @@ _SETS: dict[JobKind, _Sets] = {
 class Omission:
     """Something that a summary leaves out."""
 
-    kind: JobKind
+    kind: SummaryKind
     name: str | None
     """The set's name, or None if any number of jobs of this kind may be missing."""
     code: str
@@ -58,16 +61,16 @@ class Omission:
 
 @frozen
 class Summary:
-    jobs: Mapping[JobKind, Sequence[View]]
+    jobs: Mapping[SummaryKind, Sequence[View]]
     left_out: Sequence[Omission] = ()
     age: float | None = None
     """How many seconds ago the pass began, or None if no suitable pass has finished."""
 
     @classmethod
-    def missing(cls, code: str, reason: str) -> Summary:
+    def missing(cls, code: str, reason: str, kinds: Sequence[SummaryKind] = KINDS) -> Summary:
         """Return a summary that leaves out everything."""
-        left_out = [Omission(kind, None, code, reason) for kind in KINDS]
-        return cls(dict.fromkeys(KINDS, ()), left_out)
+        left_out = [Omission(kind, None, code, reason) for kind in kinds]
+        return cls(dict.fromkeys(kinds, ()), left_out)
 
     def only(self, kind: JobKind) -> Summary:
         left_out = [each for each in self.left_out if each.kind == kind]
@@ -81,7 +84,7 @@ class Summary:
         if not prefixes:
             return self
 
-        def is_visible(kind: JobKind, name: str) -> bool:
+        def is_visible(kind: SummaryKind, name: str) -> bool:
             needed = _SETS[kind].prefixes_of(name) if kind in _SETS else [LIVE]
             return all(each.startswith(prefixes) for each in needed)
 
@@ -109,11 +112,15 @@ def may_cover_a_set(prefixes: Sequence[str], kind: JobKind) -> bool:
     )
 
 
-async def summarize(engine: Engine, pace: Pace, is_stale: bool) -> Summary:
-    """Read all jobs, one set at a time.  Raises UringError if the engine cannot be read."""
-    jobs: dict[JobKind, list[View]] = {kind: [] for kind in KINDS}
+async def summarize(
+    engine: Engine, pace: Pace, is_stale: bool, kinds: Sequence[SummaryKind]
+) -> Summary:
+    """Read these jobs, one set at a time.  Raises UringError if the engine cannot be read."""
+    jobs: dict[SummaryKind, list[View]] = {kind: [] for kind in kinds}
     left_out = []
     for kind, sets in _SETS.items():
+        if kind not in kinds:
+            continue
         unavailable = 0
         for name in await set_names(engine, sets.prefix, is_stale):
             await pace.step()
@@ -128,7 +135,8 @@ async def summarize(engine: Engine, pace: Pace, is_stale: bool) -> Summary:
                     raise
                 left_out.append(_omission(kind, name, error))
     try:
-        jobs["schedules"] = await read_schedules(engine, is_stale)
+        if "schedules" in kinds:
+            jobs["schedules"] = await read_schedules(engine, is_stale)
     except CancelledError:
         raise
     except Exception as error:
@@ -136,7 +144,7 @@ async def summarize(engine: Engine, pace: Pace, is_stale: bool) -> Summary:
     return Summary(jobs, left_out)
 
 
-def _omission(kind: JobKind, name: str | None, error: Exception) -> Omission:
+def _omission(kind: SummaryKind, name: str | None, error: Exception) -> Omission:
     """Describe an error.  Whatever one set contains, it must not hide the other sets."""
     if isinstance(error, UringError):
         return Omission(kind, name, error.code, str(error))

@@ -36,7 +36,7 @@ class GetPartitions(ReadingTask, frozen=True):
     name: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        return 200, await _view(engine, await _load(engine, self.name, is_stale)), None
+        return 200, await read_view(engine, self.name, is_stale), None
 
 
 class Steer(ChangingTask, frozen=True):
@@ -75,6 +75,10 @@ class Steer(ChangingTask, frozen=True):
                 found = await _load(engine, self.name)
             return 200, await _view(engine, found), None
         raise Conflict(f"the partitions {self.name!r} keep changing; try again")
+
+
+async def read_view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
+    return await _view(engine, await _load(engine, name, is_stale))
 
 
 async def _load(engine: Engine, name: str, is_stale: bool = False) -> Partitions:

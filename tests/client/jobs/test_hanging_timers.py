@@ -1,10 +1,12 @@
 """Jobs without a time limit that never end are reported once other timers wait for them."""
 
+from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
 
 from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.client.jobs.test_timers import KEYS
+from uring.client import GiveUp
 from uring.client.jobs.timers import hanging_jobs
 from uring.core.recipes.problems import PREFIX
 from uring.core.recipes.timers import WorkerInfo
@@ -41,6 +43,21 @@ class HangingJobTests(KeyedTestCase):
             self.assertRegex(problem, "the timer 'hangs' .* this worker")
             self.done(self.timers.cancel("waits"))
             self.assertEqual(self.problems_after(11, worker), [])
+
+    def test_advice_for_a_hanging_callback_does_not_name_the_time_limit(self):
+        async def give_up(run):
+            raise GiveUp("no")
+
+        async def hang(run, error):
+            await Deferred()
+
+        for name in "ab":
+            self.set(name, after=0)
+        worker = self.process()
+        worker.client.timers("set").start(give_up, concurrency=1, on_give_up=hang)
+        (notice,) = self.problems_after(45, worker)
+        self.assertEqual(len(self.flushLoggedErrors(GiveUp)), 2)
+        self.assertNotIn("time_limit", notice)
 
     def test_job_with_a_time_limit_is_not_reported(self):
         self.fill("x", 2)

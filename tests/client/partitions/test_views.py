@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
 from uring.client import Partition
 from uring.core.diagnosis.cluster_view import ProbeResult
-from uring.core.diagnosis.partitions_and_rings import check_work
+from uring.core.diagnosis.job_findings import check_work
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import after

@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 
 from tests.support.memory_cluster import MemoryCluster
 from uring.core.diagnosis.cluster_view import ProbeResult
-from uring.core.diagnosis.partitions_and_rings import check_work
+from uring.core.diagnosis.job_findings import check_work
 from uring.core.engine.requests import read, write
 from uring.core.keyspace.changes import Change
 from uring.core.keyspace.commands import Revoke

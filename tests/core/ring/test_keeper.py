@@ -13,7 +13,7 @@ from tests.client.partitions.test_registration import RegistrationTestCase
 from uring.client.partitions.worker import Membership
 from uring.core.diagnosis.cluster_view import ProbeResult
 from uring.core.diagnosis.findings import Kind
-from uring.core.diagnosis.partitions_and_rings import check_work
+from uring.core.diagnosis.job_findings import check_work
 from uring.core.keyspace import keys
 from uring.core.keyspace.records import KeyValue
 from uring.core.partitions.model import PREFIX, partitions_range

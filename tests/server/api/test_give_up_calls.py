@@ -2,7 +2,7 @@
 
 from tests.server.api.test_timer_routes import TimerRoutesTestCase
 from tests.support.job_keys import at, call_keys, given_up_keys, timer_keys
-from uring.core.diagnosis.jobs import check_timers
+from uring.core.diagnosis.jobs import check_calls
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.ephemeral_keys import claims_of, purpose_of
@@ -24,7 +24,7 @@ class CallTests(TimerRoutesTestCase):
         return [each["status"] for each in (await self.show(name))["give_up_calls"]]
 
     async def overdue(self):
-        findings = check_timers(await self.read("/timers"))
+        findings = check_calls(await self.read("/timers/mail"))
         return [each for each in findings if each.kind == "overdue run"]
 
     async def test_timer_shows_its_own_calls_oldest_first(self):
@@ -73,6 +73,15 @@ class CallTests(TimerRoutesTestCase):
         (finding,) = await self.overdue()
         self.assertRegex(finding.text, "^1 call .* 60 s ago: no worker has the callback")
         self.assertEqual(finding.next[0], "uring timers show mail a")
+
+    async def test_overdue_and_crashing_calls_have_findings_and_metrics(self):
+        await self.store(call_keys("mail", "a", 60, crashes=2, **FAILING))
+        _, crashing = check_calls(await self.read("/timers/mail"))
+        self.assertIn("uring timers show mail a", crashing.next[0])
+        for kind in ("overdue-run", "crashing-job"):
+            await self.assert_metrics(
+                f'jobs_findings{{kind="{kind}",name="mail",type="on_give_up"}} 1'
+            )
 
     async def test_calls_beyond_the_limit_are_reported_as_unexamined(self):
         self.patch(give_up_calls, "CALLS_MAX", 1)

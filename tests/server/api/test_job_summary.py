@@ -158,6 +158,21 @@ class RouteTests(JobsTestCase):
         self.patch(named_sets, "NAMES_PER_READ", 1)
         self.assertEqual(names(await self.read("/timers")), ["mail-2", "mail", "secret"])
 
+    async def test_token_sees_only_its_own_partitions_in_the_metrics(self):
+        measures = self.engine.measures
+        for name in ("ours", "ours-not"):
+            await self.store({f"partitions/{name}/count": "4"})
+            measures.partitions[name] = 4, 0, 4
+            measures.partition_details[name] = {"partitions_paused": 0}
+            measures.partition_crashes[name] = 1
+            measures.partition_moves[name, "join"] = 1
+        await self.request("POST", "/rings/ours-not", {"size": 4})
+        get = await self.team("partitions/ours/")
+        metrics = (await get("/metrics")).body
+        self.assertIn(b'uring_partitions{name="ours"} 4', metrics)
+        self.assertIn(b'findings{kind="unserved-work",name="ours",type="partitions"} 1', metrics)
+        self.assertNotIn(b"ours-not", metrics)
+
     async def test_token_sees_only_the_sets_that_it_may_read_whole(self):
         get = await self.team("timers/mail/", "timers/secret/timer/")
         fail_reads(self, b"timers/mail-2/", Overloaded("too large"))

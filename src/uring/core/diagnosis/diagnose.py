@@ -20,11 +20,11 @@ from uring.core.diagnosis.findings import (
     port_taken,
     start_again,
 )
+from uring.core.diagnosis.job_findings import check_work
 from uring.core.diagnosis.members import (
     check_member,
     check_quorum,
 )
-from uring.core.diagnosis.partitions_and_rings import check_work
 from uring.core.diagnosis.rejected_nodes import RefusedNodes
 from uring.core.recipes.problems import ProcessProblems
 from uring.errors import TlsRequired

@@ -103,7 +103,6 @@ def check_timers(sets: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
     """Yield findings from a response of GET /timers."""
     for each in sets:
         yield from _check_set(each)
-        yield from _overdue_calls(each)
         yield from _wrong_clocks(each)
 
 
@@ -144,6 +143,19 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         text = f"the last attempt of {_timers(found['failed'])} has failed{_prospects(found)}"
         remedy = f"uring timers retry {name} --failed  # after fixing the cause; or: {cancel}"
         yield finding(Kind.FAILED_RUN, "failed", text, look, remedy)
+
+
+def check_calls(found: Mapping[str, Any]) -> Iterator[Finding]:
+    """Yield the findings about a timer set's ``on_give_up`` callback."""
+    yield from _overdue_calls(found)
+    if crashing := (found.get("give_up_calls") or {}).get("crashing"):
+        look = shlex.join(["uring", "timers", "show", found["name"], crashing[0]])
+        yield Finding(
+            Kind.CRASHING_JOB,
+            f"on_give_up of the timers {found['name']!r}",
+            f"its process has died in several attempts in a row, for {_timers(len(crashing))}",
+            next=[f"{look}  # {_WHY_IT_ENDS}", "fix the callback: it is retried until it succeeds"],
+        )
 
 
 def _overdue_calls(found: Mapping[str, Any]) -> Iterator[Finding]:

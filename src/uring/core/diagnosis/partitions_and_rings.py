@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 from typing import Any
 
-from uring.core.diagnosis.cluster_view import ProbeResult
 from uring.core.diagnosis.findings import Finding, Kind
-from uring.core.diagnosis.jobs import check_processes, check_schedules, check_timers
-from uring.core.diagnosis.named_rings import check_named_ring
 from uring.core.recipes.assignments import PARTITIONS_PREFIX, Keys
 from uring.core.recipes.partitions import COUNT_MAX, count_in
 
@@ -24,55 +21,44 @@ _WHY_IDLE = {
 }
 
 
-def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
-    """Yield findings about schedules, timers, assignments, partitions and rings."""
-    for result in results:
-        # These come first, so that they replace the general findings about the same reports.
-        for each in result.rings:
-            yield from check_named_ring(each)
-        yield from check_schedules(result.schedules)
-        yield from check_timers(result.timers)
-        yield from check_processes(result.processes)
-        yield from _check_assignments(result.assignments, result.partitions)
-        for each in result.partitions:
-            yield from _check_partitions(each)
-            yield from _check_owners(each)
-            if "balance" in each:  # nodes of older releases omit the fields that these checks need
-                yield from _check_crashes(each)
-                yield from _check_steering(each)
-                yield from _check_load(each)
-        for node in result.ring_nodes:
-            if node["vnodes"] and not node["alive"]:
-                yield _check_ring(node["node"], node["vnodes"])
+def check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
+    """Yield the findings about one set in the response of GET /partitions."""
+    yield from _check_service(found)
+    yield from _check_owners(found)
+    if "balance" in found:  # nodes of older releases omit the fields that these checks need
+        yield from _check_crashes(found)
+        yield from _check_steering(found)
+        yield from _check_load(found)
 
 
-def _check_assignments(
-    sets: Iterable[Mapping[str, Any]], partitions: Iterable[Mapping[str, Any]]
-) -> Iterator[Finding]:
-    """Yield findings based on the responses of GET /assignments and GET /partitions."""
-    # Report a missing worker here only for sets whose partitions do not exist yet.  For the other
-    # sets, the partition checks report it.
-    started = {each["name"] for each in partitions}
-    for each in sets:
-        name = each["name"]
-        subject = f"assignments {name!r}"
-        if each["failing"]:
-            yield Finding(
-                Kind.FAILING_ITEMS,
-                subject,
-                f"the work on {each['failing']} of {each['items']} items fails, or does not stop",
-                next=[f"uring assignments list {shlex.quote(name)} --failing  # shows the errors"],
-            )
-        if not each["workers"] and Keys(name).partitions not in started:
-            yield Finding(
-                Kind.UNSERVED,
-                subject,
-                f"none of {each['items']} items is served: no worker has started",
-                next=[f"start the program that calls client.assignments({name!r}).run"],
-            )
+def check_ring_nodes(nodes: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
+    for node in nodes:
+        if node["vnodes"] and not node["alive"]:
+            yield _check_ring(node["node"], node["vnodes"])
 
 
-def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
+def check_assignments(found: Mapping[str, Any], started: Container[str]) -> Iterator[Finding]:
+    """Yield the findings about one item set.  ``started`` has the names of all partition sets."""
+    name = found["name"]
+    subject = f"assignments {name!r}"
+    if found["failing"]:
+        yield Finding(
+            Kind.FAILING_ITEMS,
+            subject,
+            f"the work on {found['failing']} of {found['items']} items fails, or does not stop",
+            next=[f"uring assignments list {shlex.quote(name)} --failing  # shows the errors"],
+        )
+    # Once the partitions exist, their own checks report a missing worker.
+    if not found["workers"] and Keys(name).partitions not in started:
+        yield Finding(
+            Kind.UNSERVED,
+            subject,
+            f"none of {found['items']} items is served: no worker has started",
+            next=[f"start the program that calls client.assignments({name!r}).run"],
+        )
+
+
+def _check_service(found: Mapping[str, Any]) -> Iterator[Finding]:
     name = found["name"]
     awaited = found["waits_for"]
     aside = [[each["partition"]] * 2 for each in found.get("set_aside", ())]

@@ -32,10 +32,13 @@ class HangingJobs:
                 self._problem.resolve()
                 continue
             run, blocked = found
+            remedy = "set time_limit= to the longest time that it may take"
+            if run._give_up_call is not None:
+                remedy = "give the callback's own calls a timeout, because on_give_up has no limit"
             self._problem.report(
                 f"has been running the timer {run.timer!r:.100} for over {HANGING_SECONDS} s, and "
                 f"{blocked} has no room for overdue timers; restart the process if the job hangs, "
-                "and set time_limit= to the longest time that it may take"
+                f"and {remedy}"
             )
 
     def close(self) -> None:

@@ -35,7 +35,7 @@ export function timerButtons(panel, set, timer) {
     }),
     timer.exists && steer("cancel", {
       label: "Cancel timer", question: `Cancel the timer ${subject}?`, done: `${subject} is cancelled.`,
-      effect: "The timer is deleted with its data. A running job continues, and is not retried.",
+      effect: "The timer is deleted with its data. A running job continues, and is not retried. Its on_give_up callback is withdrawn, unless it has begun.",
     }),
   ];
 }

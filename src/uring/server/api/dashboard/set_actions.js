@@ -7,6 +7,7 @@ import { read } from "./requests.js";
 
 const KEEP_OPEN = "Keep this tab open until it has finished.";
 const OUTBOX = "Timers that are still in an application's outbox are not seen, and will run.";
+const WITHDRAWN = "Their on_give_up callbacks are withdrawn, unless they have begun.";
 const FAILED_PAGE = 200;
 // The state filters that cancel-many supports, and how the confirmation describes the timers that each selects.
 const CANCELLABLE = {
@@ -79,7 +80,7 @@ export function cancelManyButton(panel, set, { prefix, key, state }) {
   const prepare = bulkAction({
     countPage: (cursor) => request({ cursor, dry_run: true }), changePage: (cursor) => request({ cursor }),
     verb: "Cancel", past: "cancelled", noun, chosen, absence: `No timer matches. ${OUTBOX}`,
-    effect: `${extent} are deleted with their data. ${scope} Running jobs continue, and are not retried. ${OUTBOX}`,
+    effect: `${extent} are deleted with their data. ${scope} Running jobs continue, and are not retried. ${WITHDRAWN} ${OUTBOX}`,
   });
   return setButton(panel, set, { label: `Cancel ${noun}s …`, subject: chosen, prepare });
 }

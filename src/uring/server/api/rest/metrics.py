@@ -11,10 +11,13 @@ from attrs import Factory, define
 from prometheus_client import CollectorRegistry, GCCollector, ProcessCollector, core
 from prometheus_client.registry import Collector
 
+from uring.core.diagnosis.job_findings import check_jobs
 from uring.core.engine.histogram import Histogram
 from uring.core.engine.interface import Engine
 from uring.core.engine.timer_activity import TimerActivity
+from uring.core.recipes.partitions import PREFIX as PARTITIONS
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
+from uring.request_handlers.all_jobs import token_prefixes
 from uring.request_handlers.job_summary import KINDS, Omission, Summary
 
 CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
@@ -111,6 +114,8 @@ class NodeCollector(Collector):
     engine: Engine
     counts: Callable[[], tuple[int, int]]
     bounds: Mapping[str, float]
+    prefixes: Callable[[], tuple[str, ...]] = tuple
+    """Returns the prefixes of the client's token."""
 
     def collect(self) -> Iterator[core.Metric]:
         status = self.engine.status()
@@ -134,9 +139,15 @@ class NodeCollector(Collector):
         yield from self._partitions()
 
     def _partitions(self) -> Iterator[core.Metric]:
-        vnodes = self.engine.measures.unserved_vnodes
+        measures = self.engine.measures
+        prefixes = self.prefixes()
+
+        def is_visible(name: str) -> bool:
+            return not prefixes or f"{PARTITIONS}{name}/".startswith(prefixes)
+
+        vnodes = measures.unserved_vnodes
         yield _gauge("ring_vnodes_unserved", "Vnodes of mring whose worker has exited", vnodes)
-        found = self.engine.measures.partitions
+        found = {name: it for name, it in measures.partitions.items() if is_visible(name)}
         texts = {
             "partitions": "The number of partitions",
             "partition_workers": "Workers in the partition set",
@@ -144,18 +155,19 @@ class NodeCollector(Collector):
         }
         for place, (name, text) in enumerate(texts.items()):
             yield by_label(name, text, "name", {key: found[key][place] for key in sorted(found)})
-        details = sorted(self.engine.measures.partition_details.items())
+        details = sorted(it for it in measures.partition_details.items() if is_visible(it[0]))
         for name, text in _PARTITION_DETAILS.items():
             values = {key: each[name] for key, each in details if name in each}
             yield by_label(name, text, "name", values)
-        crashes = self.engine.measures.partition_crashes
+        crashes = {name: it for name, it in measures.partition_crashes.items() if is_visible(name)}
         text = "Worker crashes seen by this leader"
         counter = core.CounterMetricFamily
         yield by_label("partition_worker_crashes", text, "name", crashes, counter)
         text = "Partitions moved by this leader"
         moves = counter("uring_partition_moves", text, labels=["name", "reason"])
-        for labels, number in sorted(self.engine.measures.partition_moves.items()):
-            moves.add_metric(labels, number)
+        for labels, number in sorted(measures.partition_moves.items()):
+            if is_visible(labels[0]):
+                moves.add_metric(labels, number)
         yield moves
 
     def _measures(self) -> Iterator[core.Metric]:
@@ -195,17 +207,26 @@ class JobCollector(Collector):
     left_out: Sequence[Omission] | None = None
     """The jobs that the summary leaves out, or None if this node does not export jobs."""
     age: float | None = None
+    partitions: Sequence[Mapping[str, Any]] = ()
 
     @classmethod
-    def of(cls, summary: Summary | None, activities: Mapping[bytes, TimerActivity]) -> JobCollector:
-        if summary is None:
+    def of(
+        cls,
+        summary: Summary | None,
+        partitions: Summary | None,
+        activities: Mapping[bytes, TimerActivity],
+    ) -> JobCollector:
+        if summary is None or partitions is None:
             return cls([], [])
         schedules, timers, assignments = (summary.jobs[kind] for kind in KINDS)
-        return cls(schedules, timers, assignments, activities, summary.left_out, summary.age)
+        left_out = [*summary.left_out, *partitions.left_out]
+        views = partitions.jobs["partitions"]
+        return cls(schedules, timers, assignments, activities, left_out, summary.age, views)
 
     @property
     def is_large(self) -> bool:
-        return len(self.schedules) + len(self.timers) + len(self.assignments) > FEW_JOBS
+        kinds = self.schedules, self.timers, self.assignments, self.partitions
+        return sum(map(len, kinds)) > FEW_JOBS
 
     def render(self) -> bytes:
         """Return the metrics in Prometheus's text format.  This may run in a thread.
@@ -225,6 +246,17 @@ class JobCollector(Collector):
                 yield by_label(name, text, "name", {each["name"]: each[field] for each in found})
         yield from self._activities()
         yield from self._coverage()
+        yield self._findings()
+
+    def _findings(self) -> core.Metric:
+        text = "The doctor's findings about a job; a job without findings has no series"
+        family = core.GaugeMetricFamily(
+            "uring_jobs_findings", text, labels=["type", "name", "kind"]
+        )
+        for job in check_jobs(self.schedules, self.timers, self.assignments, self.partitions):
+            for kind, count in Counter(each.json()["name"] for each in job.findings).items():
+                family.add_metric([job.type, job.name, kind], count)
+        return family
 
     def _coverage(self) -> Iterator[core.Metric]:
         """Yield the metrics that say how old and how complete the others are."""
@@ -234,8 +266,9 @@ class JobCollector(Collector):
             age.add_metric([], self.age)
         yield age
         text = "Sets missing from these metrics; at least 1 if their number is unknown"
-        omitted = Counter(each.kind for each in self.left_out or ())
-        counts = {} if self.left_out is None else {str(kind): omitted[kind] for kind in KINDS}
+        omitted = Counter(str(each.kind) for each in self.left_out or ())
+        kinds = () if self.left_out is None else (*KINDS, "partitions")
+        counts = {kind: omitted[kind] for kind in kinds}
         yield by_label("jobs_left_out", text, "kind", counts)
         text = "Timer sets without the metrics for attempts, delay and backlog"
         uncharted = core.GaugeMetricFamily("uring_jobs_uncharted_sets", text, labels=[])
@@ -317,7 +350,7 @@ def make_registry(
 ) -> CollectorRegistry:
     """Return a registry with the node, process and garbage collector metrics."""
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(NodeCollector(engine, counts, bounds))
+    registry.register(NodeCollector(engine, counts, bounds, lambda: token_prefixes(engine)))
     ProcessCollector(registry=registry)
     GCCollector(registry=registry)
     return registry

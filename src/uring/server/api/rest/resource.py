@@ -118,7 +118,8 @@ class Rest(
 
     async def _job_metrics(self) -> bytes:
         summary = await summary_for_metrics(self.engine, self.passes)
-        collector = JobCollector.of(summary, self.engine.measures.timers.sets)
+        partitions = await summary_for_metrics(self.engine, self.passes.of_partitions)
+        collector = JobCollector.of(summary, partitions, self.engine.measures.timers.sets)
         return await compute(self.engine, collector.render, collector.is_large)
 
     @app.route("/livez", methods=["GET"])

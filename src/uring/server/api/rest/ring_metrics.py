@@ -13,6 +13,7 @@ from uring.core.named_rings.summary import Summary, read_summaries
 from uring.core.recipes.problems import ProcessProblems, ring_suffix
 from uring.core.recipes.rings import RESERVED_NAME
 from uring.errors import UringError
+from uring.request_handlers.all_jobs import token_prefixes
 from uring.server.api.rest.metrics import FEW_JOBS, by_label
 
 _GAUGES = {
@@ -70,7 +71,7 @@ async def collect_rings(engine: Engine, processes: Sequence[ProcessProblems]) ->
     """Measure the rings with the client's permissions, and without waiting for a leader."""
     if engine.status()["role"] not in ("Leader", "Gateway"):
         return RingCollector()
-    if not engine.is_current():
+    if not engine.is_current() or token_prefixes(engine):  # no prefix covers a ring
         return RingCollector(left_out=1)
     try:
         rings = await read_summaries(engine, stale=True)

@@ -221,6 +221,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No worker is running {{ $value }} partitions of {{ $labels.name }}; uring doctor says why"
+      - alert: UringJobPaused
+        expr: max by (job, cluster, type, name) (uring_jobs_findings{kind="paused-work"} > 0)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.type }} {{ $labels.name }} are still paused; uring doctor says how to resume them"
+      - alert: UringJobFinding
+        # The excluded findings have their own alerts.
+        expr: >-
+          max by (job, cluster, type, name, kind) (
+            uring_jobs_findings{kind!~"paused-work|failing-items"} > 0
+            unless uring_jobs_findings{type=~"schedule|timers", kind=~"crashing-job|hanging-job|failed-run|overdue-run"}
+            unless (
+              uring_jobs_findings{type="partitions", kind="unserved-work"}
+              and on (job, cluster, name) uring_partitions_unserved > 0
+            )
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} ({{ $labels.type }}) has the finding {{ $labels.kind }}; uring doctor has the details"
       - alert: UringRingHandoffStuck
         expr: max by (job, cluster, name) (uring_ring_workers_stuck > 0)
         for: 1m

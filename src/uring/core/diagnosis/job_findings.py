@@ -1,0 +1,52 @@
+"""Runs all checks of jobs.  The doctor and the metrics share it, so no finding lacks a metric."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeAlias
+
+from uring.core.diagnosis.cluster_view import ProbeResult
+from uring.core.diagnosis.findings import Finding
+from uring.core.diagnosis.jobs import check_calls, check_processes, check_schedules, check_timers
+from uring.core.diagnosis.named_rings import check_named_ring
+from uring.core.diagnosis.partitions_and_rings import (
+    check_assignments,
+    check_partitions,
+    check_ring_nodes,
+)
+
+Views: TypeAlias = Sequence[Mapping[str, Any]]
+
+
+class CheckedJob(NamedTuple):
+    type: str
+    name: str
+    findings: Iterator[Finding]
+
+
+def check_jobs(
+    schedules: Views, timers: Views, assignments: Views, partitions: Views
+) -> Iterator[CheckedJob]:
+    for each in schedules:
+        yield CheckedJob("schedule", each["name"], check_schedules([each]))
+    for each in timers:
+        yield CheckedJob("timers", each["name"], check_timers([each]))
+        yield CheckedJob("on_give_up", each["name"], check_calls(each))
+    started = {each["name"] for each in partitions}
+    for each in assignments:
+        yield CheckedJob("assignments", each["name"], check_assignments(each, started))
+    for each in partitions:
+        yield CheckedJob("partitions", each["name"], check_partitions(each))
+
+
+def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
+    """Yield findings about schedules, timers, assignments, partitions and rings."""
+    for result in results:
+        # These come first, so that they replace the general findings about the same reports.
+        for each in result.rings:
+            yield from check_named_ring(each)
+        yield from check_processes(result.processes)
+        jobs = check_jobs(result.schedules, result.timers, result.assignments, result.partitions)
+        for job in jobs:
+            yield from job.findings
+        yield from check_ring_nodes(result.ring_nodes)
