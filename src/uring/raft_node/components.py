@@ -18,6 +18,7 @@ from uring.raft_node.maintenance.lease_expiry import LeaseExpiry
 from uring.raft_node.maintenance.lease_revocation import LeaseEndings
 from uring.raft_node.maintenance.lease_times import LeaseTimes
 from uring.raft_node.maintenance.log_compaction import Compaction
+from uring.raft_node.maintenance.reclamation import Reclamation
 from uring.raft_node.maintenance.token_repair import TokenRepair
 from uring.raft_node.members.admission import Admission
 from uring.raft_node.members.cluster_version import ClusterVersion
@@ -97,7 +98,7 @@ class Components:
         self.backups = Backups(context)
         self.transfers = SnapshotTransfers(context)
         self.compaction = Compaction(context, self.transfers)
-        self.space = DiskSpace(context, self.compaction.release_space)
+        self.space = DiskSpace(context, Reclamation(context, self.compaction))
         self.timeline = Timeline(settings.node_id, now)
         self.health = HealthReports(
             context, self.serving, self.proposals, self.timeline, self.space, self.hub

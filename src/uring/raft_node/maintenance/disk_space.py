@@ -12,8 +12,6 @@ must not accept data that the leader's disk cannot store.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from attrs import define, field
 
 from uring.core.keyspace.commands import ASSIGNMENT, IMPORT, Command, Grant, Once, Op, Put, Txn
@@ -24,6 +22,7 @@ from uring.core.recipes.partitions import kind_of
 from uring.errors import DiskFull
 from uring.raft_node.context import Context
 from uring.raft_node.maintenance import headroom
+from uring.raft_node.maintenance.reclamation import Reclamation
 from uring.raft_node.store.records import DATA
 
 CHECK_SECONDS = 1.0
@@ -68,8 +67,7 @@ def _updates_ownership(put: Put, state: Readable) -> bool:
 @define(eq=False)
 class DiskSpace:
     context: Context
-    _release: Callable[[int], None]
-    """A function that reclaims the disk space of deleted keys; see ``Compaction.release_space``."""
+    _reclamation: Reclamation
     low: dict[int, float] = field(factory=dict, init=False)
     """The nodes that are low on disk space or over their quota, with their ``headroom_used``."""
     data_bytes: int = field(default=0, init=False)
@@ -110,15 +108,18 @@ class DiskSpace:
         reserve = self.context.settings.disk_reserve
         if not reserve or self.context.facts()["disk_free"] >= reserve * factor:
             return ""
-        self._release(reserve // 10)
+        self._reclamation.for_reserve()
         return "the disk has less than its reserve left: new data is rejected"
 
     def _check_quota(self, factor: float) -> str:
-        """If the quota is exceeded, reclaim space and return a message.  Otherwise return ""."""
+        """Reclaim space if necessary.  Return a message if the quota is exceeded, or else ""."""
         quota = self.context.settings.quota
-        if not quota or self.data_bytes * factor <= quota:
+        if not quota:
             return ""
-        self._release(quota // 50)
+        is_exceeded = self.data_bytes * factor > quota
+        self._reclamation.for_quota(self.data_bytes, is_exceeded)
+        if not is_exceeded:
+            return ""
         return f"the keys exceed --quota-mb ({quota >> 20}): new data is rejected"
 
     def reported(self, node_id: int, is_low: bool, headroom_used: float = headroom.ALL) -> None:

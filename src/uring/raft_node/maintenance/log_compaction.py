@@ -7,16 +7,14 @@ which the state machine counts its work.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Callable
 
 from attrs import define, field
 from twisted.internet.interfaces import IDelayedCall
 
-from uring.core.keyspace.history import compacted_keys, floor, present
+from uring.core.keyspace.history import compacted_keys
 from uring.raft_node.context import Context
 from uring.raft_node.snapshot_transfer import SnapshotTransfers
-from uring.raft_node.store.disk_thread import Job
 from uring.raft_node.store.log import STORED_BYTES
 from uring.raft_node.store.records import ENTRY, ENTRY_END
 
@@ -62,7 +60,7 @@ class Compaction:
     transfers: SnapshotTransfers
     _is_writing: bool = field(default=False, init=False)
     _delayed_write: IDelayedCall | None = field(default=None, init=False)
-    _is_busy: bool = field(default=False, init=False)
+    is_flushing: bool = field(default=False, init=False)
     _flushed_steps: int = field(default=0, init=False)
     """The state machine's step count when the last flush started."""
     _checked: tuple[float, int] = field(default=(0.0, 0), init=False)
@@ -70,9 +68,6 @@ class Compaction:
     _merge_checks: int = field(default=0, init=False)
     _waiting: list[Callable[[], None]] = field(factory=list, init=False)
     """Callbacks to run when the next flush has finished."""
-    _released: tuple[int, int] | None = field(default=None, init=False)
-    """The change history's compacted revision and rough size at the last ``release_space()``."""
-    _is_merging: bool = field(default=False, init=False)
     _throttled: tuple[int, float] | None = field(default=None, init=False)
     """The (journal bytes used, time) at which throttling started, or None if not throttled."""
 
@@ -104,7 +99,7 @@ class Compaction:
             self._checked = now, steps
             if steps - before < PAUSE_STEPS and before - self._flushed_steps >= RESTED_STEPS:
                 self.flush()
-            if self._merge_checks and not (self._is_busy or self.context.installing):
+            if self._merge_checks and not (self.is_flushing or self.context.installing):
                 self._merge_checks -= 1
                 self._free_files()
 
@@ -176,16 +171,16 @@ class Compaction:
         context = self.context
         if then is not None:
             self._waiting.append(then)
-        if self._is_busy or context.installing:
+        if self.is_flushing or context.installing:
             return
-        self._is_busy = True
+        self.is_flushing = True
         self._flushed_steps = context.state_machine.work.steps
         waiting, self._waiting = self._waiting, []
         job = context.directory.state.sync(*self._boundaries())
 
         def done() -> None:
             job.done()
-            self._is_busy = False
+            self.is_flushing = False
             self._merge_checks = MERGE_CHECKS
             if self._waiting:
                 # Another flush was requested while this one ran.  Start it before any other long
@@ -201,33 +196,6 @@ class Compaction:
         context.runner.run_in_thread(
             context.background, job, "the database could not be flushed", done
         )
-
-    def release_space(self, share: int) -> None:
-        """Reclaim the disk space of deleted keys and old changes.  Called when space is low.
-
-        Reclaiming reads the whole state and rewrites much of it, so it runs again only if there may
-        be something new to free.  That is the case if the change history has been compacted, or has
-        grown by ``share`` bytes.  Growth can indicate deleted keys, because the history records
-        every deletion.
-        """
-        state = self.context.directory.state
-        changed = floor(state), present(state)[1] // share
-        if not (self._is_busy or self._is_merging) and changed != self._released:
-            self._released = changed
-            self.flush(partial(self._merge, state.merge()))
-
-    def _merge(self, jobs: Iterator[Job]) -> None:
-        """Run the jobs that reclaim space one at a time, so that a flush can run between them."""
-        context = self.context
-        job = None if context.installing else next(jobs, None)
-        self._is_merging = job is not None
-        if job is not None:
-            context.runner.run_in_thread(
-                context.background,
-                job,
-                "the space of deleted keys could not be released",
-                partial(self._merge, jobs),
-            )
 
     def _delete_old_changes(self) -> None:
         """Delete the compacted changes from the database, including any left behind by a crash."""
