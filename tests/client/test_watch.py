@@ -175,6 +175,21 @@ class WatchTests(SynchronousTestCase):
         self.sockets[0].drop()
         self.assertEqual(self.again().wanted["from"], 5)
 
+    def enter_without_a_subscription(self) -> None:
+        entering = Deferred.fromCoroutine(self.watch().__aenter__())
+        self.clock.pump([1] * 30)
+        self.successResultOf(entering)
+
+    def test_watch_entered_in_an_outage_begins_with_a_snapshot(self) -> None:
+        self.away = True
+        self.enter_without_a_subscription()
+        self.away = False
+        self.assertIn("snapshot", self.again().wanted)
+
+    def test_watch_entered_before_its_node_responds_begins_with_a_snapshot(self) -> None:
+        self.enter_without_a_subscription()
+        self.assertIn("snapshot", self.again().wanted)
+
     def test_progress(self) -> None:
         """Progress messages move the revision to resume from."""
         watch = self.watch(prefix="a/", start=3)

@@ -72,4 +72,6 @@ def field(found: Any, name: str) -> Any:
 
 def is_transient(error: UringError) -> bool:
     """Return whether the request that raised ``error`` might succeed if retried unchanged."""
-    return not isinstance(error, BadRequest | Forbidden | Unauthorized)
+    if isinstance(error, Unauthorized):
+        return error.retry_after is not None  # the transport expects a new token
+    return not isinstance(error, BadRequest | Forbidden)

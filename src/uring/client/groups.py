@@ -37,7 +37,7 @@ class _GroupSession(Session):
         return self._own_value
 
     def _on_registered(self) -> None:
-        self._followed = FollowedKeys(self._context, self.key, self.registered_at)
+        self._followed = FollowedKeys(self._context, self.key, self.registered_at, raises="never")
         self.runtime.spawn(self._follow(self._followed))
 
     def _on_lease_lost(self) -> None:

@@ -10,6 +10,8 @@ from attrs import evolve, field, frozen
 from uring.client.jobs.lifecycle import Service
 from uring.client.jobs.session import JobSession
 from uring.client.problems import current_reports
+from uring.client.session import Session
+from uring.client.watches.recipe_watch import RecipeWatch
 from uring.core.recipes.problems import ProblemKind
 
 if TYPE_CHECKING:
@@ -76,7 +78,7 @@ def check_health(context: Context) -> Health:
     notices: list[HealthProblem] = []
     for state in context.states:
         problems += _problems(state, now)
-        notices += _reported(state, fails_health=False)
+        notices += _notices(state)
     return Health(dict.fromkeys(problems), dict.fromkeys(notices))
 
 
@@ -106,6 +108,20 @@ def _problems(state: LoopState, now: float) -> Iterator[HealthProblem]:
         if isinstance(session, JobSession) and session.error is None and session.clock.ahead:
             text = f"this machine's clock is {session.clock.ahead} s ahead of the cluster's"
             yield HealthProblem(text, "clock")
+        if isinstance(session, JobSession) and (refusal := session.refusal):
+            yield HealthProblem(refusal, "cluster")
+
+
+def _notices(state: LoopState) -> Iterator[HealthProblem]:
+    yield from _reported(state, fails_health=False)
+    for each in list(state.resources):
+        text = None
+        if isinstance(each, RecipeWatch):
+            text = each.outage
+        elif isinstance(each, Session) and not isinstance(each, JobSession):
+            text = each.refusal
+        if text:
+            yield HealthProblem(text, "cluster")
 
 
 def _reported(state: LoopState, *, fails_health: bool) -> Iterator[HealthProblem]:

@@ -209,8 +209,7 @@ class Settings(Mapping[str, Decoded]):
         self._follow_again()
         following = self._following
         if self._is_lazy:
-            has_failed = following is not None and isinstance(following.error, UringError)
-            if following is None or (following.is_done and not (has_failed and self._is_filled)):
+            if following is None or following.is_done:
                 following = self._begin()  # also restarts the watch after client.close()
             if not self._is_filled:
                 return self._until_filled(following)
@@ -238,7 +237,10 @@ class Settings(Mapping[str, Decoded]):
         self._changed = Condition(self._runtime)
         self._begun_at = self._runtime.seconds()
         self._configuration = self._context.configuration
-        keys = self._keys = FollowedKeys(self._context, self._prefix)
+        keys = FollowedKeys(
+            self._context, self._prefix, raises="never" if self._is_filled else "at_start"
+        )
+        self._keys = keys
         self._following = self._runtime.start(self._follow(keys), self._changed.notify)
         return self._following
 

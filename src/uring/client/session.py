@@ -12,13 +12,13 @@ from uring.client.locks.lock import RELEASE_SECONDS
 from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value
-from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.locks import lock_key
-from uring.errors import Conflict, UringError
+from uring.errors import Conflict, Forbidden, Unauthorized, UringError
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+    from uring.client.watches.followed_keys import FollowedKeys
 
 
 # Partition workers and ring members cannot use Session, because it registers again immediately
@@ -49,6 +49,9 @@ class Session:
         self.revision = 0
         self.error: BaseException | None = None
         """The exception that closed the session, or None while it is open."""
+        self.refusal: str | None = None
+        """A sentence for ``health()`` while the access token keeps the session from registering."""
+        self._has_registered = False
         self._context = context
         self._state = context.state
         self._folder = folder.removesuffix("/")
@@ -119,6 +122,7 @@ class Session:
         if self.error is not None:
             return
         self.error = error
+        self.refusal = None
         self.lose_lease("the client was closed")
         for task in self._tasks:
             task.cancel()
@@ -139,8 +143,12 @@ class Session:
             try:
                 await self.publish()
                 has_failed = False
+                self.refusal = None
             except UringError as error:
-                if not is_transient(error):
+                if self._has_registered and isinstance(error, Unauthorized | Forbidden):
+                    self.refusal = f"this process cannot register in {self._folder}: {error}"
+                    self._state.transport.reload_token()
+                elif not is_transient(error):
                     raise
                 self._is_published = False
                 if not has_failed:
@@ -174,6 +182,7 @@ class Session:
             self.lose_lease("the lease expired or was revoked")
             return
         lease.own_key = own_key
+        self._has_registered = True
         if self.lease is lease and not self.registered_at:
             self.registered_at = done.revision
             self._on_registered()

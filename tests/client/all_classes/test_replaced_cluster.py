@@ -131,7 +131,26 @@ class EmptyRestartTests(Recovery):
 
 @for_all_classes(base=OnNode)
 class NodeTests(EmptyRestartTests):
-    pass
+    def test_program_resumes_when_its_removed_token_is_replaced_late(self):
+        admin = self.new_client(token=self.client.add_token("admin")["token"])
+        first = admin.add_token("write")
+        file = self.folder / "token"
+        file.write_text(first["token"])
+        with patch.dict(os.environ, URING_TOKEN_FILE=str(file)):
+            client = self.new_client()
+        ran = []
+        settings = self.stack.enter_context(client.settings("config/"))
+        client.timers("set", ttl=TTL).start(self.flavour.work(lambda run: ran.append(run.timer)))
+        admin.timers("set").set("before", after=0)
+        self.wait_until(lambda: ran, "the first job")
+        admin.timers("set").set("during", after=1)
+        admin.remove_token(first["id"])
+        self.wait_until(lambda: "config/" in str(client.health().notices), "the notice")
+        self.wait_until(lambda: "cannot register" in str(client.health().problems), "the problem")
+        admin.put("config/color", "new")
+        file.write_text(admin.add_token("write")["token"])
+        self.wait_until(lambda: settings.get("color") and "during" in ran, "the changes")
+        self.wait_until(lambda: client.health() and not client.health().notices, "the recovery")
 
 
 @for_all_classes(base=OnEtcd)

@@ -74,7 +74,7 @@ class SnapshotTests(SynchronousTestCase):
         """An owner is known while all keys are read again, in several pieces."""
         client = Client("a:1", reactor=Clock())
         watch = FakeWatch(Condition(client._context.runtime), "kv")
-        self.patch(followed_keys, "watch", lambda *arguments, **options: watch)
+        self.patch(followed_keys, "RecipeWatch", lambda *arguments, **options: watch)
         owners = OwnerMap(client._context, "jobs")
         self.addCleanup(lambda: Deferred.fromCoroutine(client.close()))
 

@@ -67,7 +67,8 @@ class Follower:
     async def _follow(self) -> None:
         prefix = self._keys.items + group(self._part.number, self._part.count)
         while True:
-            async with FollowedKeys(self._context, prefix) as changes:
+            # After a refusal, the partition restarts, or moves to a worker that can watch it.
+            async with FollowedKeys(self._context, prefix, raises="always") as changes:
                 async for found, changed in changes:
                     # Reconnect if the node is lagging.  It could show items that the previous owner
                     # already saw removed or changed.  Once the node caught up, the changed items

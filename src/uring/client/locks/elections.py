@@ -13,12 +13,13 @@ from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.fencing import FencedKey, LockLost
 from uring.client.locks.lock import Lock
-from uring.client.locks.queue import check_name, read_queue
+from uring.client.locks.queue import Place, check_name, read_queue
 from uring.client.locks.queue_watch import FollowedQueue
+from uring.client.problems import LapsingProblem
 from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value, check_value
-from uring.errors import UringError
+from uring.errors import Unauthorized, UringError
 from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -49,6 +50,9 @@ class Leadership(Lock):
     can publish a new value with :meth:`proclaim`.
     """
 
+    _was_queued = False
+    """Whether the cluster had accepted this candidacy before it ended."""
+
     async def proclaim(self, value: Value) -> int:
         """Publish a new ``value`` as the leader, and return its revision.
 
@@ -64,6 +68,10 @@ class Leadership(Lock):
         This is an alias for :meth:`release`.
         """
         await self.release()
+
+    async def _leave(self, place: Place, was_held: bool, valid_for: float) -> None:
+        self._was_queued |= bool(place.token)
+        await super()._leave(place, was_held, valid_for)
 
     def _step_down(self) -> None:
         """Tell the leader's work to stop, without deleting the leader's key.
@@ -195,27 +203,41 @@ class Election:
 
     async def _campaign_again(self, lead: Callable[[Leadership], Any], value: Value) -> None:
         uses_witness = self.witness is not False
-        while not self._is_stopping:
-            own = Leadership(self._context, self.name, self.ttl, None, value, uses_witness)
-            self._candidacy = own
-            try:
-                if await self._win(own) and await self._lead(lead, own):
-                    return
-            finally:
-                self._candidacy = None
-                await own.release()
+        subject = f"the candidate in the election {self.name!r}"
+        problem = LapsingProblem(self._context, subject, fails_health=False, kind="cluster")
+        was_queued = False
+        try:
+            while not self._is_stopping:
+                own = Leadership(self._context, self.name, self.ttl, None, value, uses_witness)
+                self._candidacy = own
+                try:
+                    if await self._win(own, was_queued, problem) and await self._lead(lead, own):
+                        return
+                finally:
+                    self._candidacy = None
+                    await own.release()
+                was_queued |= own._was_queued
+        finally:
+            problem.resolve()
 
-    async def _win(self, candidacy: Leadership) -> bool:
+    async def _win(self, candidacy: Leadership, was_queued: bool, problem: LapsingProblem) -> bool:
+        """Campaign once.  Raise a refusal only if this process has never been a candidate."""
         runtime = self._context.runtime
         try:
             await candidacy.acquire()
+            problem.resolve()
         except runtime.Cancelled:
             if not self._is_stopping or runtime.is_cancelling():
                 raise
         except UringError as error:
-            if not is_transient(error):
+            if is_transient(error) and not isinstance(error, Unauthorized):
+                text = "will retry the election {name}: {error}"
+                runtime.log.warn(text, name=self.name, error=error)
+            elif was_queued or candidacy._was_queued:
+                problem.report(f"is refused: {error}")
+                self._context.transport.reload_token()
+            else:
                 raise
-            runtime.log.warn("will retry the election {name}: {error}", name=self.name, error=error)
             await runtime.sleep(RETRY_SECONDS)
         return candidacy.is_held and not self._is_stopping
 

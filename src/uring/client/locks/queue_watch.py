@@ -12,7 +12,7 @@ from uring.client.results import Item
 from uring.client.values import key_bytes
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.locks import split_key
-from uring.errors import BadRequest, Compacted, Unavailable
+from uring.errors import BadRequest, Compacted, UringError
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -62,12 +62,12 @@ class FollowedQueue:
         while not self._changes.watch._has_ended:
             try:
                 found = await self._context.calls.get(item.key, revision=revision, detail=True)
-            except Unavailable:
-                await self._context.runtime.sleep(RETRY_SECONDS)
             except (Compacted, BadRequest):  # BadRequest: early releases cannot read old revisions
                 if not revision:
                     raise
                 revision = 0
+            except UringError:
+                await self._context.runtime.sleep(RETRY_SECONDS)
             else:
                 return found.lease if found else 0
         return 0

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.named_rings.calls import RingCalls
 from uring.client.partitions.owner_lookup import Owner
-from uring.client.problems import LapsingProblem
-from uring.client.watches.watch import Snapshot, Watch
+from uring.client.watches.recipe_watch import RecipeWatch
+from uring.client.watches.watch import Snapshot
 from uring.core.recipes.rings import RingState
 from uring.errors import NotFound, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Task
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 REFUSED_SECONDS = 1.0
-"""The delay before a watch or a read is retried after a node has refused it."""
+"""The delay before a read is retried after a node has refused it."""
 FEW_WORKERS = 4
 PAUSE_SECONDS_PER_WORKER = 0.02
 PAUSE_SECONDS_MAX = 2.0
@@ -135,7 +135,7 @@ class RingFollower:
         self._finished = self._started
         if state is not None:
             self._read_at = state.read_at
-            if self._watching is None:
+            if self._watching is None and not self._is_closed:
                 self._watching = self._runtime.start(self._watch())
         if state is not None or isinstance(self._error, NotFound):
             self._update(state)
@@ -156,22 +156,13 @@ class RingFollower:
         self.changed.notify()
 
     async def _watch(self) -> None:
-        runtime = self._runtime
-        problem = LapsingProblem(
-            self._context, f"the ring {self._name!r}", fails_health=False, kind="cluster"
-        )
-        while not self._is_closed:
-            watch = Watch(Condition(runtime), "ring", self._context, self._name, None, True)
-            try:
-                async with watch:
-                    async for news in watch:
-                        if isinstance(news, Snapshot) or news.revision > self._read_at:
-                            self._request()
-                            await self._pause()
-            except UringError as error:
-                problem.report(f"cannot be watched: {error}", REFUSED_SECONDS)
-                self._request()
-            await runtime.sleep(REFUSED_SECONDS)
+        async with RecipeWatch(
+            self._context, self._name, channel="ring", raises="never", on_refusal=self._request
+        ) as watch:
+            async for news in watch:
+                if isinstance(news, Snapshot) or news.revision > self._read_at:
+                    self._request()
+                    await self._pause()
 
     async def _pause(self) -> None:
         """Let further changes accumulate, so that one read covers them.

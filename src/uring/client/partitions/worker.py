@@ -316,7 +316,8 @@ class Membership:
 
     async def _follow(self, joined: int) -> None:
         prefix = self._keys.owner(self._lease.id)
-        async with FollowedKeys(self._context, prefix, joined + 1) as changes:
+        # A worker that cannot watch must leave, or its new partitions would go unserved.
+        async with FollowedKeys(self._context, prefix, joined + 1, raises="always") as changes:
             async for keys, changed in changes:
                 for key in changed:
                     item = keys.get(key)
@@ -331,7 +332,7 @@ class Membership:
         A deletion ends the membership, because a worker without a key is assigned no partitions.
         """
         key = f"{self._keys.workers}{self._lease.id}"
-        async with FollowedKeys(self._context, key, joined) as changes:
+        async with FollowedKeys(self._context, key, joined, raises="always") as changes:
             async for keys, _ in changes:
                 if key not in keys or keys[key].created != joined:
                     break

@@ -294,6 +294,8 @@ class Transport(ABC):
                     if refusals:
                         has_new_token = self._has_new_token(refusals.values(), authorization)
                         if not has_new_token:
+                            for each in refusals.values():
+                                self._expect_new_token(each)
                             _raise_final(refusals, is_in_doubt)
                         failures |= refusals
                         break
@@ -310,6 +312,8 @@ class Transport(ABC):
                     if answer is not None:
                         self.outage = None
                         self.has_reached_cluster = True
+                    if self._expect_new_token(error):
+                        answer = None
                     return _decided(answer, error, is_in_doubt)
                 failures.pop(endpoint, None)
                 failures[endpoint] = error
@@ -334,6 +338,18 @@ class Transport(ABC):
             return False
         self.reload_token()
         return self._authorization != used
+
+    def _expect_new_token(self, error: UringError | None) -> bool:
+        """Mark ``error`` as transient and return True, if it rejects a token file that has worked.
+
+        A token may be removed before its successor reaches the file, which must not stop workers.
+        """
+        if not isinstance(error, Unauthorized) or self._token.file is None:
+            return False
+        if not (self.cluster.revision or self.cluster.generation):
+            return False
+        error.retry_after = 1
+        return True
 
     def _refuse_outdated(self, request: Call, generation: int, is_in_doubt: bool) -> Answer | None:
         """Keep a request that belongs to a previous cluster from reaching the current one.

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Self
 
 from uring.client.errors import RETRY_SECONDS
 from uring.client.results import Item
-from uring.client.watches.watch import Change, watch
+from uring.client.watches.recipe_watch import Raises, RecipeWatch
+from uring.client.watches.watch import Change
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
 
@@ -27,11 +28,13 @@ class FollowedKeys:
     The first result contains the existing keys.  After that, there is one result per transaction.
     The same dictionary is updated in place until the keys have to be reloaded.  If ``start`` is
     given, only keys changed at or after that revision are included.  Watch events do not include
-    leases, so a changed key always has a ``lease`` of 0.
+    leases, so a changed key always has a ``lease`` of 0.  For ``raises``, see RecipeWatch.
     """
 
-    def __init__(self, context: Context, prefix: str, start: int | None = None) -> None:
-        self.watch = watch(context, "kv", prefix, start, snapshot=start is None)
+    def __init__(
+        self, context: Context, prefix: str, start: int | None = None, raises: Raises = "at_start"
+    ) -> None:
+        self.watch = RecipeWatch(context, prefix, start, raises=raises)
         self.revision = 0
         """The revision that the most recently yielded keys reflect."""
         self.is_filled = start is not None

@@ -144,6 +144,10 @@ class Watch(Subscription[News]):
     """The number of subscriptions that nodes have accepted so far."""
     _rejection: UringError | None = field(default=None, init=False)
     """The error, such as Unauthorized or InternalError, that ended the current subscription."""
+    _is_refused: bool = field(default=False, init=False)
+    """Whether the current subscription ended with an error that every node would return."""
+    _failure: UringError | None = field(default=None, init=False)
+    """The latest error of any kind since a node last accepted the watch."""
     _cluster: KnownCluster = field(init=False)
     _generation: int = field(default=0, init=False)
     """The generation of the cluster to which ``_next`` refers."""
@@ -167,17 +171,27 @@ class Watch(Subscription[News]):
         return self
 
     async def __aenter__(self) -> Self:
-        """Start the watch, and wait for a node to accept it, so that no later change is missed."""
+        """Start the watch, and wait for a node to accept it, so that no later change is missed.
+
+        If no node does within the client's timeout, the watch begins with a :class:`Snapshot`.
+        """
         self.start()
         try:
             if self._next is None and not self._snapshot:
                 await self._state_changed.until(
                     lambda: self._subscribed or self._end, self._context.timeout
                 )
+                self._fall_back_to_snapshot()
         except BaseException:
             await self.close()
             raise
         return self
+
+    def _fall_back_to_snapshot(self) -> None:
+        """Ask for a snapshot if the watch still has no revision to begin at."""
+        if self._next is None and not self._snapshot and self.channel != "uring":
+            self._snapshot = True
+            self._feed.end()  # a pending request did not ask for it
 
     async def __aexit__(self, *raised: object) -> None:
         await self.close()
@@ -220,11 +234,11 @@ class Watch(Subscription[News]):
     async def _abandon(self) -> None:
         self._stop()
 
-    def _stop(self, error: Exception | None = None) -> None:
+    def _stop(self) -> None:
         self._feed.close()
         if self._running is not None:
             self._running.cancel()
-        self._finish(error)
+        self._finish()
         self._state_changed.notify()
 
     async def _run(self) -> None:
@@ -241,17 +255,30 @@ class Watch(Subscription[News]):
         transport = self._context.transport
         pause = PAUSE_SECONDS
         rejected_for = 0.0
+        deadline = runtime.seconds() + self._context.timeout
         while self._end is None:
+            if runtime.seconds() > deadline:  # for a watch that is read without a block
+                self._fall_back_to_snapshot()
             self._subscribed = False
             self._rejection = None
+            self._is_refused = False
             moves = transport.moves
             resumed_at = self._next
             try:
                 await self._subscribe()
             except Unavailable as error:
                 runtime.log.debug("moving a watch to another node: {error}", error=error)
+                self._failure = error
             except UringError as error:
                 self._rejection = error
+                self._failure = error
+            if self._has_ended:
+                return
+            if self._is_refused:
+                # Stay on this node, because a move would interrupt the client's other watches.
+                await runtime.sleep(PAUSE_SECONDS_MAX)
+                transport.reload_token()
+                continue
             if self._is_full:
                 await self._state_changed.until(lambda: not self._is_full)
                 continue
@@ -263,7 +290,9 @@ class Watch(Subscription[News]):
             if self._rejection is not None:
                 transport.reload_token()
                 if rejected_for >= REJECTED_SECONDS:
-                    raise self._rejection
+                    self._handle_refusal(self._rejection)
+                    if self._end is not None:
+                        return
                 rejected_for += pause
             elif self._subscribed:
                 pause = PAUSE_SECONDS
@@ -286,8 +315,9 @@ class Watch(Subscription[News]):
         self._repeated = self._received_of_next
         self._feed.can_move = self.channel != "uring"
         seconds = self._context.runtime.seconds
+        had_snapshot = self._snapshot
         await open_watch(self._context, fields, self._feed)
-        if self._is_outdated:
+        if self._is_outdated or (self._snapshot and not had_snapshot):
             self._feed.close()
         if self._context.etcd is None:
             await self._state_changed.until(lambda: not self._feed.is_open)
@@ -333,6 +363,7 @@ class Watch(Subscription[News]):
                 self._cluster.answered(body.get("revision", 0))
                 self._subscribed = True
                 self._subscriptions += 1
+                self._failure = None
                 if self._next is None and not self._snapshot and self.channel != "uring":
                     self._next = body["revision"] + 1
                     self._advance()
@@ -379,14 +410,22 @@ class Watch(Subscription[News]):
     def _refused(self, error: UringError, is_final: bool) -> None:
         """End the current subscription after ``error``, so that the watch tries another node.
 
-        If ``is_final`` is True, stop the watch instead, unless the error may be specific to this
-        node.
+        ``is_final`` means that no other node would accept the watch, unless the error may be
+        specific to this node.
         """
+        self._failure = error
         if isinstance(error, Unauthorized | InternalError):
             self._rejection = error
         elif is_final:
-            self._stop(error)
+            self._is_refused = True
+            self._handle_refusal(error)
         self._feed.end()
+
+    def _handle_refusal(self, error: UringError) -> None:
+        """End the watch with an error that a failover does not fix."""
+        self._feed.close()
+        self._finish(error)
+        self._state_changed.notify()
 
     def _put(self, news: News) -> None:
         entry: Any = news, self._next

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
@@ -18,6 +19,10 @@ ABSENCE_SECONDS = 8.0
 """How long the known cluster may be silent while only some endpoints lead to another cluster."""
 GAP_SECONDS = 15.0
 """After a longer time without a refusal, the process may simply not have tried to connect."""
+CONFIRM_REFUSALS = 5
+"""How many refusals are needed if no call lasts CONFIRM_SECONDS.  A longer call gets as many."""
+CONFIRM_ROUNDS = 3
+"""How often one endpoint must refuse after a gap, so that the others have had their turn."""
 REPLACED = "the cluster was replaced"
 
 
@@ -62,6 +67,9 @@ class KnownCluster:
         self._endpoints = endpoints
         self._refused_at: dict[str, float] = {}
         """When each endpoint first led to another cluster, since the known one last answered."""
+        self._refusals = 0
+        self._recent_refusals: Counter[str] = Counter()
+        """The number of each endpoint's refusals since the last gap."""
         self._trying_since = 0.0
         self._last_refusal = 0.0
 
@@ -81,13 +89,22 @@ class KnownCluster:
         if generation != self.generation:
             return
         now = self._runtime.seconds()
+        if not self._refused_at:
+            self._refusals = 0
         if not self._refused_at or now - self._last_refusal > GAP_SECONDS:
             self._trying_since = now
+            self._recent_refusals.clear()
         self._last_refusal = now
+        self._refusals += 1
+        self._recent_refusals[endpoint] += 1
         self._refused_at.setdefault(endpoint, now)
         is_unanimous = len(self._refused_at) >= self._endpoints
-        is_absent = now - min(self._refused_at.values()) >= ABSENCE_SECONDS
-        if now - self._trying_since >= CONFIRM_SECONDS and (is_unanimous or is_absent):
+        refused_for = now - min(self._refused_at.values())
+        if refused_for < (CONFIRM_SECONDS if is_unanimous else ABSENCE_SECONDS):
+            return
+        has_tried_all = is_unanimous or self._recent_refusals[endpoint] >= CONFIRM_ROUNDS
+        is_repeated = has_tried_all and self._refusals >= CONFIRM_REFUSALS
+        if is_repeated or now - self._trying_since >= CONFIRM_SECONDS:
             self._replace(endpoint, proof)
 
     def _replace(self, endpoint: str, proof: UringError) -> None:

@@ -32,7 +32,8 @@ from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.results import Item, Page, cursor_after
 from uring.client.values import Value, from_json, key_from_json
-from uring.client.watches.watch import Change, watch
+from uring.client.watches.recipe_watch import Raises, RecipeWatch
+from uring.client.watches.watch import Change
 from uring.core.recipes.due_times import TIME_MAX
 from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.errors import UringError
@@ -172,15 +173,17 @@ class Backlogs:
     # -- the watch -------------------------------------------------------------------------------
 
     async def follow(self) -> None:
-        """Keep the backlogs up to date until cancelled, or until a node rejects the watch."""
+        """Keep the backlogs up to date until cancelled, or until a node rejects the first watch."""
+        raises: Raises = "at_start"
         while True:
             while not await self._session.tried(self._start_over()):
                 pass
             reading = self._runtime.spawn(self._keep_reading())
             try:
-                await self._watch()
+                await self._watch(raises)
             finally:
                 reading.cancel()
+            raises = "never"
 
     async def _start_over(self) -> None:
         forgotten = list(self.by_key.values())
@@ -205,9 +208,10 @@ class Backlogs:
             page = await calls.page(self._index.slot, page.cursor, 1000)
         self._touched.clear()  # runs that were already in progress do not count in any round
 
-    async def _watch(self) -> None:
+    async def _watch(self, raises: Raises) -> None:
         transaction: list[Change] = []
-        async with watch(self._context, "kv", self._index.prefix, self._revision + 1) as changes:
+        start = self._revision + 1
+        async with RecipeWatch(self._context, self._index.prefix, start, raises=raises) as changes:
             async for news in changes:
                 if not isinstance(news, Change):
                     # The change history was compacted.  Start over instead of loading the watch's

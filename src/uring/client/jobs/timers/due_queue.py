@@ -18,7 +18,8 @@ from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.results import Page
 from uring.client.values import Value, from_json, key_from_json
-from uring.client.watches.watch import Change, watch
+from uring.client.watches.recipe_watch import Raises, RecipeWatch
+from uring.client.watches.watch import Change
 from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.core.recipes.timer_status import is_late
 from uring.core.recipes.timers import Entry, Keys
@@ -218,14 +219,17 @@ class DueQueue:
     # -- following -------------------------------------------------------------------------------
 
     async def follow(self) -> None:
-        """Keep the cache up to date until cancelled, or until a node rejects the watch."""
+        """Keep the cache up to date until cancelled, or until a node rejects the first watch."""
+        raises: Raises = "at_start"
         while True:
             self._keep_until("")
             self._unusable.forget_index(self._keys.due)
             start = await self._read() + 1
             reading = self._runtime.start(self._read_when_few())
             try:
-                async with watch(self._context, "kv", self._keys.due, start) as changes:
+                async with RecipeWatch(
+                    self._context, self._keys.due, start, raises=raises
+                ) as changes:
                     async for news in changes:
                         if not isinstance(news, Change):
                             # The change history was compacted.  Start over instead of loading the
@@ -238,6 +242,7 @@ class DueQueue:
                             self._on_news()
             finally:
                 reading.cancel()
+            raises = "never"
 
     async def _read_when_few(self) -> None:
         while True:
