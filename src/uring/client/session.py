@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.lease_renewal import RENEWALS, HeldLease
@@ -13,12 +13,23 @@ from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value
 from uring.core.recipes.locks import lock_key
-from uring.errors import Conflict, Forbidden, Unauthorized, UringError
+from uring.errors import Conflict, Forbidden, TooManyFailures, Unauthorized, UringError
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-    from uring.client.watches.followed_keys import FollowedKeys
+
+_TOKEN_ERRORS = Unauthorized, Forbidden, TooManyFailures
+
+
+class KeyChanges(Protocol):
+    """The interface of FollowedKeys, which itself reports its problems through a Session."""
+
+    revision: int
+
+    async def __aenter__(self) -> object: ...
+    async def __aexit__(self, *raised: object) -> None: ...
+    def __aiter__(self) -> AsyncIterator[tuple[dict[str, Item], Iterable[str]]]: ...
 
 
 # Partition workers and ring members cannot use Session, because it registers again immediately
@@ -145,7 +156,7 @@ class Session:
                 has_failed = False
                 self.refusal = None
             except UringError as error:
-                if self._has_registered and isinstance(error, Unauthorized | Forbidden):
+                if self._has_registered and isinstance(error, _TOKEN_ERRORS):
                     self.refusal = f"this process cannot register in {self._folder}: {error}"
                     self._state.transport.reload_token()
                 elif not is_transient(error):
@@ -209,7 +220,7 @@ class Session:
     def cluster_replaced(self) -> None:
         self.revision = 0  # the new cluster's revisions may be lower
 
-    async def _follow(self, followed: FollowedKeys) -> None:
+    async def _follow(self, followed: KeyChanges) -> None:
         """Keep :attr:`keys` in sync with ``followed``, which must cover the session's own key."""
         async with followed:
             async for self.keys, changed in followed:

@@ -19,7 +19,7 @@ from uring.client.problems import LapsingProblem
 from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value, check_value
-from uring.errors import Unauthorized, UringError
+from uring.errors import TooManyFailures, Unauthorized, UringError
 from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -230,10 +230,10 @@ class Election:
             if not self._is_stopping or runtime.is_cancelling():
                 raise
         except UringError as error:
-            if is_transient(error) and not isinstance(error, Unauthorized):
+            if is_transient(error) and not isinstance(error, Unauthorized | TooManyFailures):
                 text = "will retry the election {name}: {error}"
                 runtime.log.warn(text, name=self.name, error=error)
-            elif was_queued or candidacy._was_queued:
+            elif was_queued or candidacy._was_queued or isinstance(error, TooManyFailures):
                 problem.report(f"is refused: {error}")
                 self._context.transport.reload_token()
             else:

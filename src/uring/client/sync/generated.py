@@ -91,7 +91,10 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
         return self._get(lambda: self._core.is_connected)
 
     def __enter__(self) -> Self:
-        """Start the watch, and wait for a node to accept it, so that no later change is missed."""
+        """Start the watch, and wait for a node to accept it, so that no later change is missed.
+
+        If no node does within the client's timeout, the watch begins with a :class:`Snapshot`.
+        """
         return self._wait(self._core.__aenter__)
 
     def __exit__(self, *raised: object) -> None:

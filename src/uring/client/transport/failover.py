@@ -294,8 +294,6 @@ class Transport(ABC):
                     if refusals:
                         has_new_token = self._has_new_token(refusals.values(), authorization)
                         if not has_new_token:
-                            for each in refusals.values():
-                                self._expect_new_token(each)
                             _raise_final(refusals, is_in_doubt)
                         failures |= refusals
                         break
@@ -312,8 +310,6 @@ class Transport(ABC):
                     if answer is not None:
                         self.outage = None
                         self.has_reached_cluster = True
-                    if self._expect_new_token(error):
-                        answer = None
                     return _decided(answer, error, is_in_doubt)
                 failures.pop(endpoint, None)
                 failures[endpoint] = error
@@ -333,23 +329,19 @@ class Transport(ABC):
             pause = min(2 * pause, PAUSE_SECONDS_MAX, limits.ttl / 12)
 
     def _has_new_token(self, errors: Iterable[UringError], used: Mapping[str, str]) -> bool:
-        """Return whether a node rejected the token in ``used``, and its file has another one."""
-        if not any(isinstance(each, Unauthorized) for each in errors):
+        """Return whether a node rejected the token in ``used``, and its file has another one.
+
+        If the file has worked before, also mark the rejections as transient.  A token may be
+        removed before its successor reaches the file, which must not stop workers.
+        """
+        rejections = [each for each in errors if isinstance(each, Unauthorized | TooManyFailures)]
+        if not rejections:
             return False
+        if self._token.file is not None and (self.cluster.revision or self.cluster.generation):
+            for each in rejections:
+                each.retry_after = each.retry_after or 1
         self.reload_token()
         return self._authorization != used
-
-    def _expect_new_token(self, error: UringError | None) -> bool:
-        """Mark ``error`` as transient and return True, if it rejects a token file that has worked.
-
-        A token may be removed before its successor reaches the file, which must not stop workers.
-        """
-        if not isinstance(error, Unauthorized) or self._token.file is None:
-            return False
-        if not (self.cluster.revision or self.cluster.generation):
-            return False
-        error.retry_after = 1
-        return True
 
     def _refuse_outdated(self, request: Call, generation: int, is_in_doubt: bool) -> Answer | None:
         """Keep a request that belongs to a previous cluster from reaching the current one.
@@ -452,6 +444,8 @@ def _decided(answer: Answer | None, error: UringError | None, is_in_doubt: bool)
     """
     if error is not None and is_in_doubt and error.status not in REPLICATED_ERRORS:
         raise _doubtful(error)
+    if isinstance(error, Unauthorized) and error.retry_after:
+        raise error  # the response itself does not say that the error is transient
     if answer is None:
         assert error is not None
         raise error

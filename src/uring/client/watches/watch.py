@@ -264,14 +264,7 @@ class Watch(Subscription[News]):
             self._is_refused = False
             moves = transport.moves
             resumed_at = self._next
-            try:
-                await self._subscribe()
-            except Unavailable as error:
-                runtime.log.debug("moving a watch to another node: {error}", error=error)
-                self._failure = error
-            except UringError as error:
-                self._rejection = error
-                self._failure = error
+            await self._try_to_subscribe()
             if self._has_ended:
                 return
             if self._is_refused:
@@ -298,6 +291,16 @@ class Watch(Subscription[News]):
                 pause = PAUSE_SECONDS
                 rejected_for = 0.0
             await runtime.sleep(pause)
+
+    async def _try_to_subscribe(self) -> None:
+        try:
+            await self._subscribe()
+        except Unavailable as error:
+            self._context.runtime.log.debug("moving a watch to another node: {error}", error=error)
+            self._failure = error
+        except UringError as error:
+            self._rejection = error
+            self._failure = error
 
     async def _subscribe(self) -> None:
         """Subscribe on the current node, and wait until that subscription ends."""
