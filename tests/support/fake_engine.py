@@ -24,6 +24,7 @@ from uring.core.keyspace.state_machine import RULES, StateMachine
 from uring.core.watch import Hub, Sink, Subscription, Watch
 from uring.core.watch.recent_changes import History
 from uring.errors import Conflict, DiskFull, NotFound, Unavailable, UringError
+from uring.raft_node.maintenance import headroom
 from uring.raft_node.maintenance.disk_space import grows
 from uring.raft_node.members.cluster_version import VERSION
 
@@ -86,6 +87,7 @@ class FakeEngine:
     error: UringError | None = None
     is_full: bool = False
     """Whether commands that store data are refused."""
+    headroom_used: float = headroom.ALL
     stopping: bool = False
     holding: bool = False
     held: list[Callable[[], None]] = field(factory=list)
@@ -166,7 +168,7 @@ class FakeEngine:
 
     def _apply(self, commands: Sequence[Command], done: Done, check: Check | None = None) -> None:
         problem = None if check is None else check(commands)[0]
-        if self.is_full and any(grows(each, self.state) for each in commands):
+        if self.is_full and any(map(self._lacks_space, commands)):
             problem = DiskFull("the quota is used up")
         if problem is not None:
             done([problem])
@@ -181,6 +183,10 @@ class FakeEngine:
         self._unpublished.append(applied)
         done(applied.results)
         self._publish()
+
+    def _lacks_space(self, command: Command) -> bool:
+        is_admitted = self.headroom_used < headroom.admitted_until(command, self.state)
+        return grows(command, self.state) and not is_admitted
 
     def _publish(self) -> None:
         """Notify watches in the order of revisions, also if their sinks submit commands."""

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.lifecycle import Service, Waiter
     from uring.client.jobs.results import RolledBack
     from uring.client.jobs.retry_options import Options
-    from uring.client.jobs.run import Executing, GiveUpCall, Phase
+    from uring.client.jobs.run import Executing, GiveUpCall, Phase, calling_run
     from uring.client.jobs.schedules.claim_order import digest
     from uring.client.jobs.schedules.external import ExternalSchedules, Stored
     from uring.client.jobs.time_arguments import check_zone, now_ms
@@ -122,7 +122,7 @@ _MODULES = {
     "jobs.lifecycle": ("Service", "Waiter"),
     "jobs.results": ("RolledBack",),
     "jobs.retry_options": ("Options",),
-    "jobs.run": ("Executing", "GiveUpCall", "Phase"),
+    "jobs.run": ("Executing", "GiveUpCall", "Phase", "calling_run"),
     "jobs.schedules.claim_order": ("digest",),
     "jobs.schedules.external": ("ExternalSchedules", "Stored"),
     "jobs.time_arguments": ("check_zone", "now_ms"),

@@ -7,7 +7,7 @@ succeeded, or one of its own conditions has failed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeAlias
 
 from uring.client.errors import RETRY_SECONDS, is_transient, parsing
@@ -21,6 +21,7 @@ from uring.client.transport.requests import Answer
 from uring.client.values import key_from_json
 from uring.core.recipes.timer_store import CHARACTERS_MAX
 from uring.errors import DiskFull, UringError
+from uring.utils.runtime.base import Condition
 
 Operations: TypeAlias = Sequence[dict[str, Any]]
 Found: TypeAlias = dict[str, Item]
@@ -107,12 +108,18 @@ class Exchange:
         self._runtime = session.runtime
         self._calls = RepeatableCalls(session.calls._transport, session.calls._limits)
         self._on_news = on_news
+        self._refused: dict[Step, None] = {}
+        """The pending steps that the cluster has no space for.  They take turns to try again."""
+        self._retry_at = 0.0
+        self._added = Condition(self._runtime)
 
     def add(self, step: Step) -> None:
         self.pending[step] = None
         if self._session.error is not None:
             self._end(step)
         self._on_news()
+        if self._refused:
+            self._added.notify()
 
     def abandon(self) -> None:
         while self.pending:
@@ -121,55 +128,80 @@ class Exchange:
     def _end(self, step: Step) -> None:
         if step in self.pending:  # closing the session may have ended the step already
             del self.pending[step]
+            self._refused.pop(step, None)
             step.on_end()
 
     async def send(self) -> None:
         """Send the oldest steps in one transaction.  After a transient error, pause briefly."""
         try:
-            await self._send_or_free_space()
+            if self._refused:
+                await self._retry_refused()
+            await self._send_batch()
         except UringError as error:
             if not is_transient(error):
                 raise
             self._runtime.log.info("the timers wait: {error}", error=error)
-            if not self.pending:
-                self.failing_since = None
-            elif self.failing_since is None:
-                self.failing_since = self._runtime.seconds()
+            self._set_failing(bool(self.pending))
             await self._runtime.sleep(RETRY_SECONDS)
         else:
-            self.failing_since = None
+            self._set_failing(bool(self._refused))
         self._on_news()
 
-    async def _send_or_free_space(self) -> None:
+    def _set_failing(self, is_failing: bool) -> None:
+        if not is_failing:
+            self.failing_since = None
+        elif self.failing_since is None:
+            self.failing_since = self._runtime.seconds()
+
+    async def _send_batch(self) -> None:
+        batch = self._next_batch(each for each in self.pending if each not in self._refused)
         try:
-            await self._send(self._next_batch(may_store=True))
+            await self._send(batch)
         except DiskFull:
             for step in self.pending:
                 step.on_full_cluster()
-            await self._send_in_full_cluster()
+            await self._send_in_full_cluster(self._next_batch(filter(self._is_pending, batch)))
 
-    async def _send_in_full_cluster(self) -> None:
+    def _is_pending(self, step: Step) -> bool:
+        return step in self.pending
+
+    async def _send_in_full_cluster(self, batch: Sequence[Step]) -> None:
+        """Send the steps that the cluster accepts, and set the others aside."""
         try:
-            # Above its quota, a cluster can accept results although it refuses their history.
-            await self._send(self._next_batch(may_store=True))
+            await self._send(batch)
         except DiskFull as error:
-            self._session.no_space.report(f"cannot start or record runs: {error}")
-            # Send the steps that only delete keys, which a full cluster still accepts.
-            await self._send(self._next_batch(may_store=False))
-            raise
+            for step in filter(self._is_pending, batch):
+                if len(batch) > 1:
+                    await self._send_in_full_cluster([step])
+                else:
+                    self._session.no_space.report(f"cannot start or record runs: {error}")
+                    self._set_aside(step, error)
 
-    def _next_batch(self, may_store: bool) -> list[Step]:
+    def _set_aside(self, step: Step, error: DiskFull) -> None:
+        self._refused.pop(step, None)
+        self._refused[step] = None
+        self._retry_at = self._runtime.seconds() + RETRY_SECONDS
+
+    async def _retry_refused(self) -> None:
+        """Retry one refused step when that is due, unless other steps can be sent before then."""
+
+        def has_other_steps() -> bool:
+            return len(self.pending) > len(self._refused)
+
+        pause = self._retry_at - self._runtime.seconds()
+        if pause <= 0 or not await self._added.until(has_other_steps, pause):
+            await self._send_in_full_cluster(self._next_batch(self._refused)[:1])
+
+    def _next_batch(self, steps: Iterable[Step]) -> list[Step]:
         batch: dict[str, Step] = {}
         reads = SHARED_CONDITIONS
         operations = 0
         characters = 0
-        for step in list(self.pending):
+        for step in list(steps):
             if step.name in batch:
                 continue
             if not step.plan():
                 self._end(step)
-                continue
-            if step.characters and not may_store:
                 continue
             reads += len(step.conditions) - step.shared_conditions + len(step.reads)
             operations += len(step.operations)
@@ -217,7 +249,8 @@ class Exchange:
         start = 0
         for step in batch:
             end = start + len(step.operations)
-            if step.characters:
+            self._refused.pop(step, None)
+            if step.characters and not self._refused:
                 self._session.no_space.resolve()
             step.on_success(revision, results[start:end])
             self._end(step)

@@ -15,7 +15,14 @@ from uring.client.jobs.crash_isolation import Mark
 from uring.client.jobs.error_text import describe_error, describe_traceback
 from uring.client.jobs.hooks import call_async, call_blocking
 from uring.client.jobs.job import Job
-from uring.client.jobs.results import Result, RolledBack, gives_up, is_postponement, postponement
+from uring.client.jobs.results import (
+    Postponement,
+    Result,
+    RolledBack,
+    gives_up,
+    is_postponement,
+    postponement,
+)
 from uring.client.jobs.retry_options import Snooze
 from uring.client.jobs.run import RUN, Phase, Run
 from uring.client.jobs.stalls import FIRST_PAUSE_SECONDS
@@ -32,7 +39,8 @@ from uring.core.recipes.retry_and_crash_rules import (
     TIMED_OUT,
     isolation_time,
 )
-from uring.errors import UringError
+from uring.core.recipes.timers import Record
+from uring.errors import DiskFull, UringError
 from uring.utils.runtime.base import Cancellable
 from uring.utils.runtime.thread_pool import InThread
 
@@ -40,6 +48,8 @@ GRACE_SECONDS = 0.5
 """How long a job may keep running past its time limit before it counts as stuck."""
 RECORD_SECONDS = 1.0
 """The time allowed for recording a stuck job's failure before its process is killed."""
+FULL_CLUSTER_SECONDS_MAX = 30.0
+"""The maximum backoff of a run that is postponed for lack of space."""
 LOST = Result(0, INTERRUPTED)
 
 
@@ -86,6 +96,10 @@ class Execution:
         """The function that runs a blocking job in a thread, or None to start a new thread."""
         self.spans: Spans | None = None
         """The attempt's tracing spans, or None if the client is not instrumented."""
+        self.vacated: Record | None = None
+        """The running timer, while another one may take its space; see ``timers/job_space.py``."""
+        self.has_successor = False
+        self._has_lacked_space = False
         self._job = job
         self._lease = lease
         self._runtime = run._runtime
@@ -237,6 +251,11 @@ class Execution:
         """End a preparation that hangs as if its time limit had passed, to give the run back."""
         self._deadline = self._runtime.seconds()
         self.check()
+
+    def wait_for_space(self) -> bool:
+        """Note that the job lacks space, and return whether it may wait.  This is thread-safe."""
+        self._has_lacked_space = True
+        return self.run.is_held and not self._job.is_stopping
 
     def restart_clock(self) -> None:
         """Restart the job's time limit from now.  This method is thread-safe."""
@@ -395,6 +414,8 @@ class Execution:
         if self._is_overdue and self.phase == "committing":
             cause = TimeoutError("the commit has exceeded the time limit")
             return self._rolled_back(cause, FIRST_PAUSE_SECONDS, seconds)
+        if self._is_overdue and self._has_lacked_space:
+            return self._postpone_for_space(seconds)
         if self._is_overdue:
             text = f"{TIMED_OUT} of {self._job.options.time_limit:g} s"
             timeout = TimeoutError(f"{run.name}: {text}")
@@ -444,7 +465,14 @@ class Execution:
         self._job.stalls.note_restart(run, run.attempt - self._progress.attempts, delay, reason)
         return Result(seconds, INTERRUPTION + reason, False, _ms(delay), describe_traceback(cause))
 
-    def _postpone(self, request: Snooze | RateLimited, seconds: float) -> Result | None:
+    def _postpone_for_space(self, seconds: float) -> Result:
+        delay = min(default_backoff(self._progress.snoozes + 1), FULL_CLUSTER_SECONDS_MAX)
+        self._job.stalls.note_full_cluster(delay)
+        return Result(seconds, None, retry_in=_ms(delay))
+
+    def _postpone(self, request: Postponement, seconds: float) -> Result | None:
+        if isinstance(request, DiskFull):
+            return self._postpone_for_space(seconds)
         if isinstance(request, RolledBack):
             return self._rolled_back(request.__cause__ or request, request.seconds, seconds)
         self._job.stalls.note_snooze(self.run, self._progress.snoozes + 1)

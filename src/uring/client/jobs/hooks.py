@@ -11,7 +11,7 @@ from contextlib import AsyncExitStack, ExitStack, contextmanager
 from typing import Any, TypeAlias
 
 from uring.client.jobs.log_filter import current_job
-from uring.client.jobs.run import RUN, Run
+from uring.client.jobs.run import RUN, Run, current_run
 
 OnError: TypeAlias = Callable[[BaseException], None]
 """A callback that receives the job's exception before the hooks see it."""
@@ -22,6 +22,7 @@ def call_blocking(
 ) -> None:
     """Call a blocking job inside the hooks.  ``presented`` is the blocking wrapper for ``run``."""
     token = current_job.set((run.name, run.timer, run.id, run.attempt))
+    run_token = current_run.set(run)
     try:
         if not run._context.job_hooks:
             _check_result(function, function(presented))
@@ -33,15 +34,17 @@ def call_blocking(
             with outcome.recorded():
                 _check_result(function, function(presented))
     finally:
+        current_run.reset(run_token)
         current_job.reset(token)
 
 
 async def call_async(function: Callable[[Run], Any], run: Run, on_error: OnError) -> None:
     """Await a job inside the hooks.
 
-    Run this in its own task, because it sets a context variable and never resets it.
+    Run this in its own task, because it sets context variables and never resets them.
     """
     current_job.set((run.name, run.timer, run.id, run.attempt))
+    current_run.set(run)
     if not run._context.job_hooks:
         await _await_job(function, run)
         return

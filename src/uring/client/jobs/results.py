@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from uring.client.jobs.retry_options import GiveUp, Snooze
 from uring.client.rate_limits.rate_limit import RateLimited
 from uring.core.recipes.retry_and_crash_rules import Outcome, outcome_of
+from uring.errors import DiskFull
+
+Postponement: TypeAlias = Snooze | RateLimited | DiskFull
 
 
 class Result(NamedTuple):
@@ -51,25 +54,27 @@ class RolledBack(Snooze):
     """
 
 
-def postponement(error: BaseException | None) -> Snooze | RateLimited | None:
-    """Return the Snooze or RateLimited exception in ``error``, which asks for a later run.
+def postponement(error: BaseException | None) -> Postponement | None:
+    """Return the exception in ``error`` that calls for a later run.
 
     If ``error`` groups several such exceptions, return the one with the longest delay.  Returns
     None if ``error`` is None or contains any other exception.
     """
-    requests = [each for each in _causes(error) if isinstance(each, Snooze | RateLimited)]
+    requests = [each for each in _causes(error) if isinstance(each, Postponement)]
     return max(requests, key=_delay) if is_postponement(error) else None
 
 
 def is_postponement(error: BaseException | None) -> bool:
-    return error is not None and all(isinstance(it, Snooze | RateLimited) for it in _causes(error))
+    return error is not None and all(isinstance(it, Postponement) for it in _causes(error))
 
 
 def gives_up(error: BaseException | None) -> bool:
     return any(isinstance(each, GiveUp) for each in _causes(error))
 
 
-def _delay(request: Snooze | RateLimited) -> float:
+def _delay(request: Postponement) -> float:
+    if isinstance(request, DiskFull):
+        return 0.0
     return request.seconds if isinstance(request, Snooze) else request.retry_after
 
 

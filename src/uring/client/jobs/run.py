@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextvars import ContextVar
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, NoReturn, Protocol, TypeAlias
@@ -23,6 +24,7 @@ from uring.utils.runtime.thread_pool import InThread
 if TYPE_CHECKING:
     from uring.client.context import Context
     from uring.client.jobs.tracing import Spans
+    from uring.core.recipes.timers import Record
 
 RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
 """The format string that names a run in log messages.  The run's ``_log_fields`` fill it in."""
@@ -46,6 +48,8 @@ class Executing(Protocol):
     is_disconnected: bool
     in_thread: InThread | None
     spans: Spans | None
+    vacated: Record | None
+    has_successor: bool
 
     @property
     def has_time_left(self) -> bool: ...
@@ -54,6 +58,7 @@ class Executing(Protocol):
     def abandon(self) -> None: ...
     def restart_clock(self) -> None: ...
     def check(self) -> None: ...
+    def wait_for_space(self) -> bool: ...
     def on_loss(self) -> None: ...
     def hand_over(self) -> None: ...
 
@@ -208,6 +213,19 @@ class TimerRun(Run, Generic[Data]):
             # Raise it later, inside the hooks that report failures.  A callback gets plain JSON.
             return partial(_fail, error) if self._give_up_call is None else function
         return function
+
+
+current_run: ContextVar[Run | None] = ContextVar("uring_run", default=None)
+
+
+def calling_run() -> Run | None:
+    """Return the run whose job is making the current call, or None.
+
+    Call this function before the first ``await``, while a blocking call is in its caller's thread.
+    """
+    run = current_run.get()
+    # A task that the job has started inherits the variable, and can outlive the job.
+    return run if run is not None and run.is_held else None
 
 
 def _fail(error: InvalidValue, run: object) -> NoReturn:

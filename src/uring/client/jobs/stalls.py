@@ -126,6 +126,10 @@ class Stalls:
                 f"{RUN} has been snoozed {{count}} times", count=snoozes, **run._log_fields
             )
 
+    def note_full_cluster(self, seconds: float) -> None:
+        """Report a notice about a run that is postponed by ``seconds`` for lack of space."""
+        self._looping.report("is postponed, because the cluster is full", seconds, kind="cluster")
+
     def note_failure(self, text: str, seconds: float) -> None:
         """Report a notice about a call that is retried without limit, next in ``seconds``."""
         self._failing.report(f"is failing {text}", seconds)

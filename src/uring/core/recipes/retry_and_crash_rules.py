@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Literal, TypeAlias
 
+import msgspec
 from attrs import frozen
 
 RETRY_MS = 1000
@@ -49,6 +50,7 @@ INTERRUPTION = "interrupted: "
 INTERRUPTED = f"{INTERRUPTION}its process has ended, or has lost the run"
 GIVEN_UP = "given up: its process has ended in the last attempt that max_attempts allows"
 TIMED_OUT = "TimeoutError: the job has not ended within its time limit"
+SHORT_ERROR_BYTES = 120
 
 Outcome: TypeAlias = Literal["succeeded", "failed", "interrupted", "cancelled", "skipped"]
 
@@ -57,6 +59,16 @@ def outcome_of(error: str | None, is_skipped: bool = False) -> Outcome:
     if error is None:
         return "skipped" if is_skipped else "succeeded"
     return "interrupted" if error.startswith(INTERRUPTION) else "failed"
+
+
+def short_error(error: str) -> str:
+    """Return ``error``, cut if necessary so that its JSON takes at most ``SHORT_ERROR_BYTES``."""
+    short = error
+    length = SHORT_ERROR_BYTES - len('"..."')
+    while len(msgspec.json.encode(short)) > SHORT_ERROR_BYTES:
+        short = f"{error[:length]}..."
+        length -= 1
+    return short
 
 
 def retry_pause(failures: int) -> int:

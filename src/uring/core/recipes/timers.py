@@ -25,6 +25,7 @@ from uring.core.recipes.retry_and_crash_rules import (
     INTERRUPTED,
     Rules,
     crash_pause,
+    short_error,
 )
 from uring.core.recipes.stored_json import HasValue, Stored
 
@@ -253,6 +254,10 @@ class Record(Stored, frozen=True):
             trace=other.trace,
         )
 
+    def without_details(self) -> Self:
+        """Return a copy of this record with a short error, and no traceback."""
+        return replace(self, error=self.error and short_error(self.error), traceback=None)
+
     def begin(self, now: int) -> Self:
         """Start an attempt at ``now``.  Raises InvalidValue if no next due time can be computed."""
         due = self.due
@@ -438,7 +443,9 @@ class Keys:
             changes |= self.entries(name, new)
         if new is not None and new.error is not None:
             moved_on = not new.past_attempts
-            failure = Failure(new.error, new.crashes, new.failed, moved_on)
+            # In a mass failure, where timers have no traceback, a long error is stored only once.
+            error = new.error if new.traceback else short_error(new.error)
+            failure = Failure(error, new.crashes, new.failed, moved_on)
             changes[self.failed + name] = failure.encode()
         return changes
 

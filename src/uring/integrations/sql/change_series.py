@@ -34,6 +34,8 @@ class Step(Stored, frozen=True):
     called: int
     committed: int | None
     number: int = 0
+    is_from_job: bool = False
+    """Whether a running job made the call, so that it may use a full cluster's headroom."""
 
     def timer(self) -> Record | None:
         """Return the timer's record, with its ``after`` delay measured from the commit."""
@@ -48,6 +50,7 @@ class _Extra(Stored, frozen=True):
     replace: Replace
     number: int = 0
     others: tuple[Step, ...] = ()
+    is_from_job: bool = False
 
 
 class _Envelope(Stored, frozen=True):
@@ -73,7 +76,9 @@ class Series:
             return None
         extra = envelope.outbox or _Extra(change_id, replaces)
         steps = [replace(each, committed=each.committed or committed) for each in extra.others]
-        steps.append(Step(record, extra.replace, called, committed, extra.number))
+        steps.append(
+            Step(record, extra.replace, called, committed, extra.number, extra.is_from_job)
+        )
         return cls(extra.id, tuple(sorted(steps, key=lambda each: each.number)))
 
     def encode(self) -> str | None:
@@ -83,10 +88,10 @@ class Series:
             return None
         text = main.record.encode()
         others = tuple(each for each in self.steps if each is not main)
-        if not others and main.replace != UNLESS_WAITING:
+        if not others and main.replace != UNLESS_WAITING and not main.is_from_job:
             return text
         fields = decode(dict[str, msgspec.Raw], text) or {}
-        extra = _Extra(self.id, main.replace, main.number, others)
+        extra = _Extra(self.id, main.replace, main.number, others, main.is_from_job)
         return msgspec.json.encode({**fields, "outbox": extra}).decode()
 
     @property

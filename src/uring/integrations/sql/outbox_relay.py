@@ -16,13 +16,16 @@ from __future__ import annotations
 import math
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, Protocol, TypeVar, cast
 
 from attrs import define, evolve, field
 
+from uring.client import get_op
 from uring.client.internal import Changed, KeyCalls, TimerChange, change_timers, now_ms, store_keep
 from uring.core.recipes import assignments
+from uring.core.recipes.quota_hints import Hint
 from uring.errors import DiskFull
 from uring.integrations.sql.change_series import Series
 from uring.integrations.sql.divergence.detector import note_activity
@@ -119,25 +122,45 @@ class Relay:
         try:
             self._retry_conflicts(keys, reserved, first or self._read(keys, reserved))
         except DiskFull:
-            self._cancel_without_receipts(keys, reserved)
-            raise
+            if not self._relay_from_jobs(keys, reserved):
+                self._cancel_without_receipts(keys, reserved)
+                raise
 
-    def _retry_conflicts(self, keys: Keys, waiting: Mapping[str, str], snapshot: _Snapshot) -> None:
+    def _relay_from_jobs(self, keys: Keys, reserved: Mapping[str, str]) -> bool:
+        """Relay jobs' rows into the headroom, and return whether no refused row is left."""
+        snapshot = self._read(keys, reserved)
+        rows = _still_current(reserved, snapshot.rows)
+        from_jobs = {row.digest: row.change_id for row in rows if _is_from_job(row)}
+        if not from_jobs:
+            return False
+        with suppress(DiskFull):
+            self._retry_conflicts(keys, from_jobs, snapshot, Hint.FROM_JOB)
+            return len(from_jobs) == len(rows)
+        return False
+
+    def _retry_conflicts(
+        self, keys: Keys, waiting: Mapping[str, str], snapshot: _Snapshot, hint: Hint | None = None
+    ) -> None:
         backend = self.table.backend
         runtime = backend.context.runtime
         deadline = min(runtime.seconds() + self.seconds, self.deadline)
         pause = _FIRST_PAUSE_SECONDS
         while True:
-            waiting = {row.digest: row.change_id for row in self._try(keys, waiting, snapshot)}
+            waiting = {
+                row.digest: row.change_id for row in self._try(keys, waiting, snapshot, hint)
+            }
             if not waiting or runtime.seconds() > deadline:
                 return
             backend.wait(runtime.sleep(runtime.uniform(0, pause)))
             pause = min(2 * pause, _PAUSE_SECONDS_MAX)
             snapshot = self._read(keys, waiting)
 
-    def _try(self, keys: Keys, reserved: Mapping[str, str], snapshot: _Snapshot) -> list[Row]:
+    def _try(
+        self, keys: Keys, reserved: Mapping[str, str], snapshot: _Snapshot, hint: Hint | None
+    ) -> list[Row]:
         """Try once to relay the rows, and return those rejected because their guard key changed."""
         guards, rows = snapshot
+        hints = [get_op(hint.for_timers(keys.prefix))] if hint else []
         queues: dict[str, deque[tuple[Row, TimerChange]]] = defaultdict(deque)
         relayed_before = []
         for row in _still_current(reserved, rows):
@@ -161,7 +184,8 @@ class Relay:
                 if after := before.adding(self._receipt(row), rows, continues=bool(queue)):
                     guards[key] = after
                     conditions = before.is_unchanged
-                    changes[row] = evolve(change, conditions=conditions, also=[after.store()])
+                    also = [after.store(), *hints]
+                    changes[row] = evolve(change, conditions=conditions, also=also)
             applied = []
             for row, result in zip(changes, self._change(keys, [*changes.values()]), strict=True):
                 key = guard_key(keys, row.digest)
@@ -233,6 +257,11 @@ class Relay:
             return
         if (keep := next((row.keep for row in rows if row.keep is not None), None)) is not None:
             self.ask(lambda _: store_keep(self.table.backend.context, keys, keep))
+
+
+def _is_from_job(row: Row) -> bool:
+    series = row.series
+    return series is not None and series.main.is_from_job
 
 
 def _guard_keys(keys: Keys, digests: Iterable[str]) -> list[str]:

@@ -13,6 +13,7 @@ from uring.client.internal import (
     UNTYPED,
     Replace,
     TimerChange,
+    calling_run,
     context_of,
     current_trace,
     data_type_of,
@@ -50,7 +51,9 @@ def _row(timers: Any, change: TimerChange, now: float, arguments: Mapping[str, A
     called = int(now * 1000)
     committed = called if arguments.get("after") is None else None
     change_id = context_of(timers).runtime.random_bytes(16).hex()
-    series = Series(change_id, (Step(change.record, change.replace, called, committed),))
+    is_from_job = calling_run() is not None
+    step = Step(change.record, change.replace, called, committed, is_from_job=is_from_job)
+    series = Series(change_id, (step,))
     return Row(
         digest=timer_digest(timers.name, change.name),
         change_id=change_id,

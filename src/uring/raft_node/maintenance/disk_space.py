@@ -101,7 +101,7 @@ class DiskSpace:
     def _headroom_used(self) -> float:
         quota = self.context.settings.quota
         size = headroom.headroom_bytes(quota, self.context.directory.log.journal.file.size)
-        return max(0, self.data_bytes - quota) / size
+        return min(max(0, self.data_bytes - quota) / size, headroom.USED_UP)
 
     def _check_reserve(self, factor: float) -> str:
         """If the disk is nearly full, reclaim space and return a message.  Otherwise return ""."""
@@ -133,9 +133,10 @@ class DiskSpace:
         """Return an error if this node or ``leader`` lacks the space for ``command``, or None."""
         own = self.context.id
         low = [each for each in (own, leader) if each in self.low]
-        if not low or not grows(command, self.context.directory.state):
+        state = self.context.directory.state
+        if not low or not grows(command, state):
             return None
-        if max(self.low[each] for each in low) < headroom.admitted_until(command):
+        if max(self.low[each] for each in low) < headroom.admitted_until(command, state):
             return None
         whose = "this node" if own in low else f"the leader, node {leader}"
         return DiskFull(

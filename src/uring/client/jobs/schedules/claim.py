@@ -13,13 +13,14 @@ from attrs import define, field
 
 from uring.client.jobs.batching import Operations, all_hold
 from uring.client.jobs.schedules.session import ScheduleSession
+from uring.client.jobs.schedules.short_history import HAS_DETAILS
 from uring.client.jobs.schedules.writer import Written
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.core.recipes.schedules.history import history_key
 from uring.core.recipes.schedules.keys import RUN, STATE
-from uring.core.recipes.schedules.state import Attempt, State, encode
+from uring.core.recipes.schedules.state import Attempt, PastAttempt, State, encode
 
 
 def is_unchanged(name: str, read: Item | None) -> Operations:
@@ -31,7 +32,8 @@ def put_state(name: str, state: State) -> Operations:
 
 
 def put_history(name: str, state: State, attempt: Attempt) -> Operations:
-    return [put_op(history_key(name, state.count), encode(attempt))]
+    put = put_op(history_key(name, state.count), encode(attempt))
+    return [put, HAS_DETAILS] if isinstance(attempt, PastAttempt) and attempt.traceback else [put]
 
 
 @define(eq=False)

@@ -8,9 +8,10 @@ from typing import Any, NamedTuple
 
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import LINGER_SECONDS, Exchange, Found, Operations, Step
+from uring.client.jobs.schedules.short_history import without_details
 from uring.client.jobs.session import JobSession
 from uring.client.lease_renewal import HeldLease
-from uring.errors import Unavailable, UringError
+from uring.errors import DiskFull, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Future, Runtime, Task, resolve
 
 
@@ -43,6 +44,9 @@ class _Write(Step):
 
     def on_error(self, error: Exception) -> None:
         resolve(self.result, error)
+
+    def on_full_cluster(self) -> None:
+        self.operations = without_details(self.operations)
 
     def on_end(self) -> None:
         # This has an effect only if the step was abandoned before it had a result.
@@ -134,7 +138,7 @@ class Writer(Exchange):
         while self.pending:
             self._expected = 0
             try:
-                await self._send_or_free_space()
+                await self._send_batch()
             except self._runtime.Cancelled:
                 raise
             except Exception as error:  # fail all queued writes, which would hit the same timeout
@@ -145,6 +149,10 @@ class Writer(Exchange):
     def _succeed(self, batch: Sequence[Step], revision: int, results: Sequence[Any]) -> None:
         self._expected = len(self.pending)
         super()._succeed(batch, revision, results)
+
+    def _set_aside(self, step: Step, error: DiskFull) -> None:
+        step.on_error(error)
+        self._end(step)
 
     def _fail_all(self, error: Exception) -> None:
         # Empty the queue first, because with Twisted a caller resumes inside on_error().

@@ -12,12 +12,14 @@ from msgspec.structs import replace
 
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
+from uring.client.jobs.timers.job_space import JobSpace
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
 from uring.client.jobs.tracing import Trace
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.client.transport.json_text import encode_trusted
+from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.timer_history import add_cancellation, keep_of
 from uring.core.recipes.timer_store import CHARACTERS_MAX, OPERATIONS_MAX
 from uring.core.recipes.timers import ClaimInfo, Keys, Record
@@ -149,6 +151,7 @@ async def change_timers(
     now: int,
     expects_new: bool = False,
     on_done: Callable[[str], object] = lambda name: None,
+    space: JobSpace | None = None,
 ) -> list[Changed]:
     """Apply changes to several distinct timers, in as few transactions as possible.
 
@@ -158,11 +161,11 @@ async def change_timers(
 
     If ``expects_new`` is True, the first attempt does not read back the timers that already exist.
     That makes the request a third smaller.  ``on_done`` is called with the name of each timer whose
-    result is known, even if an error is raised.
+    result is known, even if an error is raised.  ``space`` is given for a job's own call.
     """
     pending = [_Pending(keys, each, now) for each in changes]
     try:
-        await _apply(calls, deque(pending), expects_new)
+        await _apply(calls, deque(pending), expects_new, space)
     finally:
         for each in pending:
             if each.result:
@@ -170,32 +173,43 @@ async def change_timers(
     return [each.result for each in pending if each.result]
 
 
-async def _apply(calls: KeyCalls, queue: deque[_Pending], expects_new: bool) -> None:
+async def _apply(
+    calls: KeyCalls, queue: deque[_Pending], expects_new: bool, space: JobSpace | None
+) -> None:
     tries = None
+    hint = space.first_hint if space else None
     while queue:
         tries = tries or calls._tries(f"the timer {queue[0].change.name!r}")
         batch = _take_batch(queue)
         if batch:
             try:
-                await _send(next(tries), batch, with_reads=not expects_new)
-            except DiskFull:
-                # A full cluster still accepts deletes.  A cancellation stores only its history
-                # entry, so retry the batch without recording history.
-                if not any(each.keep and each.change.is_cancellation for each in batch):
+                await _send(next(tries), batch, hint, with_reads=not expects_new)
+            except DiskFull as error:
+                if space is not None:
+                    hint = await space.next_hint(hint, [it.change.record for it in batch], error)
+                    tries = None
+                elif not _drop_history(batch):
                     raise
-                for each in batch:
-                    each.keep = 0
-                    each.skips_history = True
             expects_new = False
         if any(each.result for each in batch):
             tries = None
+            hint = space.first_hint if space else None
         failed = [each for each in batch if each.result is None]
         queue.extendleft(each for each in reversed(failed) if not each.is_contended)
         queue.extend(each for each in failed if each.is_contended)
 
 
+def _drop_history(batch: Sequence[_Pending]) -> bool:
+    """Reduce cancellations to deletes, which a full cluster accepts.  Return whether that helps."""
+    has_history = any(each.keep and each.change.is_cancellation for each in batch)
+    for each in batch:
+        each.keep = 0
+        each.skips_history = True
+    return has_history
+
+
 async def change_in_bulk(
-    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange], now: int
+    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange], now: int, space: JobSpace | None
 ) -> None:
     """Like :func:`change_timers`, but send several batches concurrently, in no fixed order.
 
@@ -210,7 +224,7 @@ async def change_in_bulk(
         for batch in batched(changes, BULK_BATCH):
             if len(sending) == BULK_WINDOW:
                 expects_new = not any(each.existed for each in await sending.popleft().join())
-            work = change_timers(calls, keys, batch, now, expects_new, unconfirmed.pop)
+            work = change_timers(calls, keys, batch, now, expects_new, unconfirmed.pop, space)
             sending.append(runtime.start(work))
             await runtime.sleep(0)  # send this batch before preparing the next
         while sending:
@@ -346,9 +360,13 @@ def _take_batch(queue: deque[_Pending]) -> list[_Pending]:
     return batch
 
 
-async def _send(calls: KeyCalls, batch: Sequence[_Pending], with_reads: bool) -> None:
+async def _send(
+    calls: KeyCalls, batch: Sequence[_Pending], hint: Hint | None, with_reads: bool
+) -> None:
     comparisons = [each for pending in batch for each in pending.comparisons]
     writes = [each for pending in batch for each in pending.writes]
+    if hint is not None:
+        writes.append(get_op(hint.for_timers(batch[0].keys.prefix)))
     reads = [*(each["key"] for each in comparisons), batch[0].keys.options] if with_reads else []
     otherwise = [get_op(key) for key in dict.fromkeys(reads)]
     done = parse_txn(await calls._txn(comparisons, writes, otherwise, encode=encode_trusted))

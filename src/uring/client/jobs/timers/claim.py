@@ -154,6 +154,7 @@ class Claim(Step):
         )
         execution.trace(begun.timetable, begun.trace)
         execution.in_thread = state.in_thread
+        execution.vacated = begun
         release.execution = execution
         self._execution = execution
         if lease is not state.session.lease:

@@ -78,7 +78,8 @@ class Timer(Generic[Data]):
     :ivar attempts: How many attempts of the current run have finished.
     :ivar failed: Whether the timer has run out of retries.  A failed timer is kept until it is
         retried, set again or cancelled.
-    :ivar traceback: The last part of the traceback for ``error``, or None.
+    :ivar traceback: The last part of the traceback for ``error``, or None.  If many timers
+        fail, only some have one.
     :ivar snoozes: How often the job has snoozed the current run, or has met a rate limit.
     :ivar next_attempt: When the current run's next attempt is due, or None if the timer has failed.
     :ivar concurrency_key: The key whose limits apply to the timer, or None.

@@ -19,9 +19,10 @@ from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
-from uring.client.transactions import compare, delete_op
+from uring.client.transactions import compare, delete_op, get_op
 from uring.core.recipes.give_up_calls import add_call
-from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of
+from uring.core.recipes.quota_hints import Hint
+from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of, short_error
 from uring.core.recipes.timer_endings import Ending, apparent_ending
 from uring.core.recipes.timer_history import Event, add_event
 from uring.core.recipes.timers import ClaimInfo, Entry, Record
@@ -61,6 +62,7 @@ class Release(Step):
         self._timer = timer
         self._history = history
         self._has_space = True
+        self._keeps_traceback = True
         self._generation = state.session.cluster.generation
         # Do not delay the release of a timer that has a concurrency key, because another timer may
         # be waiting for its slot.
@@ -81,6 +83,7 @@ class Release(Step):
         if (slot := keys.slot_key(self._info)) is not None:
             changes[slot] = None
         self._states_ending = False
+        hints = []
         # Postpone a timer whose record is unreadable, because a worker of a newer release may be
         # able to run it.
         if self.record is None and self._timer is not None:
@@ -90,6 +93,10 @@ class Release(Step):
             changes[keys.due_key(name, later)] = Entry(self._info.id).encode()
         else:
             new = self._new_record()
+            if new is not None and self._has_new_error(new):
+                new = self._trimmed(new)
+                if new != new.without_details():
+                    hints.append(get_op(Hint.DETAILS.for_timers(keys.prefix)))
             self._states_ending = self._has_space and self._hides_ending(new)
             if self._states_ending:
                 changes[keys.ending + name] = self._ending
@@ -102,7 +109,7 @@ class Release(Step):
                 changes |= add_event(
                     keys, name, self._history, self._event(*self._ended), state.keep
                 )
-        self.operations = as_operations(changes)
+        self.operations = as_operations(changes) + hints
         self.characters = sum(map(len, filter(None, changes.values())))
         return True
 
@@ -124,6 +131,17 @@ class Release(Step):
             return replace(old, error=result.error, traceback=result.traceback)
         return old
 
+    def _has_new_error(self, new: Record) -> bool:
+        old = self.record
+        if old is None or new.error is None:
+            return False
+        return (new.error, new.traceback) != (old.error, old.traceback)
+
+    def _trimmed(self, new: Record) -> Record:
+        if not self._has_space:
+            return new.without_details()
+        return new if self._keeps_traceback else replace(new, traceback=None)
+
     def _give_up_call(self) -> dict[str, str | None]:
         """Return the changes that store a call of ``on_give_up``, if this step gives the run up."""
         if self._ended is None or self.record is None or self.record.id != self._info.id:
@@ -134,7 +152,8 @@ class Release(Step):
         state = self._state
         call_id = state.context.runtime.random_bytes(12).hex()
         now = state.session.clock.now_ms()
-        return add_call(state.name, self.name, call_id, begun, result.error, now)
+        error = result.error if self._has_space else short_error(result.error)
+        return add_call(state.name, self.name, call_id, begun, error, now)
 
     def _hides_ending(self, new: Record | None) -> bool:
         """Return whether the attempt's outcome must be stored explicitly, in an ``ending/`` key.
@@ -212,6 +231,7 @@ class OwnRelease(Release):
 
     def queue_result(self, begun: Record, result: Result) -> None:
         self._change = partial(_after, begun, result, self._state.session.clock.now_ms())
+        self._keeps_traceback = self._state.tracebacks.settle(begun, result)
         if not result.resumes_later:
             self._ended = begun, result
         if not (result.resumes_later or result.is_interrupted):

@@ -13,6 +13,7 @@ from uring.client.jobs.log_filter import log_fields
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
+from uring.client.jobs.timers.traceback_budget import TracebackBudget
 from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.core.recipes.timers import Keys
 from uring.utils.runtime.thread_pool import InThread
@@ -34,6 +35,7 @@ class WorkerState:
     data_type: DataType
     pause: PauseFollower
     unusable: UnusableTimers
+    tracebacks: TracebackBudget
     keep: int | None = None
     """How many milliseconds timer history is kept, or None until the set's options are read."""
     has_callback: bool = False

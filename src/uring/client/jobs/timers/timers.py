@@ -24,7 +24,7 @@ from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
-from uring.client.jobs.run import TimerRun
+from uring.client.jobs.run import TimerRun, calling_run
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import (
@@ -39,6 +39,7 @@ from uring.client.jobs.timers.changes import (
 from uring.client.jobs.timers.filters import KeyFilter, make_filter
 from uring.client.jobs.timers.give_up import GiveUpCalls, check_callback
 from uring.client.jobs.timers.history import read_history, store_keep
+from uring.client.jobs.timers.job_space import JobSpace, job_space
 from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.pausing import pause_set
@@ -134,7 +135,9 @@ class Timers(TimerService, Generic[Data]):
         record = make_record(now, after, at, cron, every, zone, missed, plain, concurrency_key)
         change = TimerChange(_check_name(name), record, check_replace(replace))
         change = change.with_trace(current_trace(self._context.tracers))
-        return as_timer(name, (await self._change(change)).stored or record, self._data_type)
+        with job_space(self._context, calling_run(), self.name, [name]) as space:
+            (changed,) = await self._apply([change], space)
+        return as_timer(name, changed.stored or record, self._data_type)
 
     async def set_many(
         self, timers: Mapping[str, TimerArguments[Data]], *, replace: Replace = True
@@ -149,6 +152,7 @@ class Timers(TimerService, Generic[Data]):
         ``unconfirmed`` attribute, because the other timers may have run already.
         """
         trace = current_trace(self._context.tracers)
+        run = calling_run()
         changes = []
         for change in prepare_changes(job_time(self._context), timers, replace, self._data_type):
             changes.append(change.with_trace(trace))
@@ -159,7 +163,9 @@ class Timers(TimerService, Generic[Data]):
         except UringError as error:
             name_unconfirmed(error, [each.name for each in changes])
             raise
-        await change_in_bulk(self._context.calls, self._keys, changes, now_ms(self._context))
+        now = now_ms(self._context)
+        with job_space(self._context, run, self.name, timers) as space:
+            await change_in_bulk(self._context.calls, self._keys, changes, now, space)
 
     def check(self, name: str, **arguments: Any) -> None:
         """Raise ValueError or TypeError if :meth:`set` would reject these arguments.
@@ -280,9 +286,12 @@ class Timers(TimerService, Generic[Data]):
     async def _change(self, change: TimerChange) -> Changed:
         return (await self._apply([change]))[0]
 
-    async def _apply(self, changes: Sequence[TimerChange]) -> Sequence[Changed]:
+    async def _apply(
+        self, changes: Sequence[TimerChange], space: JobSpace | None = None
+    ) -> Sequence[Changed]:
         await store_keep(self._context, self._keys, self._keep)
-        return await change_timers(self._context.calls, self._keys, changes, now_ms(self._context))
+        now = now_ms(self._context)
+        return await change_timers(self._context.calls, self._keys, changes, now, space=space)
 
     async def history(self, name: str) -> list[PastRun]:
         """Return the timer's recent attempts and cancellations as :class:`PastRun` objects.

@@ -33,6 +33,7 @@ from uring.client.jobs.timers.orphans import OrphanRecovery
 from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
 from uring.client.jobs.timers.state import WorkerState
+from uring.client.jobs.timers.traceback_budget import TracebackBudget
 from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
@@ -94,6 +95,7 @@ class TimerWorker(JobSession):
             data_type,
             self._pause,
             self._unusable,
+            TracebackBudget(self.runtime.seconds),
         )
         self._orphans = OrphanRecovery(self._shared)
         self._cleanup = HistoryCleanup(self._shared)
