@@ -26,6 +26,7 @@ from uring.core.keyspace.commands import (
 from uring.core.keyspace.keys import AUTH
 from uring.core.recipes.locks import lock_key
 from uring.errors import DiskFull
+from uring.raft_node.maintenance import headroom
 from uring.raft_node.maintenance.disk_space import CHECK_SECONDS, grows
 from uring.raft_node.peers.messages import Report
 from uring.raft_node.raft.messages import Heartbeat
@@ -188,6 +189,14 @@ class ReserveTests(NodeTestCase):
             space.reported(2, True, used)
             refused = [each for each in commands if space.refusal(each, leader=2)]
             self.assertEqual(refused, commands[:expected])
+
+    def test_small_locks_are_admitted_beyond_the_headroom(self) -> None:
+        self.patch(headroom, "headroom_bytes", lambda quota, journal_bytes: 1)
+        harness = self.over_quota()
+        lease = self.answer(harness, Grant(60_000)).id
+        key = lock_key("l", lease)
+        self.assertNotIsInstance(self.answer(harness, put(key, "", lease)), DiskFull)
+        self.assertIsInstance(self.answer(harness, put(key, "x" * 2000, lease)), DiskFull)
 
     def test_no_headroom_applies_below_the_reserve(self) -> None:
         harness = self.over_quota()

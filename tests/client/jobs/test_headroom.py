@@ -3,7 +3,7 @@
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client import put_op
 from uring.client.jobs.timers.traceback_budget import BURST
-from uring.errors import DiskFull
+from uring.errors import DiskFull, OutcomeUnknown
 from uring.raft_node.maintenance.headroom import USED_UP
 
 LONG_ERROR = OSError("é" * 400)
@@ -121,6 +121,16 @@ class ResultTests(HeadroomTestCase):
             self.assertTrue(self.done(self.timers.retry("a")))
             self.clock.run_for(2)
             self.assertEqual(self.listed(), {})
+
+    def test_refusal_after_a_lost_reply_uses_no_retry(self):
+        self.behaviour["a"] = OutcomeUnknown()
+        self.behaviour["a"].__cause__ = DiskFull()
+        self.set("a", after=0)
+        self.worker()
+        self.clock.run_for(2)
+        self.behaviour.clear()
+        self.clock.run_for(5)
+        self.assertEqual(self.listed(), {})
 
     def test_failure_of_a_schedule_is_short(self):
         self.fill(USED_UP)

@@ -19,12 +19,13 @@ class Killed(Exception):
 
 
 @contextmanager
-def full_cluster():
-    """Refuse each transaction that stores a key, as a node with a full disk does."""
+def full_cluster(admitted=None):
+    """Refuse each transaction that stores a key, unless it has the operation ``admitted``."""
     write = KeyCalls._write
 
     async def write_unless_it_grows(calls, name, fields, *arguments):
-        if any("Put" in each for each in (*fields.get("then", ()), *fields.get("else", ()))):
+        operations = [*fields.get("then", ()), *fields.get("else", ())]
+        if any("Put" in each for each in operations) and admitted not in operations:
             raise DiskFull("the disk is nearly full")
         return await write(calls, name, fields, *arguments)
 

@@ -13,9 +13,10 @@ from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase, full_cl
 from tests.integrations.sqlalchemy.support import Base
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client import GiveUp, endpoint_override
+from uring.client import GiveUp, endpoint_override, get_op
 from uring.client.jobs.timers.changes import change_timers
 from uring.client.sync import Client
+from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull
 from uring.integrations.sql import outbox, outbox_guards, outbox_relay
@@ -277,6 +278,19 @@ class SqliteTests(OutboxTestCase):
             self.assertRaises(DiskFull, self.timers.set, None, "refused", after=60)
         self.relay()
         self.assertEqual((self.stored(), self.database.backlog().size), ({"new": None}, 0))
+
+    def test_only_the_changes_of_jobs_are_relayed_into_the_headroom(self):
+        def job(run):
+            self.leave_behind(self.timers.set, "from a job", after=60)
+
+        jobs = self.client.timers("jobs")
+        jobs.set("a", after=0)
+        jobs.start(job)
+        wait_until(lambda: not jobs.list())
+        with full_cluster(admitted=get_op(Hint.FROM_JOB.for_timers("timers/reminders/"))):
+            self.leave_behind(self.timers.set, "from a producer", after=60)
+            self.assertRaises(DiskFull, self.relay)
+            self.assertEqual(self.stored(), {"from a job": None})
 
     def test_direct_cancel_on_a_full_cluster_overrides_a_waiting_set(self):
         self.plain.set("a", after=60)

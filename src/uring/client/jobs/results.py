@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeAlias
 from uring.client.jobs.retry_options import GiveUp, Snooze
 from uring.client.rate_limits.rate_limit import RateLimited
 from uring.core.recipes.retry_and_crash_rules import Outcome, outcome_of
-from uring.errors import DiskFull
+from uring.errors import DiskFull, OutcomeUnknown
 
 Postponement: TypeAlias = Snooze | RateLimited | DiskFull
 
@@ -68,6 +68,12 @@ def is_postponement(error: BaseException | None) -> bool:
     return error is not None and all(isinstance(it, Postponement) for it in _causes(error))
 
 
+def lack_of_space(error: BaseException) -> DiskFull | None:
+    """Return the DiskFull that has ended a request, even if an earlier try lost its reply."""
+    last = error.__cause__ if isinstance(error, OutcomeUnknown) else error
+    return last if isinstance(last, DiskFull) else None
+
+
 def gives_up(error: BaseException | None) -> bool:
     return any(isinstance(each, GiveUp) for each in _causes(error))
 
@@ -86,4 +92,4 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
     elif type(error).__name__ == "FirstError" and hasattr(error, "subFailure"):
         yield from _causes(error.subFailure.value)  # type: ignore[union-attr]
     elif error is not None:
-        yield error
+        yield lack_of_space(error) or error

@@ -21,7 +21,7 @@ class Hint(StrEnum):
     """A job sets one timer, which takes the place of its own."""
 
     def for_timers(self, prefix: str) -> str:
-        """Return the key to read, given the prefix of a timer set or of its nested set."""
+        """Return the key to read, given any prefix of a timer set's keys."""
         return f"{timers.PREFIX}{prefix.split('/')[1]}/{self}"
 
     def for_schedules(self) -> str:

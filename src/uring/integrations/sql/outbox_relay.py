@@ -160,7 +160,7 @@ class Relay:
     ) -> list[Row]:
         """Try once to relay the rows, and return those rejected because their guard key changed."""
         guards, rows = snapshot
-        hints = [get_op(hint.for_timers(keys.prefix))] if hint else []
+        hints = [get_op(hint.for_timers(keys.outbox))] if hint else []
         queues: dict[str, deque[tuple[Row, TimerChange]]] = defaultdict(deque)
         relayed_before = []
         for row in _still_current(reserved, rows):

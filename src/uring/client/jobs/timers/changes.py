@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
+from uring.client.jobs.results import lack_of_space
 from uring.client.jobs.timers.job_space import JobSpace
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
 from uring.client.jobs.tracing import Trace
@@ -184,11 +185,11 @@ async def _apply(
         if batch:
             try:
                 await _send(next(tries), batch, hint, with_reads=not expects_new)
-            except DiskFull as error:
-                if space is not None:
+            except UringError as error:
+                if space is not None and lack_of_space(error):
                     hint = await space.next_hint(hint, [it.change.record for it in batch], error)
                     tries = None
-                elif not _drop_history(batch):
+                elif not (isinstance(error, DiskFull) and _drop_history(batch)):
                     raise
             expects_new = False
         if any(each.result for each in batch):

@@ -16,7 +16,7 @@ from uring.client.jobs.run import Executing, Run
 from uring.client.problems import Problem
 from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.timers import Record
-from uring.errors import DiskFull
+from uring.errors import UringError
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -39,7 +39,7 @@ class JobSpace:
         self._problem = problem
 
     async def next_hint(
-        self, refused: Hint | None, records: Sequence[Record | None], error: DiskFull
+        self, refused: Hint | None, records: Sequence[Record | None], error: UringError
     ) -> Hint | None:
         """Return the hint for the next try, once that is due, or raise ``error``."""
         if refused is None:
