@@ -43,6 +43,7 @@ def parser() -> argparse.ArgumentParser:
     found.add_argument("--trace", action="store_true", help="with --seed: print what happens")
     found.add_argument("--without", default="", help="kinds of faults to leave out, with commas")
     found.add_argument("--amount", type=float, default=1.0, help="how often faults come")
+    found.add_argument("--quota", action="store_true", help="give every seed of jobs a quota")
     found.add_argument("--no-shrink", action="store_true", help="leave failing seeds as they are")
     found.add_argument("--bugs", action="store_true", help="find every planted bug")
     found.add_argument("--bug", help="find this one")
@@ -58,11 +59,14 @@ def main(arguments: list[str]) -> int:
         print(f"no such thing: {', '.join(sorted(unknown)) or asked.bug}", file=sys.stderr)
         print(f"faults: {', '.join(KINDS)}\nbugs: {', '.join(bugs)}", file=sys.stderr)
         return 2
+    if asked.quota and asked.layer != "jobs":
+        parser().error("--quota needs --layer jobs")
     options = Options(
         layer=asked.layer,
         nodes=asked.nodes,
         without=frozenset(filter(None, asked.without.split(","))),
         amount=asked.amount,
+        quota=asked.quota,
         trace=asked.trace and asked.seed is not None,
     )
     if asked.bugs or asked.bug:
@@ -79,6 +83,8 @@ def command(seed: int, options: Options) -> str:
     words = [f"python -m tests.long.sim --seed {seed} --trace"]
     if options.layer != "nodes":
         words.append(f"--layer {options.layer}")
+    if options.quota:
+        words.append("--quota")
     if options.nodes:
         words.append(f"--nodes {options.nodes}")
     if options.without:

@@ -215,6 +215,8 @@ class Life:
                 log_entries_max=world.log_entries,
                 trailing_entries=world.trailing,
                 history_entries=world.history_entries,
+                quota=world.quota,
+                disk_reserve=world.disk_reserve,
             ),
             clock=self.clock,  # type: ignore[arg-type]
             raft=RawNode(settings, directory.log, chance),

@@ -75,6 +75,8 @@ class Options:
     """Kinds of faults that are switched off."""
     amount: float = 1.0
     """Multiplies how often faults come."""
+    quota: bool = False
+    """Whether every seed of the job layer has a quota, instead of a few."""
     trace: bool = False
 
 
@@ -98,6 +100,8 @@ class World:
     """One run."""
 
     spares = SPARES
+    quota = 0
+    disk_reserve = 0
     journal_sizes = (1 << 16, 1 << 18, 1 << 20)
     has_key_users = True
     """Whether the clients that examine the nodes themselves take part."""

@@ -11,6 +11,9 @@ chooses one workload:
   database or the cluster back.  Meanwhile, timers fall due, retry, snooze, catch up or are given
   up, and some repairs are killed.  ``repair_writes.py`` checks each change, and ``repair_model.py``
   the report and the result.  ``alarm_model.py`` checks the alarms in every run with a database.
+- ``full_cluster.py`` fills a quota (``quota.py``) with jobs that fail, set timers or write keys.
+  ``quota_model.py`` checks their retries and results, and ``quota_drills.py`` what still works as
+  the headroom runs out.  Every twentieth seed runs it, or every seed with ``--quota``.
 - ``schedules.py``, ``rate_limits.py`` and ``assignments.py`` have their own calls and checks.
 
 Jobs succeed, fail, snooze, give up, hang, kill their process or set their own timer.  The nodes

@@ -35,6 +35,8 @@ class JobFaults:
         self._randoms = {kind: world.random(f"fault {kind}") for kind in self.rates}
         mood = world.random("job mood")
         kinds = [kind for kind in self.rates if mood.random() < 0.55]
+        if world.quota:
+            self.rates = self.rates | {"full quota": 0.4}
         self._kinds = [kind for kind in kinds if kind not in world.options.without]
         self._amount = 10 ** mood.uniform(-0.3, 0.3) * amount
 

@@ -13,8 +13,10 @@ from attrs import evolve
 from tests.long.sim.faults import OF_MEMBERS
 from tests.long.sim.jobs.assignments import AssignmentWorkload
 from tests.long.sim.jobs.faults import JobFaults
+from tests.long.sim.jobs.full_cluster import FullClusterWorkload
 from tests.long.sim.jobs.outbox import OutboxWorkload
 from tests.long.sim.jobs.process import JobProcess
+from tests.long.sim.jobs.quota import QUOTA, RESERVE, Level, Usage
 from tests.long.sim.jobs.rate_limits import RateLimitWorkload
 from tests.long.sim.jobs.recovery import RecoveryWorkload
 from tests.long.sim.jobs.replacement import KIND as REPLACEMENT
@@ -36,6 +38,8 @@ WORKLOADS = (
     *(TimerWorkload, RateLimitWorkload, TimerWorkload, RecoveryWorkload, AssignmentWorkload),
 )
 """Consecutive seeds take turns, so that a few of them cover all workloads."""
+QUOTA_SECONDS = 5.0
+"""How long the faults last in a run with a quota."""
 NODE_FAULTS = 0.3
 """The nodes' own faults are this much rarer, or the workers would hardly get anything done."""
 NOT_FOR_JOBS = frozenset({*OF_MEMBERS, "broken disk", "full disk"})
@@ -64,7 +68,14 @@ class JobWorld(World):
 
     def __init__(self, seed, options):
         choices = random.Random(f"{seed}/jobs")
-        nodes = options.nodes or choices.choice((1, 1, 1, 3))
+        if options.quota or seed % 20 == 17:
+            self.quota = QUOTA
+            self.disk_reserve = RESERVE
+            options = evolve(
+                options, seconds=QUOTA_SECONDS, without=options.without | {REPLACEMENT}
+            )
+        sizes = (1,) * (7 if self.quota else 3) + (3,)
+        nodes = options.nodes or choices.choice(sizes)
         without = options.without | NOT_FOR_JOBS | ({"transfer"} if nodes == 1 else set())
         amount = options.amount * NODE_FAULTS
         super().__init__(seed, evolve(options, nodes=nodes, without=without, amount=amount))
@@ -76,11 +87,12 @@ class JobWorld(World):
         self.ended_leases = set()
         self.operations = Counter()
         self.remains = []
-        self.is_full = False
+        self.usage = Usage(self)
         self.is_over = False
         self.waits_for = ""
         self.faults_ended_at = None
-        self.workload = WORKLOADS[seed % len(WORKLOADS)](self)
+        workload = FullClusterWorkload if self.quota else WORKLOADS[seed % len(WORKLOADS)]
+        self.workload = workload(self)
         self.has_keepers = self.workload.needs_keepers
         self.worker_faults = JobFaults(self, options.amount * self.workload.fault_share)
         self.machines = [Machine(self, number) for number in range(choices.choice((2, 2, 3)))]
@@ -116,10 +128,15 @@ class JobWorld(World):
             life.later(0.002, "", lambda: life.node.engine.submit([Revoke(lease)], lambda _: None))
 
     def set_full(self, is_full):
-        self.is_full = is_full
-        for life in self.lives():
-            for node in self.hosts:
-                life.node.space.reported(node, is_full)
+        """Use up the disk or some headroom.  Without a quota, the nodes only report a full disk."""
+        if not self.quota:
+            for life in self.lives():
+                for node in self.hosts:
+                    life.node.space.reported(node, is_full)
+        elif is_full:
+            self.usage.fill(self.random(f"level {self.now}").choice(list(Level)))
+        else:
+            self.usage.compact()
 
     def run(self):
         try:
@@ -140,6 +157,8 @@ class JobWorld(World):
             stack.enter_context(patch("time.time", self.wall_time))
             host = SimpleNamespace(gethostname=lambda: "machine", getpid=lambda: 1)
             stack.enter_context(patch.multiple(context, socket=host, os=host))
+            if self.quota:
+                stack.enter_context(self.usage.measured())
             for module, name, value in SMALL_LIMITS:
                 if limits.random() < 0.4:
                     stack.enter_context(patch.object(module, name, value))
