@@ -1,0 +1,4 @@
+"""Tests of jobs that fail en masse, and of a full cluster: ``tox -e quota``.
+
+Read ``__main__.py`` first.
+"""
