@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 from statistics import median
 
+from attrs import evolve
+
 from uring.core.diagnosis.cluster_view import (
     Cluster,
     MemberView,
@@ -26,33 +28,67 @@ This applies even if the test writes were fast.
 """
 QUOTA_SHARE = 0.8
 """A member is reported once its data takes this share of its quota."""
+JOBS_SHARE = 0.75
+"""A node refuses the additional timers of jobs once this share of its headroom is used."""
 MIB = 2**20
 FREE_MIN = 64 * MIB
 FREE_SHARE = 0.05
 FREE_ENOUGH = 2**30
 """A disk with this many free bytes is not reported, even if less than FREE_SHARE of it is free."""
+_FREE_QUOTA = "delete keys, cancel timers, or restart the nodes with a higher --quota-mb"
+_DRAIN = "if due timers take the space, run their workers and fix the jobs that fail"
 
 
 def check_space(member: MemberView) -> Finding | None:
     """Report a member whose quota or disk is nearly used up."""
-    advice = ["delete keys or timers, or restart the nodes with a higher --quota-mb"]
-    if exceeded := [each for each in member.latest.get("faults") or () if "--quota-mb" in each]:
-        has_headroom = member.latest.get("headroom_used", 1) < 1
-        work = "locks and existing jobs continue" if has_headroom else "locks and jobs stop, too"
-        return Finding(
-            Kind.DISK_FULL, member.name, "its quota is used up", [*exceeded, work], advice
-        )
-    if _is_full(member):
-        free, total, reserve = _space(member)
-        data_dir = str(member.latest.get("data_dir") or "DIR")
-        return disk_full(member.name, free, total, reserve, data_dir)
+    of_quota = _check_quota(member)
+    of_disk = _check_disk(member)
+    if of_quota is None or of_disk is None:
+        return of_quota or of_disk
+    # The disk comes first, because a higher quota does not help without disk space.
+    evidence = [*of_disk.evidence, of_quota.text]
+    return evolve(of_disk, evidence=evidence, next=[*of_disk.next, _FREE_QUOTA])
+
+
+def _check_quota(member: MemberView) -> Finding | None:
+    if faults := _quota_faults(member):
+        work, advice = _state_of_headroom(float(member.latest.get("headroom_used", 1)))
+        evidence = [*faults, work, "it accepts new data again below 90 % of the quota"]
+        return Finding(Kind.DISK_FULL, member.name, "its quota is used up", evidence, advice)
     quota = int(member.latest.get("quota", 0))
     used = int(member.latest.get("data_bytes", -1))
-    if quota and used >= QUOTA_SHARE * quota:
-        evidence = f"{used / MIB:.0f} MiB of {quota / MIB:.0f} MiB; then new data is rejected"
-        text = f"{100 * used // quota} % of its quota is used"
-        return Finding(Kind.DISK_FULL, member.name, text, [evidence], advice)
-    return None
+    if not quota or used < QUOTA_SHARE * quota:
+        return None
+    evidence = [
+        f"{used / MIB:.0f} MiB of {quota / MIB:.0f} MiB; then new data is rejected",
+        "deleted keys can count for up to two more minutes",
+    ]
+    text = f"{100 * used // quota} % of its quota is used"
+    return Finding(Kind.DISK_FULL, member.name, text, evidence, [_FREE_QUOTA, _DRAIN])
+
+
+def _state_of_headroom(used: float) -> tuple[str, list[str]]:
+    """Return what still works above the quota, and the advice."""
+    if used < JOBS_SHARE:
+        return "locks and existing jobs continue", [_FREE_QUOTA, _DRAIN]
+    if used < 1:
+        return "locks continue, but jobs that add data wait: the headroom is used up", [_FREE_QUOTA]
+    # Only nodes up to release 0.9 report this for their quota.
+    return "locks and jobs stop, too", [_FREE_QUOTA]
+
+
+def _quota_faults(member: MemberView) -> list[str]:
+    return [each for each in member.latest.get("faults") or () if "--quota-mb" in each]
+
+
+def _check_disk(member: MemberView) -> Finding | None:
+    if not _is_full(member):
+        return None
+    finding = disk_full(member.name, *_space(member), str(member.latest.get("data_dir") or "DIR"))
+    if not _is_below_reserve(member):
+        return finding
+    work = "it rejects new data, locks and jobs until 10 % more than the reserve is free"
+    return evolve(finding, evidence=[*finding.evidence, work])
 
 
 def check_speed(cluster: Cluster, member: MemberView) -> Finding | None:
@@ -99,7 +135,11 @@ def _space(member: MemberView) -> tuple[int, int, int]:
 
 
 def _is_full(member: MemberView) -> bool:
-    return "space" in (member.latest.get("fault_codes") or ()) or is_nearly_full(*_space(member))
+    return _is_below_reserve(member) or is_nearly_full(*_space(member))
+
+
+def _is_below_reserve(member: MemberView) -> bool:
+    return "space" in (member.latest.get("fault_codes") or ()) and not _quota_faults(member)
 
 
 def is_nearly_full(free: int, total: int, reserve: int) -> bool:
