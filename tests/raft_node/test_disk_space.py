@@ -198,6 +198,10 @@ class ReserveTests(NodeTestCase):
         self.assertNotIsInstance(self.answer(harness, put(key, "", lease)), DiskFull)
         self.assertIsInstance(self.answer(harness, put(key, "x" * 2000, lease)), DiskFull)
 
+    def test_node_that_starts_without_space_refuses_its_first_write(self) -> None:
+        harness = self.leader(free_bytes=lambda: 0, disk_reserve=RESERVE)
+        self.assertIsInstance(self.answer(harness, put("k", "v")), DiskFull)
+
     def test_no_headroom_applies_below_the_reserve(self) -> None:
         harness = self.over_quota()
         self.free = RESERVE - 1

@@ -66,6 +66,7 @@ class Node(Components):
         self._last_tick = context.clock.seconds()
         context.mesh.set_members(context.addresses())
         self._campaign_alone()
+        self.space.tick(self._last_tick)  # a sole voter accepts writes before its first tick
         self._tick_call = context.clock.callLater(
             context.settings.tick, context.runner.guard, self._tick
         )
