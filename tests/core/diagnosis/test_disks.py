@@ -15,11 +15,11 @@ def finding(**status):
 
 
 class SpaceTests(SynchronousTestCase):
-    def test_workers_are_advised_only_while_headroom_is_left(self):
+    def test_workers_are_advised_only_while_jobs_can_run(self):
         for used, work, can_drain in (
             (headroom.RESULTS - 0.01, "existing jobs continue", True),
-            (headroom.RESULTS, "jobs that add data wait", False),
-            (headroom.USED_UP, "locks continue", False),
+            (headroom.RESULTS, "jobs wait to add", True),
+            (headroom.USED_UP, "locks and jobs continue", True),
             (headroom.ALL, "jobs stop", False),
         ):
             found = finding(**ABOVE_QUOTA, headroom_used=used)

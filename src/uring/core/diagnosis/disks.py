@@ -72,7 +72,8 @@ def _state_of_headroom(used: float) -> tuple[str, list[str]]:
     if used < JOBS_SHARE:
         return "locks and existing jobs continue", [_FREE_QUOTA, _DRAIN]
     if used < 1:
-        return "locks continue, but jobs that add data wait: the headroom is used up", [_FREE_QUOTA]
+        work = "the headroom is used up: locks and jobs continue, but jobs wait to add more timers"
+        return work, [_FREE_QUOTA, _DRAIN]
     # Only nodes up to release 0.9 report this for their quota.
     return "locks and jobs stop, too", [_FREE_QUOTA]
 
