@@ -22,6 +22,7 @@ QUICK_BUGS = {
     "a relayed change is applied again": 44,
     "a step in progress counts as a loss": 4,
     "a timer starts early": 5,
+    "a result keeps its traceback above the quota": 37,
 }
 """Planted bugs, and the first seeds to try."""
 
@@ -59,6 +60,12 @@ class JobSeedTests(SynchronousTestCase):
             self.assertGreater(operations[kind], 0, kind)
         for kind in ("kill worker", "lost reply", "wrong clock", "database away", "full quota"):
             self.assertGreater(faults[kind], 0, kind)
+
+    def test_full_cluster_keeps_its_guarantees_under_faults(self):
+        options = Options(layer="jobs", quota=True)
+        outcome = simulate(0, options)
+        self.assertEqual(outcome.problem, "", command(0, options))
+        self.assertGreater(outcome.operations["results above the quota"], 0)
 
     @slow
     def test_seed_gives_the_same_trace_in_another_process(self):
