@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sysconfig
 import traceback
+from functools import lru_cache
 from pathlib import Path
 from types import FrameType
 
@@ -71,6 +72,7 @@ def _library_frames(parts: list[str]) -> list[int]:
     ]
 
 
+@lru_cache(maxsize=1024)  # sysconfig would take most of the time of a mass failure
 def _is_library(path: str) -> bool:
     is_installed = "site-packages" in path or "dist-packages" in path
     return is_installed or path.startswith(("<frozen ", sysconfig.get_path("stdlib")))
