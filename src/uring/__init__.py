@@ -23,7 +23,7 @@ Everything else:
 - ``utils``: event loops, connections and parsers.
 """
 
-__version__ = "0.10.0"
+__version__ = "0.10.1"
 __path__.append(f"{__path__[0]}/_aliases")
 
 TYPE_CHECKING = False  # importing ``typing`` would slow down every command
