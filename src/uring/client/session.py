@@ -150,7 +150,8 @@ class Session:
     async def _stay_registered(self) -> None:
         has_failed = False
         while True:
-            await self._changed.until(lambda: not self._is_published)
+            # With Twisted, closing the session can wake this task before cancelling it.
+            await self._changed.until(lambda: not self._is_published and self.error is None)
             try:
                 await self.publish()
                 has_failed = False
