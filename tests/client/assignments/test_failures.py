@@ -16,7 +16,7 @@ from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.assignments import Keys
-from uring.errors import Unavailable
+from uring.errors import Forbidden, Unavailable
 
 
 class Fatal(BaseException):
@@ -66,12 +66,18 @@ class FailingWorkTests(AssignmentsTestCase):
         self.assertIsNone(self.error_of("acme"))
 
     def test_error_is_stored_after_a_transient_failure(self):
+        self.assert_error_is_stored_after(Unavailable("no leader"))
+
+    def test_error_is_stored_after_a_refusal(self):
+        self.assert_error_is_stored_after(Forbidden("read-only token"))
+
+    def assert_error_is_stored_after(self, error):
         """The item is reported only once, so only a retry of the write can store its error."""
 
-        async def unavailable(*args):
-            raise Unavailable("no leader")
+        async def fail(*args):
+            raise error
 
-        outage = self.patch(ErrorStore, "_write", unavailable)
+        outage = self.patch(ErrorStore, "_write", fail)
         self.behaviours["acme"] = lambda item: self.behaviours.clear() or succeed(None)
         self.begin("a", count=1)
         self.add("acme")

@@ -46,18 +46,19 @@ class ErrorStore:
             self._writing.cancel()
 
     async def _keep_writing(self) -> None:
+        was_refused = False
         while True:
             try:
                 await self._write_next()
+                was_refused = False
             except UringError as error:
                 log = self._runtime.log
-                (log.info if is_transient(error) else log.warn)(
+                (log.info if is_transient(error) or was_refused else log.warn)(
                     "could not store the errors of {part}: {error}",
                     part=self._part.title,
                     error=error,
                 )
-                if not is_transient(error):
-                    return
+                was_refused |= not is_transient(error)
                 await self._runtime.sleep(RETRY_SECONDS)
 
     async def _write_next(self) -> None:
