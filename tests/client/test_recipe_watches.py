@@ -107,6 +107,16 @@ class RefusalTests(PartitionsTestCase):
         self.program.timers("set").start(job)
         self.check(lambda name: self.admin.timers("set").set(name, after=0), self.seen.__contains__)
 
+    def test_schedule_worker_resumes(self):
+        async def job(run):
+            self.seen.append(run)
+
+        async def forget_runs(name):
+            self.seen.clear()
+
+        self.program.schedule("report", every=1).start(job)
+        self.check(forget_runs, lambda name: len(self.seen) > 1)
+
     def test_partition_worker_and_owner_lookup_resume(self):
         jobs = self.program.partitions("jobs", 1, ttl=TTL)
         jobs.start(self.hold)

@@ -159,7 +159,6 @@ class Session:
             except UringError as error:
                 if self._has_registered and isinstance(error, _TOKEN_ERRORS):
                     self.refusal = f"this process cannot register in {self._folder}: {error}"
-                    self._state.transport.reload_token()
                 elif not is_transient(error):
                     raise
                 self._is_published = False

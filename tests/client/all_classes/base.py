@@ -82,7 +82,7 @@ def _in_thread(test):
     return run
 
 
-def for_all_classes(*, fallbacks=False, base=BlockingTestCase):
+def for_all_classes(*, fallbacks=False, base=BlockingTestCase, flavours=FLAVOURS):
     """Add test cases to the module of the decorated class, which has blocking tests.
 
     With ``fallbacks``, the tests also run as with a node of version 0.1, and without WebSockets.
@@ -94,7 +94,7 @@ def for_all_classes(*, fallbacks=False, base=BlockingTestCase):
             for name in dir(tests)
             if name.startswith("test_")
         }
-        for flavour in FLAVOURS:
+        for flavour in flavours:
             for mode in (SHARED, OLD_NODE, NO_WEBSOCKET) if fallbacks else (SHARED,):
                 name = flavour.__name__ + (mode if mode != SHARED else "") + tests.__name__
                 more = {"make_flavour": flavour, "mode": mode, "__module__": tests.__module__}

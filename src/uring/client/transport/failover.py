@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from uring.client.errors import TlsFailed, Unreachable
@@ -14,6 +14,7 @@ from uring.client.transport.multiplexer import Channel
 from uring.client.transport.requests import Answer, Call, Subscriber
 from uring.client.transport.token_source import TokenSource
 from uring.errors import (
+    Forbidden,
     NotMember,
     OtherCluster,
     OutcomeUnknown,
@@ -328,14 +329,15 @@ class Transport(ABC):
             left = began + limits.timeout - self.seconds()
             pause = min(2 * pause, PAUSE_SECONDS_MAX, limits.ttl / 12)
 
-    def _has_new_token(self, errors: Iterable[UringError], used: Mapping[str, str]) -> bool:
-        """Return whether a node rejected the token in ``used``, and its file has another one.
+    def _has_new_token(self, errors: Collection[UringError], used: Mapping[str, str]) -> bool:
+        """Return whether a node refused the token in ``used``, and its file has another one.
 
-        If the file has worked before, also mark the rejections as transient.  A token may be
-        removed before its successor reaches the file, which must not stop workers.
+        If the file has worked before, also mark the errors about an invalid token as transient.  A
+        token may be removed before its successor reaches the file, which must not stop workers.
         """
         rejections = [each for each in errors if isinstance(each, Unauthorized | TooManyFailures)]
-        if not rejections:
+        lacks_permission = any(isinstance(each, Forbidden) for each in errors)
+        if not (rejections or lacks_permission):
             return False
         if self._token.file is not None and (self.cluster.revision or self.cluster.generation):
             for each in rejections:

@@ -427,6 +427,7 @@ class Watch(Subscription[News]):
     def _handle_refusal(self, error: UringError) -> None:
         """End the watch with an error that a failover does not fix."""
         self._feed.close()
+        self._context.transport.reload_token()  # the caller may start another watch
         self._finish(error)
         self._state_changed.notify()
 
