@@ -307,6 +307,10 @@ class PromtoolTests(SynchronousTestCase):
         case = Case(nodes, "UringNodeCutOff UringQuorumAtRisk UringTimersFail")
         self.evaluate([promtool_test({"": case})])
 
+    def test_a_hanging_timer_does_not_hide_another_timers_failure(self):
+        series = job(timers_hanging=1, timers_failed=1) | finding("timers", "failed-run")
+        self.evaluate([promtool_test({"both": Case([series], "UringTimersFail UringTimersHang")})])
+
     def test_any_finding_about_any_job_raises_one_alert(self):
         own = {
             ("schedule", "crashing-job"): ("UringScheduleCrashes", job(schedule_crashes=2)),

@@ -187,7 +187,12 @@ groups:
         annotations:
           summary: "{{ $value }} timers of the set {{ $labels.name }} have exceeded their time limit or are blocking other runs"
       - alert: UringTimersFail
-        expr: max by (job, cluster, name) (uring_timers_failed > uring_timers_crashing + uring_timers_hanging)
+        # A timer can hang without having failed, so the counts alone can miss a failure.
+        expr: >-
+          max by (job, cluster, name) (
+            uring_timers_failed > uring_timers_crashing + uring_timers_hanging
+            or uring_timers_failed and on (job, cluster, name) uring_jobs_findings{type="timers", kind="failed-run"} > 0
+          )
         for: 1m
         labels: {severity: warning}
         annotations:
