@@ -19,12 +19,16 @@ class SpaceTests(SynchronousTestCase):
         for used, work, can_drain in (
             (headroom.RESULTS - 0.01, "existing jobs continue", True),
             (headroom.RESULTS, "jobs wait to add", True),
-            (headroom.USED_UP, "locks and jobs continue", True),
+            (headroom.USED_UP, "can occupy all workers", True),
             (headroom.ALL, "jobs stop", False),
         ):
             found = finding(**ABOVE_QUOTA, headroom_used=used)
             self.assertIn(work, str(found.evidence))
             self.assertEqual("run their workers" in str(found.next), can_drain)
+
+    def test_advice_says_that_more_workers_do_not_help_jobs_that_wait_for_space(self):
+        found = finding(**ABOVE_QUOTA, headroom_used=headroom.RESULTS)
+        self.assertIn("more workers do not help", str(found.next))
 
     def test_full_disk_is_reported_before_a_full_quota(self):
         found = finding(**ABOVE_QUOTA, **LITTLE_SPACE)

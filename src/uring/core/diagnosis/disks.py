@@ -37,6 +37,7 @@ FREE_ENOUGH = 2**30
 """A disk with this many free bytes is not reported, even if less than FREE_SHARE of it is free."""
 _FREE_QUOTA = "delete keys, cancel timers, or restart the nodes with a higher --quota-mb"
 _DRAIN = "if due timers take the space, run their workers and fix the jobs that fail"
+_BLOCKED = "if a set's running jobs all wait for space, more workers do not help: raise --quota-mb"
 
 
 def check_space(member: MemberView) -> Finding | None:
@@ -72,8 +73,8 @@ def _state_of_headroom(used: float) -> tuple[str, list[str]]:
     if used < JOBS_SHARE:
         return "locks and existing jobs continue", [_FREE_QUOTA, _DRAIN]
     if used < 1:
-        work = "the headroom is used up: locks and jobs continue, but jobs wait to add more timers"
-        return work, [_FREE_QUOTA, _DRAIN]
+        work = "the headroom is used up: jobs wait to add more timers, and can occupy all workers"
+        return work, [_FREE_QUOTA, _DRAIN, _BLOCKED]
     # Only nodes up to release 0.9 report this for their quota.
     return "locks and jobs stop, too", [_FREE_QUOTA]
 

@@ -15,6 +15,7 @@ from uring.core.recipes.timer_status import GIVEN_UP
 _PROCESSES_MAX = 5
 _WHY_IT_ENDS = "check these processes' logs, and the kernel's (out of memory?)"
 _LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their process"
+_MORE_WORKERS = "start more workers, or raise concurrency=, unless the jobs wait for disk space"
 _ADVICE = {
     Kind.NO_PROGRESS: ["read the log of that process; the work continues once the cause is fixed"],
     Kind.DIVERGENCE: [
@@ -132,7 +133,7 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
             remedy = f"uring timers remove-keys {name}  # or upgrade the workers to 0.6 or later"
         elif found["workers"]:
             reason = f"{found['running']} running, the longest for {found['longest_run']} s"
-            remedy = f"start more workers, or raise concurrency=; if jobs hang, {_LIMIT}"
+            remedy = f"{_MORE_WORKERS}; if jobs hang, {_LIMIT}"
         else:
             reason, remedy = _missing_worker(found["name"])
         text = f"{_timers(found['late'])} should have started, up to {found['overdue']} s ago"
