@@ -1,4 +1,4 @@
-"""Atomic jobs, in docs/reference/django.md and under "Bad jobs" in docs/reference/schedules.md."""
+"""Atomic jobs, in docs/reference/applications.md and docs/reference/failing-jobs.md."""
 
 from tests.contract.application.configuration import POOL_SIZE, TENANT
 from tests.contract.guarantees.outbox import set_timer

@@ -1,4 +1,4 @@
-"""The section "Locks" of docs/reference/django.md, which also holds for SQLAlchemy."""
+"""The section "Locks" of docs/reference/applications.md."""
 
 from tests.contract.guarantees.outbox import set_timer
 from tests.contract.guarantees.registry import guarantee

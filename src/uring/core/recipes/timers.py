@@ -364,7 +364,7 @@ class Record(Stored, frozen=True):
 
 
 class Keys:
-    """The keys of one timer set, which docs/reference/schedules.md describes."""
+    """The keys of one timer set, which docs/internals/jobs.md describes."""
 
     def __init__(self, name: str) -> None:
         self.prefix = f"{PREFIX}{name}/"

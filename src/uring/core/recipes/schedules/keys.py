@@ -1,4 +1,4 @@
-"""The key prefixes of schedules, which docs/reference/schedules.md describes."""
+"""The key prefixes of schedules, which docs/internals/jobs.md describes."""
 
 from __future__ import annotations
 
