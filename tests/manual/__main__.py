@@ -1,6 +1,6 @@
 """Follows the README and the tutorial in a fresh clone, with their own ports: ``tox -e tutorial``.
 
-The terminals have nothing of this environment, except what pip needs to reach an index.
+The terminals have nothing of this environment, except websocat and pip's settings.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from twisted.internet.task import react
 from twisted.trial.unittest import SkipTest
 
 from contrib.cluster import require_free
+from tests.manual import websocat
 from tests.manual.pages import ROOT, blocks
 from tests.manual.reader import Reader
 from tests.support.browser import Browser
@@ -46,10 +47,11 @@ async def look_at_dashboard(reactor: object) -> None:
 def follow(page: str, home: Path) -> None:
     folder = home / "uring"
     subprocess.run(["git", "clone", "--quiet", str(ROOT), str(folder)], check=True)
+    websocat.install(home / "tools")
     environment = {
         "HOME": str(home),
         "URING_UP_DIR": str(home / "running"),
-        "PATH": "/usr/local/bin:/usr/bin:/bin",
+        "PATH": f"{home / 'tools'}:/usr/local/bin:/usr/bin:/bin",
         "LANG": "C.UTF-8",
         **{name: value for name, value in os.environ.items() if name.startswith(KEPT)},
     }

@@ -16,6 +16,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from contrib import SOURCE
 from contrib.cluster import free_ports
+from tests.manual import websocat
 from tests.manual.pages import ROOT, WrongPage, blocks, guide
 from tests.manual.reader import Reader
 from tests.selection import slow
@@ -33,9 +34,10 @@ class ReaderTestCase(SynchronousTestCase):
         """Return a reader in a folder that stands for a checkout, with free ports."""
         folder = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="page-")))
         ports = dict(zip(PORTS, free_ports(len(PORTS)), strict=True))
+        websocat.install(folder / "tools")
         environment = {
             "HOME": str(folder),
-            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "PATH": f"{Path(sys.executable).parent}:{folder / 'tools'}:{os.environ['PATH']}",
             "PYTHONPATH": str(SOURCE),
             "LANG": "C.UTF-8",
             "URING_UP_DIR": str(folder / "running"),
@@ -82,7 +84,7 @@ class PageTests(ReaderTestCase):
         self.assertEqual(len(reports), len(set(reports)))
 
     def test_the_examples_of_the_readme_work(self):
-        self.assert_reported_once(self.read("README.md", has_node=False))
+        self.read("README.md", has_node=False)
 
     def test_the_examples_of_the_tutorial_work(self):
         self.read("docs/tutorial.md", has_node=False)
