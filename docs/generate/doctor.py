@@ -201,7 +201,7 @@ _FINDINGS = {
     Kind.CLOCK: (
         f"A node's clock is off by more than {CLOCK_SECONDS:g} s. A node's clock affects only "
         "certificate checks and log timestamps. The finding also appears if a worker's "
-        "[clock](schedules.md#clocks) is over a minute ahead.",
+        "[clock](workers.md#clocks) is over a minute ahead.",
         "Correct the clock with `timedatectl` or `chronyc`.",
     ),
     Kind.TLS: (

@@ -14,7 +14,7 @@ _OF_CLIENTS = {
     "URING_CERT": "Client certificate file",
     "URING_KEY": "The client certificate's private key file",
     "URING_TIMEOUT": "The timeout for each call",
-    "URING_TRUST_CLOCK": "`1` makes a worker trust its own [clock](schedules.md#clocks), even if "
+    "URING_TRUST_CLOCK": "`1` makes a worker trust its own [clock](workers.md#clocks), even if "
     "it is far ahead of the cluster's",
     "URING_UP_DIR": "The directory where `uring up` registers its cluster "
     "(default: `/tmp/uring-UID`)",

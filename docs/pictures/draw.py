@@ -81,6 +81,29 @@ class Drawing:
 
 
 def overview() -> Drawing:
+    """What programs do with the cluster, and what the cluster replicates."""
+    it = Drawing("Programs and the uring cluster", 800, 268)
+    it.text(310, 18, "your Python processes")
+    it.text(703, 18, "any client")
+    for x, width, kind, words in (
+        (20, 186, "client", ("shard data", "one worker stores", "each vnode's data")),
+        (217, 186, "client", ("coordinate", "locks, elections,", "rate limits, settings")),
+        (414, 186, "client", ("run jobs", "timers and schedules,", "with retries and failover")),
+        (626, 154, "plain", ("curl, websocat", "KV and MRing", "protocols")),
+    ):
+        it.box(x, 28, width, 64, kind, *words)
+        it.arrow((x + width // 2, 94), (x + width // 2, 118), both=True)
+    it.box(20, 120, 760, 138, "plain")
+    it.box(20, 120, 760, 28, "node", "REST and WebSocket, on every node")
+    for place, role in enumerate(("follower", "leader", "follower")):
+        it.box(40 + 270 * place, 164, 180, 64, "core", role, "twistd -n uring", "keys and rings")
+    it.arrow((310, 196), (222, 196), words="Raft log")
+    it.arrow((490, 196), (578, 196), words="Raft log")
+    it.text(400, 248, "The cluster works while a majority of its nodes are running.")
+    return it
+
+
+def outbox() -> Drawing:
     """An application, its database and the cluster."""
     it = Drawing("An application, its database and the uring cluster", 800, 300)
     it.text(110, 22, "your application")
@@ -238,6 +261,7 @@ def jobs() -> Drawing:
 
 PICTURES = {
     "overview.svg": overview,
+    "outbox.svg": outbox,
     "packages.svg": packages,
     "put.svg": put,
     "membership.svg": membership,

@@ -1,25 +1,30 @@
-"""uring: timers, schedules and locks for Python programs, replicated by Raft.
+"""uring: a Raft cluster that replicates keys and a ring of vnodes.
 
-uring decides which process does a piece of work, and when.  It also provides leader election, rate
-limits, work distribution and live settings.  Programs use :mod:`uring.client`, or
+Each node is a Twisted plugin that serves REST and WebSocket.  Python programs use
+:mod:`uring.client` to shard their data, coordinate their processes and run jobs, and
 :mod:`uring.integrations` to commit jobs with their Django or SQLAlchemy transactions.
 
-Jobs (timers and schedules) are in these packages, from the program down to the node:
+A node, from its ports down to its disk:
 
+- ``server``: options and startup.  ``server/api`` has the protocols and the dashboard.
+- ``request_handlers``: all WebSocket commands and their replies, which the REST routes share.
+- ``core``: the replicated keyspace, watches, tokens, and the diagnoses of ``uring doctor``.
+- ``core/ring``: the ring "mring".  ``core/named_rings``: the rings of ``client.ring``.
+- ``raft_node``: consensus, membership, the disk and backups.  ``etcd_engine`` uses etcd instead.
+
+A program:
+
+- ``client``: the blocking, asyncio and Twisted clients, with locks, partitions and rate limits.
+- ``client/named_rings``: the workers that serve vnodes and hand their data over.
+- ``client/jobs``: the workers that run timers and schedules.  Items are in ``client/assignments``.
 - ``integrations/django``, ``sqlalchemy`` and ``celery``: each framework's API and settings.
 - ``integrations/application``: the registry, worker and sets behind Django and SQLAlchemy.
 - ``integrations/sql``: the outbox, atomic jobs and the fence table.
-- ``client/jobs``: the workers that claim and run jobs.  Items are in ``client/assignments``.
-- ``core/recipes``: the keys, stored values and rules that workers and nodes share.
-- ``request_handlers``: the routes that list, pause and cancel jobs.
-
-Everything else:
-
-- ``client``: the blocking, asyncio and Twisted clients, with locks, partitions and rate limits.
 - ``cli``: the ``uring`` command.  ``testing``: temporary nodes and the pytest plugin.
-- ``server``: a node's options and startup.  ``server/api`` has its protocols and the dashboard.
-- ``raft_node``: consensus, membership, the disk and backups.  ``etcd_engine`` uses etcd instead.
-- ``core``: the replicated keyspace, watches, tokens, and the diagnoses of ``uring doctor``.
+
+Both:
+
+- ``core/recipes``: the keys, stored values and rules of locks and jobs, and the rate limit formula.
 - ``utils``: event loops, connections and parsers.
 """
 
