@@ -1,6 +1,10 @@
 """The rules that assign tests to a changed file.
 
 They follow no imports through uring itself, because almost every test reaches almost every module.
+
+A file selects the tests that import it, name it in a string, or are named after it or its package.
+If there are none, it selects its whole folder of tests.  A removed name selects the tests that
+still use it.
 """
 
 from collections.abc import Iterable, Iterator

@@ -6,6 +6,9 @@ option ``sigterm`` of coverage.py is not used, because the client would call its
 before its jobs have finished.
 
 Running this file installs it for every process of the environment, as ``tox -e coverage`` does.
+
+It needs Linux.  It cannot save the coverage of the witness, of paused processes, or of process
+groups that are killed as a whole.
 """
 
 import atexit

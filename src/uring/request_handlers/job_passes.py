@@ -1,6 +1,10 @@
 """Decides when to summarize all jobs, and shares each summary among those who ask.
 
 Only requests start a pass, so nothing runs while nobody asks.  At most one pass runs at a time.
+
+Metrics, the doctor and the dashboard all use this summary.  A pass reads every set without a token,
+in short slices (``pacing.py``).  Each request then filters the result by its token's prefixes
+(``all_jobs.py``).
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""The tests in ``project``, on SQLite and on PostgreSQL."""
+"""The tests in ``project``, on SQLite and on PostgreSQL.
+
+Django's settings are global, so each module ``project/cases_*.py`` runs in its own process, under
+Django's test runner.  It counts as one test for each database.  ``bin/test`` accepts the name of
+such a module, class or method.  To use only SQLite, run a whole module by its test here, such as
+``SqliteTests.test_locks_cases_pass``.
+"""
 
 from importlib.util import find_spec
 from pathlib import Path

@@ -13,4 +13,7 @@ The tests work without a container runtime:
 All nodes first restart at new addresses, then restart one by one while a program holds a lock. The
 tests also renew the certificates, replace a volume, restore a backup, drain a machine and follow
 the documented upgrade steps.
+
+They need root, ``docker-compose``, ``kube-scheduler``, ``kube-apiserver``,
+``kube-controller-manager`` and ``kubectl``.  ``--only compose`` runs only the Compose part.
 """

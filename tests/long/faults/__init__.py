@@ -28,4 +28,9 @@ serve reads and agree on the leader and the membership. At the end, the test che
   ``tests/long/sim/linearizable.py``);
 - the watches received every change once and in order;
 - no process exited unexpectedly, and no response had status 500.
+
+The test plots faults, leaders and calls in ``timeline.html``, and keeps the logs and data after a
+failure.  Without root or user namespaces, pass ``--plain`` to use loopback and the machine's disk,
+and to skip unsupported faults.  To verify that the test detects data loss, disable syncing with
+``--only power --preload libeatmydata.so``.
 """

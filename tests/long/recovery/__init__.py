@@ -3,6 +3,8 @@
 ``drills.py`` has the scenarios that must raise the alarm and be repaired, and ``harmless.py`` those
 that must not raise it.  ``large_sets.py`` reconciles thousands of timers.  ``site.py`` runs the
 servers, and the application in ``program.py`` and ``billing.py``.
+
+``reconcile`` must repair or name every difference, without repeating or dropping a run.
 """
 
 TIMERS = "orders"

@@ -2,6 +2,10 @@
 
 The files in ``planted/`` name them by subject.  A bug that is not found within some hundred seeds
 means that the simulator is too kind.
+
+``--bugs`` prints how many seeds the simulator needs to find each bug of a layer.  ``bin/test``
+checks that every patch still applies, and ``bin/test --all`` that a sample of the bugs is found.  A
+patch consists of a name, a function (``@``), and the lines to remove (``-``) and add (``+``).
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Decides which vnodes a worker sends next, and how many at a time."""
+"""Decides which vnodes a worker sends next, and how many at a time.
+
+A batch is sized from the previous one.  If it takes too long, it leaves its remaining vnodes to the
+next batch.  After a failure, a vnode gets twice the timeouts, so that a slow vnode succeeds
+eventually.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The ``serving`` block, and the wait of a block whose vnode is not open."""
+"""The ``serving`` block, and the wait of a block whose vnode is not open.
+
+While a handoff waits for open blocks, it still admits *urgent* ones: nested blocks, which would
+otherwise deadlock, and blocks that have waited for half of their timeout.  If the blocks stay open
+for too long, the sender reopens the vnode and tries again later.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Measures and smooths the load of a partition."""
+"""Measures and smooths the load of a partition.
+
+The load is averaged over 80 seconds.  This window shrinks when the load changes sharply, and grows
+to five minutes if the load comes in rare bursts.
+"""
 
 from __future__ import annotations
 

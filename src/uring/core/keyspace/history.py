@@ -9,6 +9,9 @@ Each log entry's changes are stored in one or more history records.  The history
 - ``h``: the oldest revision that this node can read, if that is above the floor.  A snapshot
   includes only the newest records, so a node that installed a snapshot may have less history than
   its peers.
+
+The changes are the keys' old and new records in MessagePack.  ``f`` is absent until the first
+compaction.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ is part of the replicated state, so every replica evicts a request at the same l
 uses these keys:
 
 - ``i`` + idempotency key: the request's place, a hash of its command, and its result.
-- ``j`` + place: the idempotency key.
+- ``j`` + place: ``i`` + the idempotency key.
 - ``o``: the next place, the oldest place, and the total size of the results.
 
 From cluster version 2 on, eviction depends only on the number of later requests, not on their size.

@@ -26,7 +26,10 @@ FAILED_SECONDS = 600
 """After a worker gives up a failing partition, balancing counts the partition as that worker's for
 this long, so that the worker does not receive another in its place."""
 ROUND_PERCENT = 9
-"""The maximum percentage of the partitions that one round of load balancing may move."""
+"""The maximum percentage of the partitions that one round of load balancing may move.
+
+A round may always move one partition, however small the set is.
+"""
 UNEVEN = 1.15
 """Partitions move off a worker whose load exceeds its fair share by this factor."""
 VERY_UNEVEN = 1.3

@@ -44,7 +44,10 @@ CALM_SECONDS = (4.0, 8.0)
 """The crash-free periods that must precede a suspect's second and third solo trials."""
 SLOW_SECONDS = 6.0
 """A crash is *slow* if the worker had owned the partition for longer than this.  A slow crash may
-be unrelated to the partition."""
+be unrelated to the partition.
+
+The time includes detecting the crash, which takes up to ``ttl`` seconds without a witness.
+"""
 SLOW_CRASHES = 8
 """The number of slow crashes after which a partition is left unassigned until its trial."""
 TOLERANCE_MAX = 3

@@ -8,6 +8,9 @@ A crashed worker's key disappears with its lease, so the keeper detects crashes 
 current workers with a list that it stores in ``keeper/crashes``.  It updates that key in the same
 transaction that moves the partitions, so each crash is counted exactly once, even across a leader
 change.  :mod:`uring.core.partitions.crash_isolation` decides whether a partition caused the crash.
+
+A probation lasts until the worker has run for longer than it did before its last crash.  It is
+skipped if no other worker can take the partitions.
 """
 
 from __future__ import annotations

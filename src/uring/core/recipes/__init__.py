@@ -5,4 +5,6 @@ tools.  It also ships in the uring-client wheel, so it must not import any node 
 
 ``ephemeral_keys.py`` distinguishes keys that represent running processes from user data.  Register
 any new kind of such key there, so that export, import, copy and restore leave it out.
+
+``rate_limits.py`` has the formula of rate limits, and ``due_times.py`` decides when a job is due.
 """

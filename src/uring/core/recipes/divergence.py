@@ -5,6 +5,9 @@
 - ``problems/~divergence/SET``: the alarm of a set.  It has no lease, so ``uring doctor`` shows it
   while no process runs.  The tilde sorts it after the problems of processes, of which only the
   first are read.
+
+An alarm exists from a divergence until its repair.  An assignment set's alarm is
+``problems/~divergence/assignments/SET``.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@ name is the name of the given-up timer, a slash, and its own ID.
 
 Whoever retries, replaces or cancels the timer does not touch its calls.  A worker finds out that a
 call is withdrawn when it is about to claim it.
+
+The claim requires the timer to be unchanged, so a call that has been claimed once counts as begun,
+and is retried until it succeeds.  A call has its own copy of the run.  An atomic callback is
+recorded under the call's key and ID, so it never makes a retry of the job look like a duplicate.
 """
 
 from __future__ import annotations

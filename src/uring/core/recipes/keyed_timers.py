@@ -11,6 +11,9 @@ same transaction:
 *Slots* enforce the concurrency limit.  When a worker claims a timer, it also takes the concurrency
 key's lowest free slot, ``keyed/slot/KEY/NUMBER``.  A worker with ``per_key=N`` uses only slot
 numbers below N.
+
+``set`` writes both entries without reading the indexes, so a busy concurrency key causes no
+conflicts.  Workers watch the entries and slots, so nothing polls.
 """
 
 from __future__ import annotations

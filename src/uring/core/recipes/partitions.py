@@ -6,13 +6,16 @@ named ``jobs``, they begin with ``partitions/jobs/``:
 - ``count``: the number of partitions.  The keeper rewrites it with each assignment, so its mod
   revision shows whether another assignment has happened since it was read.
 - ``workers/ID``: a running worker.  The key is attached to the worker's lease; ID is the lease ID.
+  It holds the worker's options, host, process ID, start time and a hash of its command line.  A
+  drained worker has the weight 0.
 - ``owners/ID/NUMBER``: partition NUMBER belongs to worker ID.  The create revision is the fencing
   token.  Only the keeper creates and deletes these keys
   (:mod:`uring.core.partitions.ownership_changes`).
 - ``reports/ID``: the newest partition that worker ID has received, the partitions whose work is
-  failing, and the measured loads.
+  failing, and the measured loads.  The key is attached to the worker's lease.
 - ``stopped/NAME``: a worker that was told to stop and is expected to restart.  After the worker's
-  own lease is gone, its partitions stay reserved for it until this key's lease expires.
+  own lease is gone, its partitions stay reserved for it until this key's lease expires, after
+  ``grace`` seconds.  The value is the worker's ID.
 - ``paused``: the partitions that an operator has paused.
 - ``keeper/...``: state that the keeper saves for its successor: ``crashes``
   (:mod:`uring.core.partitions.probation`), ``loads`` and ``samples/N``

@@ -21,6 +21,10 @@ class Capacity(Stored, frozen=True):
     """The value of a worker's ``full`` key, which says why it does not start due timers.
 
     A worker has no such key if it has room for a job, and all its rate limits are usable.
+
+    Nodes do not know which limit a concurrency key has, so the worker lists either the keys that
+    wait for a limit, or those that do not.  If both groups are larger than EXCEPTIONS_MAX, some
+    late timers count as limited.
     """
 
     is_full: bool = True

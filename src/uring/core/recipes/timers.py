@@ -364,7 +364,23 @@ class Record(Stored, frozen=True):
 
 
 class Keys:
-    """The keys of one timer set, which docs/internals/jobs.md describes."""
+    """The keys of one timer set, which all begin with ``timers/SET/``.
+
+    - ``timer/NAME``: the timer, its data, trace and last error, as JSON.
+    - ``due/TIME/NAME``: an index of timers by due time, in milliseconds.
+    - ``keyed/``, ``keyed-by-time/``: the indexes and slots of ``keyed_timers.py``.
+    - ``run/NAME``: the claim, which exists during an attempt.
+    - ``failed/NAME``: exists if the last attempt failed or crashed.
+    - ``ending/NAME``: briefly holds an attempt's outcome, for metrics.
+    - ``history/NAME``, ``expiry/TIME/NAME``: a timer's history, and an index for expiring it.
+    - ``worker/LEASE``: one key per worker.
+    - ``full/LEASE``: exists while a worker is full or cannot check a rate limit.
+    - ``options``: the ``keep`` value.
+    - ``paused``: exists while the set is paused.
+    - ``outbox/NUMBER``: up to 64 guards, which reject outdated or duplicate outbox changes.
+    - ``counter/ID``: one counter for each database (``divergence.py``).
+    - ``give_up/``: the pending calls of ``on_give_up`` (``give_up_calls.py``).
+    """
 
     def __init__(self, name: str) -> None:
         self.prefix = f"{PREFIX}{name}/"

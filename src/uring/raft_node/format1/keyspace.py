@@ -1,6 +1,6 @@
 """Format 1's keys, leases and revision during a conversion.
 
-Keys are written to the new database immediately, in the layout that docs/internals/disk.md
+Keys are written to the new database immediately, in the layout that :mod:`uring.core.keyspace`
 describes.  Replayed commands then update the keys in that database.  Leases stay in memory until
 :meth:`Keyspace.store` is called.
 """

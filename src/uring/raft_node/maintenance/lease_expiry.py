@@ -4,6 +4,10 @@ Three rules ensure that a lease never expires early.  A new leader gives each le
 again.  A renewed TTL starts only when the leader confirms or applies the renewal.  Time during
 which the leader's process was suspended does not count, because renewals may have been waiting in
 its sockets.
+
+Each second, the leader expires at most 3000 leases or 20,000 leased keys, and spends at most half a
+second doing so.  If a lease has more keys than a transaction may delete, the leader deletes them in
+chunks of 4 MiB.
 """
 
 from __future__ import annotations

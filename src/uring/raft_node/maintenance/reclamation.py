@@ -3,6 +3,8 @@
 Reclaiming reads the whole state and rewrites much of it, so it runs only if space is scarce and
 there may be something to free.  The change history records every deleted or overwritten value, so
 its growth shows how much that can be.
+
+LevelDB frees space only when it compacts its tables, so reclaiming forces a compaction.
 """
 
 from __future__ import annotations

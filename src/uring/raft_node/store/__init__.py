@@ -1,5 +1,5 @@
 """A node's data directory: a journal, and a LevelDB database with the state and the Raft log.
 
 Start with ``state.py`` and ``log.py``.  ``README.md`` explains how the other files fit together.
-``docs/internals/disk.md`` lists every key, and describes what survives a crash.
+``records.py`` lists the keys, and ``docs/internals/disk.md`` describes what survives a crash.
 """

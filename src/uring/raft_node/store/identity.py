@@ -17,6 +17,8 @@ class Identity:
     ``cluster_id`` is empty until the node joins a cluster.  ``instance_id`` is generated when the
     directory is created, so a node that comes back with a different ``instance_id`` has lost its
     disk.  ``incarnation`` counts how many times the directory has been opened.
+
+    During a recovery or restore, ``cluster_id`` consists of zeros.
     """
 
     cluster_id: bytes

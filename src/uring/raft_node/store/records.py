@@ -30,6 +30,7 @@ the directory."""
 FORMAT = b"\x00format"
 IDENTITY = b"\x00identity"
 INSTALLED = b"\x00installed"
+"""Holds the index and term of the last snapshot that the node installed, or zeros."""
 CHECKPOINT = b"\x00checkpoint"
 # Keys of the replicated state, which is what a snapshot contains.
 COVERED = b"\x01covered"

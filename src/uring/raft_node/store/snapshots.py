@@ -5,6 +5,8 @@ A snapshot is received into a new database, ``db.new``, and installed by renamin
 A chunk is a sequence of records.  Each record has the key's length and the value's length (4 bytes
 each), then the key and the value.  A snapshot's digest is the SHA-256 of all its records, so it
 does not depend on how they are split into chunks.
+
+The new database has no value log, and the previous one, ``db.old``, is deleted after the renames.
 """
 
 from __future__ import annotations

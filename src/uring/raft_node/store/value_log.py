@@ -8,6 +8,8 @@ A pointer must never become durable before its value, or a power cut would leave
 dangling.  The files are therefore synced before each LevelDB flush.  A value that arrives after
 that sync, but before the flush starts, would still have its pointer flushed.  Such a value is
 stored in LevelDB itself instead or, if it is large, is appended to a file and synced immediately.
+
+Once all the changes in a file have been compacted, the next flush deletes the file.
 """
 
 from __future__ import annotations

@@ -61,7 +61,11 @@ def is_about_the_node(request: Any) -> bool:
 
 @frozen(eq=False)
 class TokenRoutes:
-    """An engine wrapper that enforces one token's permissions, and the routes that use it."""
+    """The REST resources that serve the requests of one access token.
+
+    ``keys`` serves single keys, and ``rest`` all other routes.  ``guard`` wraps the engine, and
+    rejects whatever the token does not permit.
+    """
 
     guard: Guard
     keys: Keys

@@ -212,7 +212,7 @@ class KeyLimits(Grants):
         self._put_back(due)
 
     async def _ask_now(self, due: Due) -> None:
-        """Get an immediate grant for ``due``, or else add its key to its limit's line."""
+        """Ask the rate limit whether ``due`` may start now.  If not, queue its concurrency key."""
         key = due.concurrency_key
         if key not in self._lookup.cached:
             await self._load_limit(key)

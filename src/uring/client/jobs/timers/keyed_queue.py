@@ -28,7 +28,11 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LEAD_MAX = 3
-"""The maximum number of rounds that a concurrency key waits after starting more than its share."""
+"""How many rounds ahead a concurrency key's next turn can be.
+
+Each timer that a key starts postpones its next turn by one round.  Without this limit, a key that
+started many timers in one round would have to wait for just as many rounds.
+"""
 ARRIVALS_MAX = 100
 """How many of the keys that have joined the queue last are remembered."""
 CONTESTED_PER_WORKER = 4

@@ -1,4 +1,13 @@
-"""The key prefixes of schedules, which docs/internals/jobs.md describes."""
+"""The key prefixes of schedules, which all begin with ``schedules/``.
+
+- ``live/state/NAME``: the expression, next due time, and current and last attempts, as JSON.
+- ``live/run/NAME``: exists during an attempt.
+- ``live/worker/LEASE``: one key per worker.
+- ``live/crashes/NAME``: the number of consecutive crashes, and when the backoff ends.
+- ``history/NAME/00`` to ``19``: recent attempts.
+- ``removed/NAME``: a removed Celery entry's state, which is kept for an hour.
+- ``beats/``: the state of the ``uring.database`` scheduler (``core/recipes/celery_names.py``).
+"""
 
 from __future__ import annotations
 

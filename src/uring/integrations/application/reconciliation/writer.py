@@ -10,6 +10,8 @@ The changes bypass the outbox, because relays apply rows unconditionally.  Each 
 A timer that was set and has finished looks as if it had never existed.  So a transaction that
 creates an entry also rewrites the guard, and a delayed copy of it fails.  Only one repair can have
 an entry's placeholder, and it rewrites the guard first, which stops its predecessor's requests.
+
+A repair therefore needs no lock, and neither undoes a change nor repeats a run.
 """
 
 from __future__ import annotations

@@ -294,13 +294,17 @@ class Detector:
             )
 
     def _round(self, active: set[str], is_check: bool) -> set[str]:
-        """Advance the ``active`` sets, and check all if ``is_check``.  Return what is not done."""
+        """Increment the ``active`` sets' counters, in the database and then in the cluster.
+
+        If ``is_check`` is true, also compare the two counters of every other watched set.  Returns
+        the names of the sets whose increment must be retried.
+        """
         pairs = self._pairs
         declared = set(self._declared()) if is_check else set()
         rows = pairs.rows.read(None if is_check else active)
-        # A worker starts its pairs at once, so that every later backup has them.
+        # A worker creates its counters immediately, so that every later backup has them.
         unseen = declared - self._known if self._is_permanent and self._is_used else set()
-        # Timers and items from before the pair count as activity, because they can be lost too.
+        # Timers and items older than the counters count as activity, because they can be lost too.
         active |= pairs.in_use({it for it in unseen if it not in rows or not rows[it].number})
         if missing := (active | unseen) - rows.keys():
             pairs.rows.create(missing)
@@ -312,7 +316,8 @@ class Detector:
         if not names:
             return set()
         found = pairs.observe({name: rows[name] for name in names if name in rows})
-        # These take no step, but a repair in another process must know that they are in use.
+        # Diverged counters are not incremented, but a repair in another process must know that
+        # their sets are in use.
         pairs.rows.adopt({it.name: it.row for it in found if it.loss and it.name in active})
         if is_check or any(it.loss and it.name not in self._alarms.losses for it in found):
             self._alarms.update(names, found)
