@@ -6,37 +6,26 @@ Warnings are errors, so a link that leads nowhere ends the build.
 import re
 import shutil
 from pathlib import Path
-from runpy import run_path
 
-from docutils.nodes import Element
 from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
-from sphinx.environment import BuildEnvironment
-from sphinx.util.nodes import make_refnode
 
 import uring
 
 HERE = Path(__file__).parent
-CONSTRUCTED = (".Client", ".Database", ".EmbeddedNode", ".RingMember")
-"""Programs create instances of these classes, and get those of the others from uring."""
-
-with_ordered_members = run_path(str(HERE / "member_order.py"))["with_ordered_members"]
-candidates = run_path(str(HERE / "shared_entries.py"))["candidates"]
+CHANGELOG = "topics/changelog.markdown"
+"""The site's copy of CHANGELOG.md.  Its suffix hides it from the tests that read all pages."""
 
 project = "uring"
 version = release = uring.__version__
 copyright = "the authors of uring"  # noqa: A001  (Sphinx wants it so)
 
-extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx_copybutton"]
-source_suffix = {".md": "markdown", ".rst": "restructuredtext"}
+extensions = ["myst_parser", "sphinx_copybutton"]
+source_suffix = {".md": "markdown", ".markdown": "markdown", ".rst": "restructuredtext"}
 exclude_patterns = ["pictures/*.py"]
 
 myst_heading_anchors = 4
 smartquotes = False  # --advertise is an option, not a dash
-autodoc_typehints = "signature"
-autodoc_member_order = "bysource"
-python_maximum_signature_line_length = 88
-toc_object_entries_show_parents = "hide"
 
 # In a block with prompts, the button copies only the commands, with their continuation lines.
 # Three dots before a capital letter are no prompt: they abbreviate a line of a log.
@@ -53,23 +42,20 @@ linkcheck_timeout = 20
 linkcheck_ignore = [r"https?://(127\.0\.0\.1|localhost)[:/].*"]
 
 
-def tidy_signature(
-    app: Sphinx, what: str, name: str, thing: object, options: object, arguments: str, result: str
-) -> tuple[str, str] | None:
-    """Hide internal constructors, and link ``Client``, whose name exists in three modules."""
-    is_record = ":ivar" in (thing.__doc__ or "")
-    if what == "class" and arguments and not is_record and not name.endswith(CONSTRUCTED):
-        return "", ""
-    if not name.startswith("uring.integrations.") or not arguments:
-        return None
-    return re.sub(r"(?<![\w.])Client\b", "~uring.client.sync.Client", arguments), result
+def with_changelog_links(text: str) -> str:
+    """Point a page's links to the changelog at the site's copy."""
+    return text.replace("../CHANGELOG.md", CHANGELOG)
 
 
 def topics() -> dict[str, tuple[str, list[str]]]:
     """Return the title and the pages of each list in index.md, by the name of its own page."""
-    lists = re.findall(r"^## (.*)\n\n((?:- .*\n)+)", (HERE / "index.md").read_text(), re.MULTILINE)
+    index = with_changelog_links((HERE / "index.md").read_text("utf-8"))
+    lists = re.findall(r"^## (.*)\n\n((?:- .*\n)+)", index, re.MULTILINE)
     return {
-        "topics/" + re.sub(r"\W+", "-", title.lower()): (title, re.findall(r"\]\((.*)\.md\)", text))
+        "topics/" + re.sub(r"\W+", "-", title.lower()): (
+            title,
+            re.findall(r"\]\((.*)\.\w+\)", text),
+        )
         for title, text in lists
     }
 
@@ -84,6 +70,12 @@ def write_topics(app: Sphinx) -> None:
         (HERE / f"{name}.rst").write_text(text)
 
 
+def write_changelog(app: Sphinx) -> None:
+    text = (HERE.parent / "CHANGELOG.md").read_text("utf-8")
+    text = re.sub(r"\]\((?!\w+:|#)", "](../../", text).replace("](../../docs/", "](../")
+    (HERE / CHANGELOG).write_text(text, "utf-8")
+
+
 def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
     """Add the sidebar's top level.  A git host would show a toctree in index.md as code."""
     if name == "index":
@@ -91,30 +83,14 @@ def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
         source[0] += f"\n```{{toctree}}\n:hidden:\n\n{pages}\n```\n"
 
 
-def order_members(app: Sphinx, name: str, source: list[str]) -> None:
-    if name.startswith("api/"):
-        source[0] = with_ordered_members(source[0])
-
-
-def link_shared_entry(
-    app: Sphinx, environment: BuildEnvironment, node: Element, text: Element
-) -> Element | None:
-    """Resolve a reference to a class or method that has no entry of its own."""
-    if node.get("refdomain") != "py":
-        return None
-    entries = environment.domains.python_domain.objects
-    for name in candidates(node["reftarget"], node.get("py:module"), node.get("py:class")):
-        if entry := entries.get(name):
-            page = node.get("refdoc", environment.docname)
-            return make_refnode(app.builder, page, entry.docname, entry.node_id, text, name)
-    return None
+def link_changelog(app: Sphinx, name: str, source: list[str]) -> None:
+    source[0] = with_changelog_links(source[0])
 
 
 def setup(app: Sphinx) -> None:
     # Pygments has no lexer for HAProxy.  The tests find its block in the manual by this name.
     app.add_lexer("haproxy", TextLexer)
     app.connect("builder-inited", write_topics)
+    app.connect("builder-inited", write_changelog)
     app.connect("source-read", add_navigation)
-    app.connect("source-read", order_members)
-    app.connect("autodoc-process-signature", tidy_signature)
-    app.connect("missing-reference", link_shared_entry)
+    app.connect("source-read", link_changelog)

@@ -14,6 +14,7 @@ import treq
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from docs.generate import REFERENCE, doctor, errors, limits, renewed_pages, variables
+from docs.generate.api.entries import all_entries
 from tests.compat import surface
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
@@ -133,8 +134,7 @@ class HandWrittenTests(SynchronousTestCase):
 
     def test_python_api(self):
         """Modules can export the same object, which is then described once."""
-        text = "".join(page.read_text("utf-8") for page in (REFERENCE.parent / "api").iterdir())
-        named = re.findall(r"^\.\. (?:auto\w+|py:data):: (\S+)", text, re.M)
+        named = [name for name, entry in all_entries().items() if "." not in entry.qualname]
         described = {id(resolve_name(name)) for name in named}
         described |= {  # the asynchronous classes share the entries of the blocking ones
             id(getattr(import_module("uring.client"), name.removeprefix("uring.client.sync.")))
@@ -145,14 +145,11 @@ class HandWrittenTests(SynchronousTestCase):
             f"{module.__name__}.{name}": getattr(module, name)
             for module in map(import_module, MODULES)
             for name in module.__all__
-            if name not in vars(import_module("uring.errors"))  # which is described as a whole
         }
         public |= {
-            f"uring.client.errors.{name}": value
-            for name, value in vars(import_module("uring.client.errors")).items()
-            if inspect.isclass(value)
-            and issubclass(value, UringError)
-            and value.__module__ != "uring.errors"
+            f"{module}.{name}": value
+            for module in ("uring.errors", "uring.client.errors")
+            for name, value in vars(import_module(module)).items()
+            if inspect.isclass(value) and issubclass(value, UringError)
         }
         self.assertEqual([name for name, value in public.items() if id(value) not in described], [])
-        self.assertIn("uring.errors", named)

@@ -1,8 +1,8 @@
-"""Writes the tables of docs/reference/ from the code: ``python -m docs.generate``.
+"""Writes the reference's tables and the API pages from the code: ``python -m docs.generate``.
 
-A page has its prose, and marks the place of each table with ``<!-- generated: NAME -->`` and
-``<!-- end -->``.  tests/test_reference.py fails if a table is out of date, or if something new has
-no description.  The tables depend neither on the environment nor on the versions of libraries.
+A page has its prose, and marks the place of each generated part with ``<!-- generated: NAME -->``
+and ``<!-- end -->``.  tests/test_reference.py fails if a part is out of date, or if something new
+has no description.  The output depends neither on the environment nor on the versions of libraries.
 """
 
 import re
@@ -10,8 +10,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from docs.generate import commands, doctor, errors, limits, metrics, node_options, variables
+from docs.generate.api import sections
 
-REFERENCE = Path(__file__).parents[1] / "reference"
+DOCS = Path(__file__).parents[1]
+REFERENCE = DOCS / "reference"
 TABLES: dict[str, dict[str, Callable[[], str]]] = {
     "commands.md": {"common options": commands.common_options, "commands": commands.all_commands},
     "doctor.md": {"findings": doctor.findings},
@@ -30,10 +32,11 @@ TABLES: dict[str, dict[str, Callable[[], str]]] = {
 
 def renewed_pages() -> Iterator[tuple[Path, str]]:
     """Yield each page with the text that it should have."""
-    for name, tables in TABLES.items():
-        page = REFERENCE / name
+    pages = {REFERENCE / name: tables for name, tables in TABLES.items()}
+    pages |= {DOCS / name: parts for name, parts in sections.generators().items()}
+    for page, parts in pages.items():
         text = page.read_text("utf-8")
-        for title, generate in tables.items():
+        for title, generate in parts.items():
             marker = f"<!-- generated: {title} -->"
             place = re.search(f"{marker}(.*?)<!-- end -->", text, re.DOTALL)
             if place is None:

@@ -3,23 +3,28 @@
 import inspect
 import re
 from collections import Counter
-from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring.client
+import uring.client.ring
 import uring.client.sync
-from docs.member_order import listed_members, with_ordered_members
-from docs.shared_entries import candidates
+import uring.testing
+from docs.generate.api.entries import all_entries, resolve
 from tests.client import generate_sync
 from uring.integrations import django, sqlalchemy
 
-API = Path(__file__).parents[2] / "docs" / "api"
-TEXT = "".join(page.read_text("utf-8") for page in API.iterdir())
-ENTRIES = [*re.findall(r"^\.\. auto\w+:: (\S+)", TEXT, re.MULTILINE), *listed_members(TEXT)]
+MODULES = (uring.client, uring.client.ring, uring.client.sync, uring.testing, django, sqlalchemy)
 UNLISTED = {
     *("JobLogFilter.filter", "Settings.get"),  # Python's documentation describes these
     *(f"WebSocketSession.{name}" for name in ("connection_lost", "drop", "send", "text_received")),
+    "Assignment.fence",  # only raises an error that points to ``fences``
+    "TestingNode.engine",  # for uring's own tests
+    *(  # docs/api/asyncio.md describes these once, for Lock
+        f"{cls}.{name}"
+        for cls in ("Assignment", "Leadership", "Partition", "Run", "TimerRun")
+        for name in ("run", "when_lost")
+    ),
 }
 
 
@@ -36,24 +41,18 @@ class CompletenessTests(SynchronousTestCase):
     def test_each_member_has_an_entry_of_its_own_or_shares_one(self):
         missing = {
             f"{name}.{member}"
-            for module in (uring.client, uring.client.sync, django, sqlalchemy)
+            for module in MODULES
             for name in module.__all__
             if inspect.isclass(cls := getattr(module, name)) and not issubclass(cls, Exception)
             for member in documented_members(cls)
-            if set(candidates(member, module.__name__, name)).isdisjoint(ENTRIES)
+            if resolve(f"{name}.{member}", module.__name__, name) is None
         }
         self.assertEqual(sorted(missing - UNLISTED), [])
 
     def test_no_member_is_described_for_two_clients(self):
-        names = Counter(name.replace(".sync.", ".") for name in ENTRIES)
+        names = Counter(name.replace(".sync.", ".") for name in all_entries())
         twice = [name for name, count in names.items() if count > 1]
         self.assertEqual(twice, ["uring.client.Client"])  # whose arguments differ in Twisted
-
-    def test_members_appear_in_the_order_of_their_list(self):
-        page = with_ordered_members((API / "timers.md").read_text("utf-8"))
-        members = re.findall(r"   \.\. auto(\w+):: (\w+)", page)
-        self.assertEqual(members[:3], [("method", "set"), ("method", "cancel"), ("method", "run")])
-        self.assertIn(("property", "is_stopping"), members)
 
     def test_the_internals_of_a_partition_are_left_out(self):
         for name in ("give_up", "was_offered", "next"):

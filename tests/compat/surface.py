@@ -13,8 +13,6 @@ import click
 import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
-from docs.member_order import listed_members
-
 MODULES = (
     "uring.client",
     "uring.client.asyncio",
@@ -66,14 +64,11 @@ def parameters(function):
 def python_names(modules, manual):
     """Yield what the modules export, and those attributes of classes that the manual names."""
     words = set(re.findall(r"[.`](\w+)", manual))
-    words |= {name.rpartition(".")[2] for name in listed_members(manual)}
     for module in map(import_module, modules):
         yield f"python {module.__name__}"
         own = [name for name in vars(module) if name in words and _is_own(module, name)]
         if module.__name__ == "uring.client.errors":  # which also offers those of lower layers
             own = [name for name, value in vars(module).items() if _is_error(value)]
-        if module.__name__ == "uring.errors":  # whose errors the manual describes all at once
-            own = {*own, *(each.__name__ for each in module.ERRORS.values())}
         for name in getattr(module, "__all__", own):
             value, title = getattr(module, name), f"python {module.__name__}:{name}"
             is_called = inspect.isfunction(value) or name in CONSTRUCTED
@@ -189,8 +184,17 @@ def static_surface():
 
 
 def read_manual(root):
+    """Return the manual's text, but only the headings of its generated API sections.
+
+    A parameter or a source file there can have the same name as an internal attribute.
+    """
+
+    def headings(section):
+        return "\n".join(re.findall(r"^#+ .*", section[0], re.MULTILINE))
+
     paths = [root / "README.md", *(root / "docs").rglob("*.md")]
-    return "\n".join(path.read_text("utf-8") for path in paths)
+    text = "\n".join(path.read_text("utf-8") for path in paths)
+    return re.sub(r"<!-- generated: API of .*?<!-- end -->", headings, text, flags=re.DOTALL)
 
 
 def main(root=Path(__file__).parents[2], modules=MODULES):

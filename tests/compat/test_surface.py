@@ -12,6 +12,7 @@ from pathlib import Path
 import treq
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
+from docs.generate.api.entries import all_entries
 from tests.compat import surface
 from uring.server.limit_options import AllLimits
 from uring.testing import start_node
@@ -102,10 +103,9 @@ class RecordTests(SynchronousTestCase):
 
 class CoverageTests(SynchronousTestCase):
     def test_each_module_of_the_reference_is_recorded_at_the_next_release(self):
-        reference = "".join(page.read_text("utf-8") for page in (ROOT / "docs/api").iterdir())
-        modules = re.findall(r"auto(?:class|function|exception):: ([\w.]+)\.\w+", reference)
+        modules = {entry.module for entry in all_entries().values()}
         self.assertIn("uring.client.errors", modules)
-        self.assertEqual(set(modules) - set(surface.MODULES), set())
+        self.assertEqual(modules - set(surface.MODULES), set())
 
     def test_the_manual_still_names_every_python_name_of_the_releases(self):
         """A name that the manual has lost would be missing from the next release's record."""

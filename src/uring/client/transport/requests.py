@@ -24,6 +24,7 @@ class Status:
         raise self.exception()
 
     def exception(self) -> UringError:
+        """Return the exception that describes a failed command, without raising it."""
         return error_from(self.code, self.error)
 
 
