@@ -20,7 +20,7 @@ from twisted.internet.pollreactor import PollReactor
 from twisted.internet.task import LoopingCall
 from twisted.internet.threads import blockingCallFromThread
 
-from uring.cli.local_cluster.cluster import Cluster, Node
+from contrib.cluster import Cluster, Node
 from uring.cli.local_cluster.server import UringServer
 
 REAP_SECONDS = 0.05

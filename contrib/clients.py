@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from contrib.rest_client import RestClient
 from uring.cli.local_cluster.cluster import wait_for
-from uring.client import Client, Reply, Swap, WebSocketSession
+from uring.client import Reply, Swap, WebSocketSession
 
 
 class RaftClient:
@@ -27,7 +28,7 @@ class RaftClient:
             reactor = default_reactor
         self.node_id = node_id
         self.address = f"{host}:{port}"
-        self.rest = Client(self.address, reactor=reactor, timeout=timeout, retry=False)
+        self.rest = RestClient(self.address, reactor=reactor, timeout=timeout, retry=False)
         self.ws: WebSocketSession | None = None
         self._reactor = reactor
 

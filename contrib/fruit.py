@@ -14,6 +14,7 @@ from twisted.internet.task import deferLater
 from contrib.cluster import Cluster
 from contrib.load import Load
 from contrib.relay import Network
+from contrib.rest_client import RestClient
 from contrib.sight import ANSWER_SECONDS, PATIENCE_SECONDS, Sight
 from uring.cli.local_cluster.server import UringServer
 from uring.client import Change, Client
@@ -46,7 +47,7 @@ class Commands:
             server.on_exit = self._ended
 
     def _client(self, *addresses: str) -> Client:
-        return Client(
+        return RestClient(
             *addresses,
             reactor=self.reactor,
             timeout=PATIENCE_SECONDS,

@@ -13,9 +13,10 @@ from twisted.internet.task import react
 
 from contrib.cluster import Cluster, ConfigError, PortTaken, read_config, require_free
 from contrib.keyboard import stop_at_key_press
+from contrib.rest_client import RestClient
 from uring.cli.commands.up import run_cluster
 from uring.cli.local_cluster import cluster as local
-from uring.client import Change, Client, Watch
+from uring.client import Change, Watch
 from uring.errors import UringError
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -55,7 +56,7 @@ def monitor() -> None:
 
 
 async def _monitor(reactor: Any, addresses: list[str]) -> None:
-    async with Client(*addresses, reactor=reactor, wait_for_ready=False) as client:
+    async with RestClient(*addresses, reactor=reactor, wait_for_ready=False) as client:
         try:
             await client.status()
         except UringError as error:

@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.task import deferLater
 
 from contrib.cluster import Cluster
-from uring.client import Client
+from contrib.rest_client import RestClient
 from uring.errors import UringError
 
 POLL_SECONDS = 0.1
@@ -28,7 +28,7 @@ class Sight:
         self.paused: set[int] = set()
         """Those that stand still, as they were told to: they are not asked."""
         self.clients = {
-            node: Client(server.address, reactor=reactor, timeout=ANSWER_SECONDS, retry=False)
+            node: RestClient(server.address, reactor=reactor, timeout=ANSWER_SECONDS, retry=False)
             for node, server in self.servers.items()
         }
 
