@@ -1,4 +1,4 @@
-"""Follows the README, the tutorial and the guides for programmers, as a reader would.
+"""Follows the README, the tutorial, the daemon's page and the guides, as a reader would.
 
 Start with ``test_examples.py``.  The code blocks of a page run in their order, in an empty folder,
 with a node of their own.  Each block is of one of these kinds; any other one fails the test:

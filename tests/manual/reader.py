@@ -77,17 +77,17 @@ class Reader:
         for terminal in reversed(self._opened):
             terminal.close()
 
-    def _with_ports(self, text: str) -> str:
+    def with_ports(self, text: str) -> str:
         return re.sub(r"\b\d{4}\b", lambda it: str(self.ports.get(int(it[0]), it[0])), text)
 
     def _save(self, block: Block) -> None:
         mark = self.folder / f".block-{len(self._marks)}"
         self._marks[mark] = block
         with (self.folder / block.file).open("a", encoding="utf-8") as file:
-            file.write(f"\nopen({str(mark)!r}, 'w').close()\n{self._with_ports(block.text)}")
+            file.write(f"\nopen({str(mark)!r}, 'w').close()\n{self.with_ports(block.text)}")
 
     def _run_doctest(self, block: Block) -> None:
-        text, report = self._with_ports(block.text), []
+        text, report = self.with_ports(block.text), []
         test = doctest.DocTestParser().get_doctest(text, self._variables, "page", None, 0)
         runner = doctest.DocTestRunner(verbose=False, optionflags=doctest.ELLIPSIS)
         result = runner.run(test, out=report.append, clear_globs=False)
@@ -104,7 +104,7 @@ class Reader:
             self._opened.append(self.terminals[block.terminal])
         terminal, commands = self.terminals[block.terminal], block.commands
         for command in commands:
-            line = self._with_ports(command.line)
+            line = self.with_ports(command.line)
             line = re.sub(_PROCESS, lambda it: self._processes[it[0]], line)
             if block.stays and command is commands[-1]:
                 self._busy.add(block.terminal)
@@ -129,7 +129,7 @@ class Reader:
 
     def _expect(self, terminal: Terminal, lines: list[str], seconds: float) -> None:
         for line in lines:
-            pattern = "".join(map(self._pattern, _PIECES.split(self._with_ports(line.strip()))))
+            pattern = "".join(map(self._pattern, _PIECES.split(self.with_ports(line.strip()))))
             found = terminal.until(f"^ *{pattern} *$", seconds)
             self._processes |= {name[1:]: value for name, value in found.groupdict().items()}
 

@@ -1,4 +1,4 @@
-"""Every example in the README, the tutorial and the guides for programmers does what it says."""
+"""Every example in the README, the tutorial, the daemon's page and the guides does what it says."""
 
 import json
 import os
@@ -43,6 +43,7 @@ class ReaderTestCase(SynchronousTestCase):
             "URING_UP_DIR": str(folder / "running"),
             "URING_TIMEOUT": str(WAIT_SECONDS),
             "UVICORN_TIMEOUT_WORKER_HEALTHCHECK": str(int(WAIT_SECONDS)),
+            "PIP_NO_INDEX": "1",
             "CELERY_BROKER_URL": "memory://",
             "UVICORN_PORT": str(ports[WEB_PORT]),
         }
@@ -70,11 +71,12 @@ class ReaderTestCase(SynchronousTestCase):
 class PageTests(ReaderTestCase):
     """Each guide without a method of its own gets one below."""
 
-    def read(self, path, has_node=True):
+    def read(self, path, has_node=True, prepare=lambda reader: None):
         page = (ROOT / path).read_text("utf-8")
         if "$ curl" in page and shutil.which("curl") is None:
             raise SkipTest("curl is not installed")
         reader = self.reader(has_node)
+        prepare(reader)
         self.follow(reader, page)
         return reader
 
@@ -88,6 +90,20 @@ class PageTests(ReaderTestCase):
 
     def test_the_examples_of_the_tutorial_work(self):
         self.read("docs/tutorial.md", has_node=False)
+
+    def test_the_examples_of_the_daemon_page_work(self):
+        def copy_scripts(reader):
+            reader.ports[8080] = reader.ports[8081] - 1  # the page adds a node's ID to it
+            for name in ("bin", "contrib"):
+                shutil.copytree(ROOT / name, reader.folder / name, dirs_exist_ok=True)
+            for name in ("examples", "tests"):
+                (reader.folder / name).symlink_to(ROOT / name)
+            for file in reader.folder.glob("contrib/3u*"):
+                file.write_text(reader.with_ports(file.read_text("utf-8")), "utf-8")
+
+        reader = self.read("docs/daemon.md", has_node=False, prepare=copy_scripts)
+        second, third = re.findall(r"node (\d) leads", reader.output)
+        self.assertNotEqual(second, third)
 
     def test_ring(self):
         """The guide starts a node of its own, which it restores."""

@@ -4,9 +4,11 @@ import shlex
 import shutil
 import sys
 from argparse import ArgumentParser
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
+from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
 
@@ -25,12 +27,13 @@ def main() -> None:
     # Without -n, the real one closes the socket at the end of its input, and may miss the replies.
     parser.add_argument("-n", action="store_true", required=True)
     parser.add_argument("-1", dest="limit", action="store_const", const=1)
+    parser.add_argument("--max-messages-rev", dest="replies", type=int)
     parser.add_argument("url")
     options = parser.parse_args()
-    with connect(options.url) as socket:
+    with connect(options.url) as socket, suppress(ConnectionClosed):
         for line in islice(sys.stdin, options.limit):
             socket.send(line)
-        for message in islice(socket, options.limit):
+        for message in islice(socket, options.limit or options.replies):
             print(message, flush=True)
 
 
