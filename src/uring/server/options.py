@@ -68,6 +68,8 @@ def _number(default: int | None, low: int, high: int, help_: str, **more: Any) -
 
 @frozen(kw_only=True)
 class Settings:
+    """The values of a node's options, which docs/reference/node-options.md describes."""
+
     endpoint: str = _option(
         "127.0.0.1:8080", "This node's address, for peers and clients", short="e"
     )

@@ -20,7 +20,14 @@ from tests.selection import slow
 from tests.support.postgres import running_postgres
 from uring.core.recipes.schedules.state import State, encode
 
-TABLES, PSYCOPG, SQLITE, URING = (block.text for block in guide("effect-once.md"))
+TABLES, PSYCOPG, URING = (block.text for block in guide("effect-once.md"))
+SQLITE = (
+    PSYCOPG.replace("%s", "?")
+    .replace("import psycopg", "import sqlite3\nfrom contextlib import closing")
+    .replace('psycopg.connect("dbname=shop")', 'closing(sqlite3.connect("shop.db"))')
+    .replace("as database:", "as database, database:")
+)
+"""The program for PostgreSQL, with the changes that the guide gives for SQLite."""
 COUNT = "SELECT count(*) FROM invoices"
 
 
