@@ -15,4 +15,31 @@ Start with ``kv.py``, which defines the requests for keys, transactions and leas
 
 The other modules implement the requests for locks, schedules, timers, assignments, partitions, the
 ring, tokens, members and node status.
+
+To add a command, write a class that defines its fields, its engine request and its reply.  This one
+would belong in ``kv.py``::
+
+    class Append(ChangingTask, frozen=True):
+        key: Key
+        text: Value
+
+        async def run(self, engine: Engine) -> Outcome:
+            name = key_name(self.key)
+
+            def change(found: RangeResult) -> commands.Txn:
+                old = found.items[0] if found.items else MISSING
+                put = commands.Put(name, old.value + self.text.encode())
+                return commands.Txn((Compare(name, "mod", "=", old.mod_revision),), (put,))
+
+            _, result = await update(engine, Range(name), change)
+            return 200, result.revision, None
+
+The required permission is derived from the transaction's keys.  If a command needs only one
+transaction or query, subclass the faster ``Write`` or ``Read`` instead.  Give the class a
+docstring, add it to ``COMMANDS`` at the end of the file, document it in
+docs/reference/websocket.md, and test it in tests/server/api/test_session.py.
+
+To offer the command over REST, add a route that passes it to ``self.run``, as in
+``server/api/rest/multi_key.py``.  Document the route in docs/reference/rest.md and in
+``server/api/rest/openapi.json``, which ``tox -e schema`` checks against a real cluster.
 """
