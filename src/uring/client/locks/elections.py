@@ -235,7 +235,6 @@ class Election:
                 runtime.log.warn(text, name=self.name, error=error)
             elif was_queued or candidacy._was_queued or isinstance(error, TooManyFailures):
                 problem.report(f"is refused: {error}")
-                self._context.transport.reload_token()
             else:
                 raise
             await runtime.sleep(RETRY_SECONDS)
