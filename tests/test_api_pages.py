@@ -28,6 +28,12 @@ class PageTests(SynchronousTestCase):
             counts = Counter(map(anchor_of, headings))
             self.assertEqual([anchor for anchor in counts if counts[anchor] > 1], [], page)
 
+    def test_members_appear_in_the_order_of_their_list(self):
+        page = (DOCS / "api/timers.md").read_text("utf-8")
+        members = re.findall(r"^#+ `Timers\.(.*)`", page, re.M)
+        self.assertEqual(members[:3], ["set()", "cancel()", "run()"])
+        self.assertIn("is_stopping", members)
+
     def test_every_api_page_is_generated(self):
         self.assertEqual({*DOCS.glob("api/*.md")} - dict(renewed_pages()).keys(), set())
 
