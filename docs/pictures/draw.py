@@ -81,7 +81,7 @@ class Drawing:
 
 
 def overview() -> Drawing:
-    """What programs do with the cluster, and what the cluster replicates."""
+    """The three uses of uring, its protocols and its nodes."""
     it = Drawing("Programs and the uring cluster", 800, 268)
     it.text(310, 18, "your Python processes")
     it.text(703, 18, "any client")

@@ -12,7 +12,7 @@ CONTEXT_MANAGERS = {
     "asynccontextmanager": "AbstractAsyncContextManager",
 }
 PUBLIC_TYPES = {"AnyTimerRun": "TimerRun", "JobResult": "object"}
-"""What to show instead of the types that exist only for type checkers."""
+"""The public names of the types that exist only for type checkers."""
 
 
 def of_function(name: str, function: Definition) -> str:
