@@ -18,7 +18,7 @@ from uring.utils.runtime.network import Receiver, Stream
 from uring.utils.runtime.socket_network import SocketNetwork
 from uring.utils.runtime.standard_log import StandardLog
 
-READ_BYTES = 1 << 16
+READ_BYTES = 1 << 18
 
 _tasks: set[asyncio.Future[Any]] = set()
 """Strong references to the running tasks.

@@ -43,7 +43,7 @@ EXIT_SECONDS = 3.0
 _POLL_SECONDS = 0.002
 _SIGNAL_SECONDS = 1.0
 _CANCELLED_MAX = 1000
-_READ_BYTES = 1 << 16
+_READ_BYTES = 1 << 18
 
 
 class Timer:
@@ -74,6 +74,9 @@ class SelectorLoop:
         self._cancelled = 0
         self._selector = new_selector()
         self._sockets: set[socket.socket] = set()
+        self.read_buffer = memoryview(bytearray(_READ_BYTES))
+        """Shared by all streams, which read under the mutex.  ``recv`` would allocate this much for
+        every read, which costs three system calls."""
         self._alarm, self._bell = socket.socketpair()
         self._alarm.setblocking(False)
         self._bell.setblocking(False)
@@ -381,15 +384,16 @@ class SelectorStream:
         if events & EVENT_WRITE and self._is_open:
             self._send()
         if events & EVENT_READ and self._is_open:
+            buffer = self._loop.read_buffer
             try:
-                data = self._socket.recv(_READ_BYTES)
+                size = self._socket.recv_into(buffer)
             except BlockingIOError:
                 return
             except OSError as error:
                 self.abort(error)
                 return
-            if data:
-                self._receiver.data_received(data)
+            if size:
+                self._receiver.data_received(buffer[:size].tobytes())
             else:
                 self.abort()
 
