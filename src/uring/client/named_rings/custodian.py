@@ -84,8 +84,8 @@ class Custodian:
             self._opening += action is not Action.DROP
             resources.claims.start(group, partial(self._act, session, action, group))
         self._handoffs.start(session)
+        listing_at = self._start_listing(session, now)  # first, because other workers wait for it
         self._start_chores(session)
-        listing_at = self._start_listing(session, now)
         resources.changes.wake()
         return min(self._retries.next_retry(now), self._handoffs.next_retry(now), listing_at)
 

@@ -37,7 +37,9 @@ class Listing:
         self._since = min(self._since, now)
         vnodes = (state.vnodes[number] for number in self._held)
         is_urgent = self._disputed or any(each.owner != each.target for each in vnodes)
-        return now if is_urgent or not state.pending else self._since + GATHER_SECONDS
+        # After the last commit, vnodes that are being opened or dropped still add their changes.
+        expects_more = state.pending or self._resources.claims
+        return now if is_urgent or not expects_more else self._since + GATHER_SECONDS
 
     def consider(self, number: int, situation: Situation, action: Action, is_served: bool) -> None:
         """Note what the cluster must be told about an unclaimed vnode."""
