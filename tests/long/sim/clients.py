@@ -208,7 +208,13 @@ class Client:
         def done(answer: Any) -> None:
             self._answered(asked, answer)
 
-        if self.speaks_json:
+        if self.speaks_json and asked.hung_up:
+            # A paused node reads the request from a connection that the client has since closed.
+            # On the client's next connection, it would delay the commands behind it.
+            closed = JsonSession(node.engine, self.world.properties.violated)
+            closed.ask(operation, done)
+            closed.session.close()
+        elif self.speaks_json:
             self._talk(asked.life).ask(operation, done)
         elif operation.kind == "get":
             node.engine.query(
