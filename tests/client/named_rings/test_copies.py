@@ -219,6 +219,22 @@ class DirectoryTests(CopyScenario):
         self.restore(self.a, accepted)
         self.assertIn("outdated", self.refusal(self.a))
 
+    def test_a_refused_disk_needs_no_acceptance_once_its_worker_has_left(self):
+        backup = self.outdate()
+        self.exit(self.a)
+        current = self.back_up(self.a)
+        self.restore(self.a, backup)
+        directory_id = self.refusal(self.a).split()[-1]
+        self.restore(self.a, current)
+        self.enter(self.b)
+        self.assertTrue(self.result(self.enter(self.a).leave(5 * TTL)))
+        self.exit(self.a)
+        self.assert_fails(NotFound, "start it again", self.ring.accept("a", directory_id))
+        self.restore(self.a, backup)
+        self.enter(self.a)
+        self.until(lambda: self.state().suspended == SIZE)
+        self.assertEqual(self.stored(self.a).keys(), ALL)
+
     def test_an_accepted_disk_keeps_the_vnodes_that_have_moved_since(self):
         backup = self.outdate()
         self.enter(self.b)

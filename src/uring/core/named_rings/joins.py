@@ -22,7 +22,7 @@ from uring.core.recipes.rings import (
     has_had_owner,
     ring_command,
 )
-from uring.errors import BadRequest, Conflict
+from uring.errors import BadRequest, Conflict, NotFound
 
 
 class Refused(Conflict):
@@ -79,7 +79,12 @@ def join(draft: Draft, applicant: Applicant) -> None:
 
 def accept(draft: Draft, name: str, directory_id: str) -> None:
     """Let one outdated copy of a worker's directory join, unless another copy joins first."""
-    member = draft.member(name)
+    member = draft.members.get(name)
+    if member is None:
+        raise NotFound(
+            f"the ring {draft.state.name!r} has no worker {name!r}; if it has left the ring since "
+            "the refusal, there is nothing to accept, so start it again"
+        )
     last_join = replace(member.last_join or LastJoin(), accepted=directory_id)
     draft.members[name] = replace(member, last_join=last_join)
 

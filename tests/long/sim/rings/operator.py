@@ -7,7 +7,7 @@ from contextlib import suppress
 from tests.long.sim.actors import violated
 from tests.long.sim.jobs.process import JobProcess, UnreliableSocket
 from tests.long.sim.rings.machine import TTL
-from uring.errors import UringError
+from uring.errors import NotFound, UringError
 
 RETRY_SECONDS = 0.5
 PATIENCE = 3
@@ -138,8 +138,9 @@ class RingOperator:
             return
         if twin is not None:
             twin.retire()
-        await self.ring.accept(machine.name, machine.refusal.split()[-1])
-        self._did("accept", machine.name)
+        with suppress(NotFound):  # the other copy has left the ring, so this one can simply join
+            await self.ring.accept(machine.name, machine.refusal.split()[-1])
+            self._did("accept", machine.name)
         machine.turn_on()
 
     def _start_afresh(self, machine, twin):
