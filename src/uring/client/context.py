@@ -42,7 +42,7 @@ class Resource(Protocol):
     :meth:`Context.close` shuts down all resources.
     """
 
-    async def _abandon(self) -> None: ...
+    async def _dispose(self) -> None: ...
 
 
 class LoopState:
@@ -192,7 +192,7 @@ class Context:
             await runtime.start(self._close(state)).finish()
 
     async def _close(self, state: LoopState) -> None:
-        for ending in [self.runtime.start(each._abandon()) for each in list(state.resources)]:
+        for ending in [self.runtime.start(each._dispose()) for each in list(state.resources)]:
             await ending.join()
         await state.disconnect()
         if state.witness is not None:

@@ -54,7 +54,7 @@ class _GroupSession(Session):
         self._departure.withdraw()
         await super().close()
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         await self.close()
 
 

@@ -216,5 +216,5 @@ class _ProblemSession(Session):
             self._closing = self.runtime.start(self.close())
         return self._closing
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         await self.close_soon().join()  # revoke the lease immediately, because no work relies on it

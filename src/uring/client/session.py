@@ -127,7 +127,7 @@ class Session:
             with suppress(UringError, TimeoutError):
                 await self.runtime.timeout(min(self.ttl, RELEASE_SECONDS), lease.end())
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         """Close the session without revoking its lease, because work may still be running."""
         self.fail(self.runtime.Cancelled())
 

@@ -271,7 +271,7 @@ class Lock(FencedKey):
             log = self._runtime.log
             log.info("could not release {name} yet: {error}", name=self.name, error=error)
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         """Stop waiting for the lock, or stop renewing its lease, because the client is closing.
 
         If the lock is held, its lease is not revoked, because the holder's work may still be

@@ -114,7 +114,7 @@ class RingFollower:
         if self._watching is not None:
             self._runtime.call_soon(self._request)
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         self._is_closed = True
         self._error = Unavailable("the client was closed")
         for task in (self._watching, self._reading):

@@ -276,7 +276,7 @@ class RingWorker:
         finally:
             await self._shut_down()
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         """Shut down, because the client is being closed."""
         await self._shut_down()
 

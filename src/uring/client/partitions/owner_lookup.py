@@ -105,7 +105,7 @@ class OwnerMap:
         if following.is_done:
             following.result()
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         self.stop()
 
     def _owner(self, number: int, key: str) -> Owner | None:

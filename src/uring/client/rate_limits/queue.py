@@ -241,7 +241,7 @@ class Queue:
                 waiter.changed.notify()
         return retry_at
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         """Cancel the waiting callers, as for a lock, and refund their slots."""
         # With Twisted, a notified caller leaves immediately, and must not pass its slot on.
         waiters = list(self._waiters)

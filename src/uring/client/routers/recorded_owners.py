@@ -157,6 +157,6 @@ class RecordedOwners:
         self._sweeping.cancel()
         self._records.withdraw_problems()
         if any(live.is_held for live in self.table.keys.values()):
-            await self._membership._abandon()
+            await self._membership._dispose()
         else:
             await self._membership.close()

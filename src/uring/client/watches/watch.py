@@ -231,7 +231,7 @@ class Watch(Subscription[News]):
         """Close the watch.  Changes that were already received can still be read."""
         self._stop()
 
-    async def _abandon(self) -> None:
+    async def _dispose(self) -> None:
         self._stop()
 
     def _stop(self) -> None:

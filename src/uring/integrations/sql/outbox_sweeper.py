@@ -120,7 +120,7 @@ class Sweeper:
         finally:
             self._state.resources.pop(self, None)  # closing the client must not wait again
 
-    _abandon = stop
+    _dispose = stop
 
     async def _serve(self) -> None:
         try:

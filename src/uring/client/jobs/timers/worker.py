@@ -138,7 +138,7 @@ class TimerWorker(JobSession):
             raise
         except BaseException:
             self._job.interrupt()
-            await self._abandon()
+            await self._dispose()
             raise
         await self.close()
 

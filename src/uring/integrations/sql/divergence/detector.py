@@ -181,7 +181,7 @@ class Detector:
             # The event loop may end next, which would interrupt the cancelled statement's cleanup.
             await self._serving.wait(PAUSE_SECONDS / 4)
 
-    _abandon = stop
+    _dispose = stop
 
     def _stop_at_exit(self) -> None:
         if not self._runtime.has_ended(self._loop):  # it has in a forked child
