@@ -6,9 +6,12 @@ Each node is a Twisted plugin that serves REST and WebSocket.  Python programs u
 
 A node, from its ports down to its disk:
 
-- ``server``: options, startup, TLS certificates, and recovery from a backup or a lost quorum.
-- ``server/api``: REST with the Prometheus metrics, WebSocket, etcd's API, and the dashboard.
+- ``server``: options, startup, logging, TLS certificates, systemd's files, and recovery from a
+  backup or a lost quorum.
+- ``server/api``: the protocols.  ``http`` and ``rest``, with the Prometheus metrics; ``websocket``;
+  ``etcd``, which is etcd's API over gRPC and JSON; and the ``dashboard``.
 - ``request_handlers``: what each command does, for both WebSocket and REST, and a node's readiness.
+  It also counts, lists and searches the jobs for operators.
 - ``core``: the logic that works with any storage.
 
   - ``engine``: the interface to that storage.  ``etcd_protocol``: the messages of etcd's API.
@@ -23,9 +26,14 @@ A node, from its ports down to its disk:
 
   - ``raft``: consensus, including the check for diverged logs.
   - ``raft_loop``: the order in which a node writes, sends, applies and replies.
-  - ``requests``: the path of a write, a read or a lease renewal.  ``monitoring``: health reports.
+  - ``components``: connects these parts.  ``applier``: applies the committed entries.
+  - ``leadership``: reacts to a new or crashed leader, and to a stalled disk.
+  - ``snapshot_transfer``: sends a snapshot to a follower that is far behind.
+  - ``requests``: the path of a write, a read or a lease renewal, and whether the node has caught up
+    enough to serve it.
+  - ``monitoring``: health reports.
   - ``members`` and ``peers``: joining and leaving; the connections between nodes, with their TLS.
-  - ``store`` and ``backup``: the journal and LevelDB; backup files and their schedule.
+  - ``store`` and ``backup``: the journal, LevelDB and its snapshots; backups and their schedule.
   - ``maintenance``: lease expiry, compaction, and the disk quota.
   - ``format1``: converts data directories and backups of the old format.
 
@@ -36,7 +44,8 @@ A program:
 - ``client``: the blocking, asyncio and Twisted clients, with their live settings and ``health()``.
 
   - ``sync``: the blocking classes, most of them generated, and the threads behind them.
-  - ``transport``: retries, and the failover to another node.
+  - ``transport``: retries, and the failover to another node.  ``configuration``: its options.
+  - ``lease_renewal``, ``session`` and ``groups``: the leases and keys that show a process is alive.
   - ``etcd``: calls to an ``etcd://`` address, which need no node.
   - ``watches``, ``locks`` and ``rate_limits``: the features of those names, and elections.
   - ``jobs``: the workers that run timers and schedules.  ``data_types``: the types of their data.
@@ -48,10 +57,11 @@ A program:
 - ``integrations``: support for other libraries.
 
   - ``asgi``: the middleware that forwards requests and WebSockets to their key's owner.
-  - ``django``, ``sqlalchemy`` and ``celery``: each framework's API, settings and test helpers.
+  - ``django``, ``sqlalchemy`` and ``celery``: each framework's API, settings and test helpers, and
+    the code that handles its sessions, connections and commit hooks.
   - ``application``: the sets, health probes and repairs behind Django and SQLAlchemy, and their
     worker, which ``uring_worker`` and ``Database.run`` start.
-  - ``sql``: whatever uses a database transaction: the outbox, atomic jobs, fences, and changes to
+  - ``sql``: the database logic that both share: the outbox, atomic jobs, fences, and changes to
     timers and items.  Its divergence checks notice a restored database or cluster.
   - ``sentry`` and ``opentelemetry``: error reports and tracing, fed by ``client/jobs/tracing``.
 
