@@ -219,6 +219,16 @@ class DirectoryTests(CopyScenario):
         self.restore(self.a, accepted)
         self.assertIn("outdated", self.refusal(self.a))
 
+    def test_a_new_directory_can_take_a_name_that_owns_and_lists_nothing(self):
+        self.enter(self.a)
+        self.exit(self.a)  # so that no vnode moves
+        self.enter(self.b)
+        self.exit(self.b)
+        previous = self.state().members["b"].instance
+        self.b.lose_disk()
+        self.enter(self.b)
+        self.assertNotEqual(self.state().members["b"].instance, previous)
+
     def test_a_refused_disk_needs_no_acceptance_once_its_worker_has_left(self):
         backup = self.outdate()
         self.exit(self.a)
@@ -321,6 +331,18 @@ class UnknownDataTests(CopyScenario):
         self.exit(self.b)
         self.patch(Storage, "find_data", None)
         self.assertEqual(len(self.enter(self.b).vnodes), SIZE // 2)
+
+
+class DisposableDataTests(CopyScenario):
+    hold = False
+
+    def test_a_later_worker_joins_despite_its_data_and_drops_it(self):
+        self.b.disk.data[LAST] = (2,)
+        self.enter(self.a)
+        self.enter(self.b)
+        self.settle()
+        self.assertIn(LAST, self.b.vnodes)
+        self.assertEqual(self.stored(self.b), {})
 
 
 class UpgradeTests(CopyScenario):

@@ -4,6 +4,7 @@ import errno
 import os
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -11,6 +12,7 @@ from uring.client.named_rings import state_file
 from uring.client.named_rings.state_file import NAME, StateFile
 
 RESERVE = 1000
+FULL_SYNC = 51
 
 
 class StateFileTests(SynchronousTestCase):
@@ -55,6 +57,23 @@ class StateFileTests(SynchronousTestCase):
 
         self.patch(state_file.os, "link", refuse)
         self.assert_writes(b"a long one", b"short", b"x", b"the last one")
+
+    def record_syncs_as_on_macos(self, full_sync):
+        syncs = []
+        self.enterContext(patch.object(state_file.fcntl, "F_FULLFSYNC", FULL_SYNC, create=True))
+        self.patch(state_file.fcntl, "fcntl", lambda _, command: syncs.append(full_sync(command)))
+        self.patch(state_file.os, "fsync", lambda _: syncs.append("fsync"))
+        self.assert_writes(b"first")
+        return set(syncs)
+
+    def test_every_sync_flushes_the_drives_cache_on_macos(self):
+        self.assertEqual(self.record_syncs_as_on_macos(lambda command: command), {FULL_SYNC})
+
+    def test_a_file_system_without_full_syncs_gets_plain_ones(self):
+        def refuse(command):
+            raise OSError(errno.ENOTSUP, "Operation not supported")
+
+        self.assertEqual(self.record_syncs_as_on_macos(refuse), {"fsync"})
 
     def test_a_forked_child_neither_keeps_nor_releases_the_lock(self):
         has_started = os.pipe()
