@@ -6,49 +6,65 @@ Each node is a Twisted plugin that serves REST and WebSocket.  Python programs u
 
 A node, from its ports down to its disk:
 
-- ``server``: options, startup, logging, TLS certificates, systemd's files, and recovery from a
-  backup or a lost quorum.
-- ``server/api``: the protocols.  ``http`` and ``rest``, with the Prometheus metrics; ``websocket``;
-  ``etcd``, which is etcd's API over gRPC and JSON; and the ``dashboard``.
-- ``request_handlers``: what each command does, for both WebSocket and REST, and a node's readiness.
-  It also counts, lists and searches the jobs for operators.
+- ``server``: the process.  Its options, startup checks, certificates, logging, memory and watchdog,
+  and the files for deploying it.  Also the offline repairs: restoring a backup, and recovering from
+  a lost quorum or lost admin tokens.
+- ``server/api``: the protocols, with their parsing, authentication and connection limits.
+
+  - ``http`` and ``websocket``: the connections.  ``rest``: the routes, OpenAPI and Prometheus.
+  - ``etcd``: serves etcd's API over gRPC and JSON.  ``dashboard``: the web page.
+
+- ``request_handlers``: what each command does, for both REST and WebSocket: its arguments,
+  permissions and reply, and a WebSocket's order of commands and its subscriptions.  It also decides
+  a node's readiness, and counts, searches and cancels jobs, and finds those that are late or hang.
 - ``core``: the logic that works with any storage.
 
-  - ``engine``: the interface to that storage.  ``etcd_protocol``: the messages of etcd's API.
-  - ``keyspace``, ``watch`` and ``auth``: keys, leases and transactions; watches; access tokens.
+  - ``engine``: the interface to that storage, and the metrics' counters.
+  - ``keyspace``: the state machine.  Keys, history, leases, transactions, queries and their limits.
+  - ``watch``: delivers changes to subscriptions.  ``auth``: access tokens and roles.
   - ``mring`` and ``named_rings``: who owns each vnode, in the ring "mring" and in ``client.ring``.
-  - ``partitions``: which worker gets each partition or item.
+  - ``partitions``: the keeper, which decides which worker gets each partition, and so each item.
   - ``placement``: the algorithms that balance vnodes and partitions.
   - ``routers``: the routers' secrets, and their summaries for operators.
-  - ``diagnosis``: the findings of ``uring doctor`` and the dashboard, and their advice.
+  - ``diagnosis``: turns the nodes' reports into the findings and advice of ``uring doctor``.
+  - ``etcd_protocol``: the messages of etcd's API, and their encoding.
 
 - ``raft_node``: one member of the Raft cluster.
 
-  - ``raft``: consensus, including the check for diverged logs.
+  - ``raft``: consensus without I/O: votes, replication, and the check for diverged logs.
   - ``raft_loop``: the order in which a node writes, sends, applies and replies.
   - ``components``: connects these parts.  ``applier``: applies the committed entries.
   - ``leadership``: reacts to a new or crashed leader, and to a stalled disk.
-  - ``snapshot_transfer``: sends a snapshot to a follower that is far behind.
-  - ``requests``: the path of a write, a read or a lease renewal, and whether the node has caught up
-    enough to serve it.
-  - ``monitoring``: health reports.
-  - ``members`` and ``peers``: joining and leaving; the connections between nodes, with their TLS.
-  - ``store`` and ``backup``: the journal, LevelDB and its snapshots; backups and their schedule.
-  - ``maintenance``: lease expiry, compaction, and the disk quota.
+  - ``requests``: batches and forwards writes, runs reads and queries, renews leases, and decides
+    whether the node has caught up enough to serve.
+  - ``members``: founding, joining and leaving, leadership transfers, and the cluster version.
+  - ``peers``: the connections between nodes, with their handshake, encoding and TLS.
+  - ``store``: the data directory.  The journal, LevelDB, the value log and their caches.
+  - ``store/snapshots``: reads, checksums and installs a snapshot's data, and so sets its speed.
+  - ``snapshot_transfer``: the messages that carry it to a follower, with their retries.
+  - ``maintenance``: decides when to expire leases, flush the database, compact the log and the
+    history, and reclaim space.  It enforces the disk reserve and the quota.
+  - ``monitoring``: the nodes' health reports, the timeline of events, and timers' metrics.
+  - ``backup``: backup files and their schedule.
   - ``format1``: converts data directories and backups of the old format.
 
-- ``etcd_engine``: stores the data in an etcd cluster, in place of ``raft_node``.
+- ``etcd_engine``: stores the data in an etcd cluster, in place of ``raft_node``.  It has the gRPC
+  client, and the reads, writes, leases and watches for both ``--engine`` and ``etcd://``.
 
 A program:
 
-- ``client``: the blocking, asyncio and Twisted clients, with their live settings and ``health()``.
+- ``client``: the blocking, asyncio and Twisted clients.  Its own modules have their configuration,
+  the calls for keys and for the cluster, lease renewal, fencing, groups, live settings and
+  ``health()``.
 
-  - ``sync``: the blocking classes, most of them generated, and the threads behind them.
-  - ``transport``: retries, and the failover to another node.  ``configuration``: its options.
-  - ``lease_renewal``, ``session`` and ``groups``: the leases and keys that show a process is alive.
-  - ``etcd``: calls to an ``etcd://`` address, which need no node.
+  - ``sync``: the blocking classes, most of which are generated from the asynchronous ones.
+  - ``transport``: sends calls, with retries and the failover to another node.
+  - ``etcd``: runs ``etcd_engine`` inside the program, for an ``etcd://`` address.
   - ``watches``, ``locks`` and ``rate_limits``: the features of those names, and elections.
-  - ``jobs``: the workers that run timers and schedules.  ``data_types``: the types of their data.
+  - ``jobs``: runs one attempt of a job, with its timeout, retries, crashes and shutdown.
+  - ``jobs/timers`` and ``jobs/schedules``: the methods that set, list, pause and cancel them, and
+    the workers that choose and claim their runs.
+  - ``data_types``: converts and validates the data of timers and items.
   - ``partitions`` and ``assignments``: the workers that run partitions and named items.
   - ``named_rings`` and ``mring``: the workers that serve vnodes and hand their data over.
   - ``routers``: which process owns a web request's key.
@@ -57,27 +73,34 @@ A program:
 - ``integrations``: support for other libraries.
 
   - ``asgi``: the middleware that forwards requests and WebSockets to their key's owner.
-  - ``django``, ``sqlalchemy`` and ``celery``: each framework's API, settings and test helpers, and
-    the code that handles its sessions, connections and commit hooks.
-  - ``application``: the sets, health probes and repairs behind Django and SQLAlchemy, and their
-    worker, which ``uring_worker`` and ``Database.run`` start.
-  - ``sql``: the database logic that both share: the outbox, atomic jobs, fences, and changes to
-    timers and items.  Its divergence checks notice a restored database or cluster.
+  - ``django`` and ``sqlalchemy``: whatever only one of them needs.  Its API, settings, tables and
+    test helpers, and the handling of its sessions, connections and commit hooks.
+  - ``application``: the declared jobs and sets, health probes and repairs of both frameworks, and
+    their worker, which ``uring_worker`` and ``Database.run`` start.
+  - ``sql``: the SQL and the rules that both share.  The outbox, atomic jobs, fences, timeouts, and
+    the checks for divergence, which notice a restored database or cluster.
+  - ``celery``: beat's schedulers, and delayed tasks.
   - ``sentry`` and ``opentelemetry``: error reports and tracing, fed by ``client/jobs/tracing``.
 
-- ``cli``: the ``uring`` command.  Each subcommand begins in ``commands``.
+- ``cli``: the ``uring`` command, its settings and its output.  Subcommands begin in ``commands``.
 
   - ``doctor``, ``incident``, ``import_export`` and ``init``: the work behind those commands.
+  - ``command_under_lock``: runs another program for ``uring lock`` and its like, with its signals.
   - ``local_cluster`` and ``load_generator``: ``uring up`` and ``uring bench``.
 
-- ``testing``: temporary nodes and the pytest plugin.
+- ``testing``: temporary nodes, the pytest plugin, and ``advance``.
 
 Both:
 
-- ``core/recipes``: the stored keys and values of locks, jobs, rings and routers, and their rules:
-  cron expressions and due times, retries, the rate limit formula, and noticing a replaced cluster.
-- ``errors``: the errors that a node returns, with their codes.
-- ``utils``: event loops, connections with a client's TLS, and parsers for files and durations.
+- ``core/recipes``: the stored keys and values of locks, jobs, rings and routers, and the rules that
+  nodes and clients share: cron expressions and due times, retries, a timer's status and filters,
+  the rate limit formula, and noticing a replaced cluster.
+- ``errors``: the errors that a node returns, with their codes.  Those of connections and
+  certificates are in ``utils/runtime``, and the client's own in ``client``.
+- ``utils/runtime``: the three clients' event loops, tasks, threads, sockets and TLS, and how they
+  cope with signals, ``fork`` and gevent.
+- ``utils/reactor``: shares a node's reactor fairly, and wraps Twisted's private parts.
+- ``utils/inputs``: parses the files, variables, addresses and durations that users write.
 - ``_aliases``: keeps old import paths, such as ``uring.recover``, working.
 """
 
