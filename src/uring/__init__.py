@@ -7,8 +7,8 @@ Each node is a Twisted plugin that serves REST and WebSocket.  Python programs u
 A node, from its ports down to its disk:
 
 - ``server``: the process.  Its options, startup checks, certificates, logging, memory and watchdog,
-  and the files for deploying it.  Also the offline repairs: restoring a backup, and recovering from
-  a lost quorum or lost admin tokens.
+  and the files for deploying it.  It opens the ports, starts TLS on them, and passes the options to
+  the APIs.  It also restores a backup, and recovers from a lost quorum or lost admin tokens.
 - ``server/api``: the protocols, with their parsing, authentication and connection limits.
 
   - ``http`` and ``websocket``: the connections.  ``rest``: the routes, OpenAPI and Prometheus.
@@ -85,8 +85,9 @@ A program:
 - ``cli``: the ``uring`` command, its settings and its output.  Subcommands begin in ``commands``.
 
   - ``doctor``, ``incident``, ``import_export`` and ``init``: the work behind those commands.
-  - ``command_under_lock``: runs another program for ``uring lock`` and its like, with its signals.
-  - ``local_cluster`` and ``load_generator``: ``uring up`` and ``uring bench``.
+  - ``command_under_lock`` and ``child_guard``: run, signal and end the program of ``uring lock``,
+    ``elect`` and ``cron``.
+  - ``local_cluster``: starts the nodes of ``uring up``.  ``load_generator``: ``uring bench``.
 
 - ``testing``: temporary nodes, the pytest plugin, and ``advance``.
 
