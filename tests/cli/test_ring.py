@@ -215,6 +215,24 @@ class RecoveryTests(SynchronousTestCase):
         shown = json.loads(self.uring("recover", "--dry-run", "--json"))
         self.assertEqual(shown["doubtful"], doubtful)
 
+    def test_forcing_warns_of_the_workers_whose_copies_it_cannot_see(self) -> None:
+        self.answer("plan_recovery", [])
+        self.answer("recover", True)
+        summary = summary_with(format=2, suspended=4)
+        self.patch(Client, "all_rings", lambda client: [summary])
+        for is_alive in (True, False):
+            summary["workers"][0]["alive"] = is_alive
+            for option in ("--dry-run", "--force"):
+                has_warning = "cannot see the copies of a" in self.uring("recover", option)
+                self.assertEqual(has_warning, not is_alive)
+
+    def test_abandon_names_the_copies_that_the_worker_has_kept(self) -> None:
+        self.answer("abandon", 0)
+        self.answer("kept_copies", {})
+        self.assertNotIn("copies", self.uring("abandon", "a"))
+        self.answer("kept_copies", {4: "x", 5: "y"})
+        self.assertRegex(self.uring("abandon", "a"), "copies of vnodes 4-5.*save them")
+
     def test_prefer_needs_force(self) -> None:
         self.answer("recover", True)
         self.assertIn("needs --force", self.uring("recover", "--prefer", "a", code=2))

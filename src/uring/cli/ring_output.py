@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from uring.cli.output import show_json, show_list, show_table, show_text
@@ -195,7 +195,7 @@ def show_recovery_plan(
         lines = (_outcome(each), *map(_describe_copy, each["copies"]))
         groups.setdefault(lines, []).append(each["vnode"])
     for (outcome, *copies), numbers in groups.items():
-        show_text(f"vnode{'s' * (len(numbers) != 1)} {as_text(ranges(numbers))}: {outcome}")
+        show_text(f"{describe_vnodes(numbers)}: {outcome}")
         for line in copies:
             show_text(f"  {line}")
     if doubtful:
@@ -204,6 +204,11 @@ def show_recovery_plan(
         show_text(f"nothing has changed; to go ahead, run: {command}")
     else:
         show_text(f"no vnode of the ring {name!r} is doubtful, so --force is not needed")
+
+
+def describe_vnodes(numbers: Iterable[int]) -> str:
+    ordered = sorted(numbers)
+    return f"vnode{'s' * (len(ordered) != 1)} {as_text(ranges(ordered))}"
 
 
 def _outcome(vnode: DoubtfulVnode) -> str:

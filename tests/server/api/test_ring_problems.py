@@ -104,6 +104,21 @@ class RingProblemTests(SiteTestCase):
         self.assertIn("suspended: 'b' has copies", finding["text"])
         self.assertRegex("\n".join(finding["next"]), r"\A.*--dry-run.*\n.*--force.*\Z")
 
+    async def test_a_worker_that_is_down_should_start_before_a_dispute_is_forced(self):
+        await self.store([(8, Vnode(1, "suspended", is_disputed=True))], running="a")
+        (finding,) = await self.findings()
+        steps = "\n".join(finding["next"])
+        self.assertRegex(steps, r"\Astart the worker 'b' first.*\n.*--dry-run.*\n.*--force.*\Z")
+
+    async def test_kept_copies_explain_why_a_removed_worker_is_still_listed(self):
+        runs = [(8, Vnode(1, "begun", B, B, copies=(Copy(A, "kept", "1"),)))]
+        await self.store(runs, running="b")
+        (ring,) = await read_summaries(self.engine)
+        for weight in (1, 0):
+            ring["workers"][0]["weight"] = weight
+            (finding,) = check_named_ring(ring)
+            self.assertEqual("stays listed" in " ".join(finding.evidence), not weight)
+
     async def test_kept_copies_are_one_finding_with_or_without_the_workers_report(self):
         runs = [(8, Vnode(1, "begun", B, B, copies=(Copy(A, "kept", "1"),)))]
         for running, reports in (("b", ()), ("ab", ("keeps a rival copy",))):

@@ -16,8 +16,16 @@ from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show
 from uring.cli.parameter_types import Duration, Parsed, UserFile, name_of
+from uring.cli.progress import warn
 from uring.cli.ring_arguments import parse_node, parse_pair, parse_weight
-from uring.cli.ring_output import describe_remaining, settled_text, show_plan, show_ring, show_rings
+from uring.cli.ring_output import (
+    describe_remaining,
+    describe_vnodes,
+    settled_text,
+    show_plan,
+    show_ring,
+    show_rings,
+)
 from uring.cli.ring_status import explaining_missing_ring, read_summary
 from uring.cli.ring_wait import wait_for_ring
 from uring.cli.settings import Settings
@@ -156,9 +164,21 @@ def abandon(client: Client, settings: Settings, node: str, name: str) -> None:
         taken = _abandon_in_default_ring(client, node)
         text = f"{taken} vnodes have a new owner"
     else:
-        taken = client.ring(name).abandon(node)
+        taken = _abandon_in_named_ring(client, name, node)
         text = f"{node} is removed, and the data of its {taken} vnodes is given up"
     show(settings, {"node": node, "vnodes": taken}, text)
+
+
+def _abandon_in_named_ring(client: Client, name: str, worker: str) -> int:
+    named = client.ring(name)
+    kept = named.kept_copies(worker)
+    taken = named.abandon(worker)
+    if kept:
+        warn(
+            f"{worker} has also kept copies of {describe_vnodes(kept)}, which may have writes that "
+            "no other copy has; save them before you delete its data"
+        )
+    return taken
 
 
 def _abandon_in_default_ring(client: Client, node: str) -> int:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 
 import click
 
@@ -13,13 +12,11 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_text
 from uring.cli.parameter_types import Parsed
 from uring.cli.progress import warn
-from uring.cli.ring_output import show_recovery_plan
+from uring.cli.ring_output import describe_vnodes, show_recovery_plan
 from uring.cli.ring_status import named_problems, read_summary
 from uring.cli.settings import Settings
 from uring.cli.with_ring import with_named_ring
 from uring.client.sync import Client
-from uring.core.diagnosis.partitions_and_rings import as_text
-from uring.core.recipes.partitions import ranges
 from uring.core.recipes.rings import FORMAT, ID_BYTES, ring_command
 
 
@@ -49,6 +46,8 @@ def recover(
     end, and gives each vnode to the worker that has its data.  If some vnodes are still not served,
     it says why, and the exit code is 3.  It is safe to run it again.
     """
+    if dry_run or force:
+        _warn_of_absent_workers(client, name)
     if dry_run:
         show_recovery_plan(settings, name, client.ring(name).plan_recovery(prefer), prefer)
         return
@@ -65,6 +64,17 @@ def recover(
             show_text(line)
     if not is_served:
         raise Stop(exit_codes.CONFLICT, f"some vnodes of the ring {name!r} are not served")
+
+
+def _warn_of_absent_workers(client: Client, name: str) -> None:
+    # The ring can be missing, if its first worker has yet to create it again.
+    suspended = [each for each in client.all_rings() if each["name"] == name and each["suspended"]]
+    absent = [each["name"] for ring in suspended for each in ring["workers"] if not each["alive"]]
+    if absent:
+        warn(
+            f"--force cannot see the copies of {', '.join(absent)}, and may choose worse ones.  "
+            "Start every worker whose disk still exists, and then run this again"
+        )
 
 
 def _parse_id(text: str) -> str:
@@ -112,27 +122,24 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
     refused: list[int] = []
     if copies:
         if not yes:
-            confirm(f"delete the copies of {_vnodes(copies)} on {worker}", "nothing was deleted")
+            action = f"delete the copies of {describe_vnodes(copies)} on {worker}"
+            confirm(action, "nothing was deleted")
         refused = sorted(ring.discard(worker, copies))
     elif (summary := read_summary(client, name))["hold"] and summary.get("format") != FORMAT:
         warn(f"this ring lists kept copies only after: {ring_command('upgrade', name)}")
     discarded = sorted(copies.keys() - refused)
     text = None if copies else f"the ring lists no kept copies on {worker}"
     if discarded:
-        text = f"{worker} will delete its copies of {_vnodes(discarded)}"
+        text = f"{worker} will delete its copies of {describe_vnodes(discarded)}"
     result = {"ring": name, "worker": worker, "discarded": discarded, "refused": refused}
     show(settings, result, text)
     if refused:
         raise Stop(
             exit_codes.CONFLICT,
-            f"{worker} keeps its copies of {_vnodes(refused)}, because no other worker serves "
-            f"those vnodes, or the copies have just changed; see: {ring_command('show', name)}",
+            f"{worker} keeps its copies of {describe_vnodes(refused)}, because no other worker "
+            "serves those vnodes, or the copies have just changed; see: "
+            f"{ring_command('show', name)}",
         )
-
-
-def _vnodes(numbers: Iterable[int]) -> str:
-    ordered = sorted(numbers)
-    return f"vnode{'s' * (len(ordered) != 1)} {as_text(ranges(ordered))}"
 
 
 @click.command()

@@ -104,7 +104,8 @@ def _check_kept_copies(ring: Mapping[str, Any]) -> Iterator[Finding]:
             "may have writes which no other copy has",
             [
                 f"vnodes {as_text(kept[:RANGES_MAX])}{',...' * (len(kept) > RANGES_MAX)}",
-                "" if worker["alive"] else "its process has exited",
+                "" if worker["alive"] else "it is not running",
+                "" if worker["weight"] else "it stays listed until these copies are discarded",
             ],
             [
                 f"{ring_command('discard', ring['name'], name)}  # after you save what you need",
@@ -134,15 +135,15 @@ def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
     )
     if disputed < ring["suspended"]:
         yield ring_command("recover", ring["name"])
+    for each in absent:
+        start = f"start the worker {each['name']!r}"
+        # A forced recovery chooses among the copies of the running workers.
+        step = f"{start} first" if disputed else f"if that leaves vnodes suspended, {start}"
+        yield f"{step}, or give up its data: {_abandon(ring, each)}"
     if disputed:
         yield dry_run
         yield f"{_force(ring)}  # keeps the losing copies; add --prefer WORKER to choose"
-    for each in absent:
-        yield (
-            f"if that leaves vnodes suspended, start the worker {each['name']!r}, or give up its "
-            f"data: {_abandon(ring, each)}"
-        )
-    if not (absent or disputed):
+    elif not absent:
         if ring.get("format", 1) >= FORMAT:  # otherwise, some nodes may lack the dry run
             yield dry_run
         yield f"{_force(ring)}  # only if that leaves vnodes suspended; this can give up writes"

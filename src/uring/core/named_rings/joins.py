@@ -107,7 +107,8 @@ def _check_directory(draft: Draft, applicant: Applicant) -> None:
     afresh = "to start afresh, delete both its data and its directory"
     if applicant.instance in draft.abandoned:
         raise Refused(
-            f"the worker {applicant.name!r} was abandoned, so its data is out of date; {afresh}"
+            f"the worker {applicant.name!r} was abandoned, so its data is never served again.  "
+            f"Save what you need of it; {afresh}"
         )
     if memory is None:
         return
