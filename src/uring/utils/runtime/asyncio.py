@@ -8,8 +8,9 @@ import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from contextlib import AbstractContextManager, nullcontext, suppress
-from functools import cached_property, partial
+from functools import partial
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from uring.utils.runtime import sigterm
 from uring.utils.runtime.base import Cancellable, Ended, Future, Runtime
@@ -25,6 +26,7 @@ _tasks: set[asyncio.Future[Any]] = set()
 
 asyncio keeps only weak references, so a task could otherwise be garbage collected while it runs.
 """
+_buffers: WeakKeyDictionary[asyncio.AbstractEventLoop, memoryview] = WeakKeyDictionary()
 
 
 class _Protocol(asyncio.BufferedProtocol):
@@ -92,13 +94,11 @@ class _Stream:
 
 
 class _AsyncioNetwork(SocketNetwork):
-    @cached_property
-    def _buffer(self) -> memoryview:
-        return memoryview(bytearray(READ_BYTES))
-
     async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
         loop = asyncio.get_running_loop()
-        protocol = _Protocol(receiver, self._buffer)
+        if loop not in _buffers:
+            _buffers[loop] = memoryview(bytearray(READ_BYTES))
+        protocol = _Protocol(receiver, _buffers[loop])
         transport, _ = await loop.create_connection(lambda: protocol, sock=sock)
         return _Stream(transport, protocol)
 
