@@ -59,6 +59,8 @@ class Guarantees:
         """The processes that another has followed in each vnode during that time."""
         self._stale_until = 0.0
         """Until this time, a worker may not have noticed that the cluster has gone back."""
+        self._lost_handoffs = set()
+        """The vnodes whose last change of owner a rollback has undone."""
 
     def _require(self, holds, what):
         if not holds:
@@ -118,7 +120,8 @@ class Guarantees:
     def _may_be_stale(self, vnode):
         # A lease that has survived the rollback is renewed even while late messages hold up the
         # worker's watch, so the TTL does not limit how long a vnode of a lost handoff stays open.
-        grace = 2 * TTL if self.freshness.is_forked(vnode) and self._stale_until else 0
+        is_lost = vnode in self._lost_handoffs or self.freshness.is_forked(vnode)
+        grace = 2 * TTL if is_lost and self._stale_until else 0
         return self.world.now < self._stale_until + grace
 
     def _may_have_two_owners(self, block):
@@ -214,6 +217,9 @@ class Guarantees:
             self._give_up(range(self.world.ring_size))
 
     def rolled_back(self, snapshot_time):
+        tenure = self.world.ownership.tenure
+        recorded = self._tokens.recorded
+        self._lost_handoffs = {vnode for vnode in recorded if recorded[vnode] != tenure(vnode)}
         self._tokens = Tokens()
         self.admissions.has_gone_back = True
         self.freshness.rolled_back(snapshot_time)
