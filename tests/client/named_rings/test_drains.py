@@ -95,18 +95,6 @@ class RefusalTests(Scenario):
             self.assert_fails(Unavailable, "not running", enter(self.a.worker, vnode))
         self.assertEqual(len(reads), 1)
 
-    def test_an_announcement_makes_no_other_worker_read_the_ring(self):
-        self.start_filled(self.a, self.b)
-        self.run_for(1.0)
-        before = self.a.worker._resources.follower.state
-        session = self.b.worker._membership.session
-        self.result(
-            self.b.worker._membership.custodian._announce(session, {"missing": [], "settled": 0})
-        )
-        self.run_for(1.0)
-        self.assertIs(self.a.worker._resources.follower.state, before)
-        self.settle()
-
     def test_a_wait_ends_with_its_client(self):
         waiting = self.begin(self.ring.wait())
         self.run_for(1.0)

@@ -1,7 +1,8 @@
 """The changes that workers and operators make to a named ring, apart from joins and recoveries.
 
 Each function changes a :class:`Draft`, or raises an error.  A worker's request names its lease and
-the generations that it has seen, so a late duplicate changes nothing.
+the generations that it has seen, so a late duplicate changes nothing.  A late announcement does
+take effect, until its worker corrects it.
 """
 
 from __future__ import annotations

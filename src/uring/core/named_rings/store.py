@@ -285,16 +285,29 @@ def _load_all(
 
 
 def is_announcement(events: Sequence[Any]) -> bool:
-    """Return whether a revision only records the progress of running workers."""
+    """Return whether a revision only records that running workers have caught up further.
+
+    Workers do not read the ring after such a revision.  They must after any other announcement,
+    because it may be a delayed one, which has replaced a newer one that its worker must repeat.
+    """
 
     def is_progress(event: Any) -> bool:
         if not isinstance(event, Change) or event.kv is None or event.previous is None:
             return False
         if event.name.removeprefix(PREFIX).partition(b"/")[2].startswith(b"worker/"):
-            return event.kv.lease == event.previous.lease
+            return _has_advanced(event.previous.value, event.kv.value)
         return event.kv.value == event.previous.value and not event.kv.lease
 
     return all(map(is_progress, events))
+
+
+def _has_advanced(before: bytes, now: bytes) -> bool:
+    try:
+        old = _PROCESS.decode(before)
+        new = _PROCESS.decode(now)
+    except msgspec.DecodeError:
+        return False
+    return new.settled >= old.settled and new == replace(old, settled=new.settled)
 
 
 def _ring_name(item: KeyValue) -> str:
