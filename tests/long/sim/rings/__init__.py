@@ -44,5 +44,6 @@ such a ring, and after a rollback, a worker may serve on for one TTL without the
 
 When the faults have stopped, every vnode must be served, and every handoff must finish unless its
 target has a kept copy.  No other copy may remain or be listed, except kept ones after a rare fault
-that the operator does not discard.  An unexpected traceback in a worker's log fails the run.
+that the operator does not discard.  The ring must know that its workers have caught up, or
+``ring.wait()`` would hang.  An unexpected traceback in a worker's log fails the run.
 """

@@ -8,7 +8,7 @@ import msgspec
 
 from tests.long.sim.actors import violated
 from uring.core.mring.model import ring_range
-from uring.core.recipes.rings import FORMAT, NOBODY, Record, expand
+from uring.core.recipes.rings import FORMAT, NOBODY, Process, Record, expand
 
 
 class Tenure(NamedTuple):
@@ -29,6 +29,8 @@ class Ownership:
     def go_back(self, record, revision):
         self.revision = revision
         """The revision of the last change.  A restarted node applies earlier ones again."""
+        self._processes = {}
+        """The running workers that have joined or announced their progress since then."""
         self._show(record)
 
     def _show(self, record):
@@ -63,6 +65,11 @@ class Ownership:
             for copy in vnode.copies
         }
 
+    def lagging(self):
+        """Return the workers that ``ring.wait()`` waits for, because of what they have announced."""
+        newest = max((each.token for each in self.vnodes), default=0)
+        return [name for name, it in self._processes.items() if it.settled < newest or it.missing]
+
     def has_lost_instance(self, machine):
         """Return whether the ring lists a machine with a disk that it no longer has."""
         listed = [it.instance for it in self._members.values() if it.name == machine.name]
@@ -81,7 +88,11 @@ class Ownership:
                 self._record_changed(msgspec.msgpack.decode(change.kv.value, type=Record))
             elif kind == b"worker" and change.kv is None:
                 self.world.note(None, f"the lease of {name.decode()} ends")
+                self._processes.pop(name.decode(), None)
                 self.world.guarantees.owner_died(self._owned_by(name.decode()))
+            elif kind == b"worker":
+                process = msgspec.msgpack.decode(change.kv.value, type=Process)
+                self._processes[name.decode()] = process
 
     def _owned_by(self, name):
         tenures = {vnode: self.tenure(vnode) for vnode in range(len(self.vnodes))}

@@ -199,6 +199,8 @@ class RingWorld(World):
             return f"nobody serves the vnodes {unserved}"
         if pending := [it for it in self.ownership.pending() if not self._is_in_the_way(it)]:
             return f"the handoffs of {pending} are pending"
+        if not self.ownership.pending() and (lagging := self.ownership.lagging()):
+            return f"the ring does not know that the workers {lagging} have caught up"
         if not self.operator.is_idle:
             return "the operator's calls do not succeed"
         if self.plot.has_old_format and not self.ownership.lists_copies:
