@@ -39,6 +39,7 @@ class Machine:
         self.refusal = ""
         """Why the ring has refused its worker for good, until it is turned on again."""
         self.last_error = ""
+        """Why its last process has exited, or why the running one cannot join again."""
         self.install(Disk(f"/{self.host}", self.random))
 
     @property
@@ -48,6 +49,11 @@ class Machine:
     @property
     def worker(self):
         return self.process.worker if self.is_running else None
+
+    @property
+    def has_session(self):
+        """False while its worker tries to join again."""
+        return self.worker is not None and self.worker._membership.session is not None
 
     @property
     def vnodes(self):

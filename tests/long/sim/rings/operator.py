@@ -125,7 +125,8 @@ class RingOperator:
                     self._start_afresh(machine, twin)
             elif twin is not None:
                 # Only a process that gets as far as a join is refused.
-                if world.is_calm and twin.worker and "another process" in machine.last_error:
+                is_shut_out = "another process" in machine.last_error and not machine.has_session
+                if world.is_calm and is_shut_out and twin.has_session:
                     machine.retire()
             elif world.ownership.has_lost_instance(machine) and (
                 machine.last_error or world.is_calm

@@ -73,6 +73,8 @@ class WorkerProcess(JobProcess):
     def _logged(self, event):
         text = formatEvent(event)
         self.note(text)
+        if "cannot join" in text:
+            self.machine.last_error = f"{self.name}: {text}"
         failure = event.get("log_failure")
         if failure is not None and not failure.check(StorageFailed):
             violated(self.world, f"{self.name}: {text}\n{failure.getTraceback()}")
