@@ -15,11 +15,9 @@ from weakref import WeakKeyDictionary
 from uring.utils.runtime import sigterm
 from uring.utils.runtime.base import Cancellable, Ended, Future, Runtime
 from uring.utils.runtime.monkey_patching import is_time_frozen
-from uring.utils.runtime.network import Receiver, Stream
+from uring.utils.runtime.network import READ_BYTES, Receiver, Stream
 from uring.utils.runtime.socket_network import SocketNetwork
 from uring.utils.runtime.standard_log import StandardLog
-
-READ_BYTES = 1 << 18
 
 _tasks: set[asyncio.Future[Any]] = set()
 """Strong references to the running tasks.

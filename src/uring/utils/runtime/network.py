@@ -12,6 +12,8 @@ READ_SECONDS = 0.1
 
 A response may have arrived during the pause, and the process needs this time to read it.
 """
+READ_BYTES = 1 << 18
+"""The size of an event loop's read buffer.  Smaller reads slow down large transfers."""
 
 
 class Stream(Protocol):

@@ -32,7 +32,7 @@ from typing import Any, TypeVar
 
 from uring.utils.runtime.base import Log, monotonic
 from uring.utils.runtime.monkey_patching import has_gevent_without_threads, new_selector
-from uring.utils.runtime.network import Receiver
+from uring.utils.runtime.network import READ_BYTES, Receiver
 
 T = TypeVar("T")
 
@@ -43,7 +43,6 @@ EXIT_SECONDS = 3.0
 _POLL_SECONDS = 0.002
 _SIGNAL_SECONDS = 1.0
 _CANCELLED_MAX = 1000
-_READ_BYTES = 1 << 18
 
 
 class Timer:
@@ -74,7 +73,7 @@ class SelectorLoop:
         self._cancelled = 0
         self._selector = new_selector()
         self._sockets: set[socket.socket] = set()
-        self.read_buffer = memoryview(bytearray(_READ_BYTES))
+        self.read_buffer = memoryview(bytearray(READ_BYTES))
         """Shared by all streams, which read under the mutex.  ``recv`` would allocate this much for
         every read, which costs three system calls."""
         self._alarm, self._bell = socket.socketpair()
