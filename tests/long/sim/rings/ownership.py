@@ -66,7 +66,7 @@ class Ownership:
         }
 
     def lagging(self):
-        """Return the workers that ``ring.wait()`` waits for, because of what they have announced."""
+        """Return the workers whose announcements keep ``ring.wait()`` waiting."""
         newest = max((each.token for each in self.vnodes), default=0)
         return [name for name, it in self._processes.items() if it.settled < newest or it.missing]
 
