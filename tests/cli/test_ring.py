@@ -226,6 +226,13 @@ class RecoveryTests(SynchronousTestCase):
                 has_warning = "cannot see the copies of a" in self.uring("recover", option)
                 self.assertEqual(has_warning, not is_alive)
 
+    def test_reopening_a_decision_warns_of_absent_workers_although_nothing_is_suspended(self):
+        self.answer("recover", True)
+        summary = summary_with(format=2, suspended=0)
+        summary["workers"][0]["alive"] = False
+        self.patch(Client, "all_rings", lambda client: [summary])
+        self.assertIn("cannot see the copies of a", self.uring("recover", "--force", "--prefer=b"))
+
     def test_abandon_names_the_copies_that_the_worker_has_kept(self) -> None:
         self.answer("abandon", 0)
         self.answer("kept_copies", {})

@@ -68,8 +68,8 @@ def recover(
 
 def _warn_of_absent_workers(client: Client, name: str) -> None:
     # The ring can be missing, if its first worker has yet to create it again.
-    suspended = [each for each in client.all_rings() if each["name"] == name and each["suspended"]]
-    absent = [each["name"] for ring in suspended for each in ring["workers"] if not each["alive"]]
+    rings = [each for each in client.all_rings() if each["name"] == name]
+    absent = [each["name"] for ring in rings for each in ring["workers"] if not each["alive"]]
     if absent:
         warn(
             f"--force cannot see the copies of {', '.join(absent)}, and may choose worse ones.  "
