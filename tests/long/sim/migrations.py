@@ -129,10 +129,10 @@ class Operator:
             world.turn_off(node)
         world.run_until(world.now + self.random.choice((0.05, 0.05, 1.0, TTL_MAX)))
 
-    def _start_node(self, node, files):
+    def _start_node(self, node, files, version=NEWER):
         world = self.world
         host = world.hosts[node] = Host(
-            node, files, lives=world.hosts[node].lives, cluster_version=NEWER
+            node, files, lives=world.hosts[node].lives, cluster_version=version
         )
         world.begin(host)
         self._until(lambda: world.leader() is not None, "the new cluster has no leader")

@@ -17,7 +17,8 @@ also suffer their usual faults, except changes of the members.
 - ``replacement.py`` restores the cluster or replaces it with an empty one.
 - ``rollback.py`` takes the cluster back under its own ID, which revives its leases.  Usually the
   ring then changes at a higher revision before the workers return.
-- ``creation.py`` creates the ring again, and lets a new worker serve it first.
+- ``creation.py`` creates the ring again, and lets a new worker serve it first.  Sometimes it has
+  the previous format then, until an earlier worker returns.
 - ``disk_faults.py`` loses, clones, restores and abandons a worker's disk.
 - ``operator.py`` then abandons, accepts, recovers with or without force, and discards.
 

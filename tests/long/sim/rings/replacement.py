@@ -21,6 +21,8 @@ PAUSE_SECONDS = 0.8
 
 class Replacement(Operator):
     kind = KIND
+    version = NEWER
+    """The cluster version of an empty cluster."""
 
     def __init__(self, world):
         super().__init__(world, world.random(self.kind))
@@ -99,8 +101,8 @@ class Replacement(Operator):
         world = self.world
         world.cluster = self.random.randbytes(16)
         files = world.hosts[1].files.empty()
-        world.bootstrap({1: files}, NEWER)
-        world.entrance = self._start_node(1, files)
+        world.bootstrap({1: files}, self.version)
+        world.entrance = self._start_node(1, files, self.version)
 
     def _strike_a_worker(self, spared):
         """Often keep a worker down during the recovery, or keep the news from it."""
