@@ -3,10 +3,13 @@
 import json
 import re
 
+from twisted.internet.defer import Deferred
+
 from tests.client.named_rings.scenario import SIZE, Scenario, enter
 from tests.long.sim.rings.machine import TTL
 from uring.client.named_rings import joining, state_file
 from uring.client.named_rings.calls import RingCalls
+from uring.client.named_rings.custodian import Custodian
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.storage import Storage
 from uring.core.recipes.rings import Mark
@@ -382,3 +385,76 @@ class UpgradeTests(CopyScenario):
         self.exit(self.a)
         self.old_nodes.patch()
         self.assertIn("0.11.0", str(self.assertRaises(PreconditionFailed, self.enter, self.a)))
+
+    def test_a_worker_that_races_with_the_creation_does_not_give_the_ring_the_old_format(self):
+        self.old_nodes.restore()
+
+        async def not_found(calls):
+            raise NotFound("there is no ring")
+
+        too_early = self.patch(RingCalls, "read", not_found)
+        change = RingCalls.change
+
+        def change_after_creation(calls, operation, **fields):
+            too_early.restore()
+            return change(calls, operation, **fields)
+
+        self.patch(RingCalls, "change", change_after_creation)
+        self.assertRaises(NotFound, self.enter, self.a)
+        too_early.restore()
+        self.enter(self.a)
+        self.assertTrue(self.state().lists_copies)
+
+
+class UnexpectedUpgradeTests(CopyScenario):
+    """The only copies of "b"'s writes are still marked as received when "a" upgrades the ring."""
+
+    def setUp(self):
+        super().setUp()
+        self.enter(self.a)
+        self.fill(self.a, 1)
+        self.exit(self.a)
+        self.replace_cluster()
+        old_nodes = self.patch(NodeEngine, "has_cluster_version", lambda _, it: it <= 5)
+        self.result(self.ring.create(SIZE))
+        self.enter(self.b)
+        self.fill(self.b, 2)
+        never_serves = self.patch(Custodian, "_serve", lambda *_: Deferred())
+        self.enter(self.c, parallel=SIZE)
+        self.until(lambda: len(self.stored(self.b)) == SIZE // 2)
+        self.c.process.crash(loses_power=False)
+        never_serves.restore()
+        old_nodes.restore()
+        self.last_copies = self.stored(self.c)
+        self.assertEqual(list(self.last_copies.values()), [(2,)] * (SIZE // 2))
+        self.enter(self.a)
+
+    def assert_kept(self):
+        self.run_for(2.0)
+        self.assertLessEqual(self.last_copies.items(), self.stored(self.c).items())
+        self.assertEqual(self.result(self.ring.kept_copies("c")).keys(), self.last_copies.keys())
+
+    def test_a_forced_recovery_keeps_them(self):
+        self.enter(self.c)
+        self.assertTrue(self.result(self.ring.recover(force=True)))
+        self.assert_kept()
+
+    def test_their_worker_disputes_a_recovery_that_it_has_missed(self):
+        self.assertTrue(self.result(self.ring.recover(force=True)))
+        self.enter(self.c)
+        self.until(lambda: self.world.ownership.suspended())
+        self.assertTrue(self.result(self.ring.recover(force=True, prefer="a")))
+        self.assert_kept()
+
+    def test_an_operator_can_prefer_them(self):
+        self.enter(self.c)
+        self.result(self.ring.recover(force=True))
+        self.assertTrue(self.result(self.ring.recover(force=True, prefer="c")))
+        self.assertEqual(self.result(self.ring.kept_copies("a")).keys(), self.last_copies.keys())
+
+    def test_an_operator_can_discard_them(self):
+        self.enter(self.c)
+        self.result(self.ring.recover(force=True))
+        self.assert_kept()
+        self.result(self.ring.discard("c", self.result(self.ring.kept_copies("c"))))
+        self.until(lambda: (2,) not in self.stored(self.c).values())

@@ -71,6 +71,12 @@ class DeletionTests(SynchronousTestCase):
     def test_a_received_copy_that_the_upgrade_has_listed_is_kept(self):
         self.assertEqual(decide(situation(RECEIVED, status="kept")), Action.NOTHING)
 
+    def test_a_received_copy_from_a_lost_history_is_dropped_only_if_its_sender_keeps_it(self):
+        for generation in (GENERATION + 1, OTHER_RING):
+            mark = replace(RECEIVED, generation=generation)
+            self.assertEqual(decide(situation(mark)), Action.DISPUTE)
+            self.assertEqual(decide(situation(replace(mark, is_kept_by_sender=True))), Action.DROP)
+
     def test_a_new_owner_disputes_a_vnode_that_it_knows_better(self):
         for mark in (HELD, Mark("dropped", GENERATION), Mark("held", OTHER_RING)):
             self.assertEqual(decide(situation(mark, "new", 0, status="kept")), Action.DISPUTE)

@@ -52,6 +52,16 @@ class ChoiceTests(SynchronousTestCase):
     def test_a_held_copy_of_an_earlier_generation_is_a_rival_even_before_the_upgrade(self):
         self.assertFalse(recovery._was_sent_to(Mark("held", FIRST), Mark("held", FIRST + 1), False))
 
+    def test_a_newer_received_copy_is_a_rival_unless_its_sender_keeps_it(self):
+        for generation, is_kept_by_sender, winner in (
+            (FIRST + 1, False, None),
+            (OTHER_RING, False, None),
+            (FIRST, False, "a"),
+            (FIRST + 1, True, "a"),
+        ):
+            received = Mark("received", generation, "c", "1", is_kept_by_sender)
+            self.assertEqual(certain_owner({"a": Mark("held", FIRST), "b": received}), winner)
+
     def test_a_disputed_vnode_is_decided_only_by_force(self):
         disputed = Vnode(FIRST, "suspended", is_disputed=True)
         self.assertIsNone(certain_owner({"a": Mark("held", FIRST)}, disputed))

@@ -60,7 +60,10 @@ class Joining:
         """Return a new session.  No task may be running, because the request has the marks."""
         resources = self._resources
         ttl = resources.options.ttl
-        before = await self._read()
+        # Only a used directory can create the ring again.  A new one must see it before it joins,
+        # or it would not know which format the nodes support.
+        is_new = self._directory.memory is None
+        before = await (resources.follower.read() if is_new else self._read())
         may_adopt = before is None or self._may_adopt_data(before)
         if before is not None and not may_adopt:
             await self._refuse_unknown_data(before)

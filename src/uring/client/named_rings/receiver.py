@@ -135,9 +135,10 @@ class Arrival:
         end = await self._load_pieces()
         complete = self._intact(end.complete)
         self._session.note_received(complete, self._parties)
+        is_kept_by_sender = self._session.state.lists_copies
         await resources.directory.mark(
             {
-                it: Mark("received", generation, sender, offer.transfer)
+                it: Mark("received", generation, sender, offer.transfer, is_kept_by_sender)
                 for it, generation in complete.items()
             }
         )

@@ -74,13 +74,12 @@ def may_delete(situation: Situation) -> bool:
         return False
     if not (situation.hold and mark.is_copy):
         return True
-    if mark.was_served:
+    is_listed = situation.lists_copies and situation.status is not None
+    if mark.was_served or is_listed:
         return situation.status == "spare"
-    # Nobody has served a received copy, and its sender keeps its own until that is confirmed.
-    if situation.lists_copies:
-        return situation.status in (None, "spare")
-    # Before the ring's upgrade, the sender may have dropped it in a history that the cluster lacks.
-    return situation.is_related and mark.generation <= situation.vnode.generation
+    # Nobody has served a received copy.  But if it arrived before the ring's upgrade, its sender
+    # may have dropped its own in a history that the cluster lacks.
+    return mark.is_kept_by_sender or mark.is_covered_by(situation.vnode.generation)
 
 
 def decide(situation: Situation) -> Action:
@@ -99,7 +98,7 @@ def _is_contradicted(situation: Situation) -> bool:
         return False
     if situation.is_owner and vnode.phase == "new":
         return mark.was_served or (situation.is_related and mark.generation >= vnode.generation)
-    return mark.was_served and situation.status is None
+    return situation.status is None and not may_delete(situation)
 
 
 def _as_owner(situation: Situation) -> Action:

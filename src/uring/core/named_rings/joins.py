@@ -188,7 +188,7 @@ def _record_join(draft: Draft, applicant: Applicant) -> None:
 def _keep_unusable_copies(draft: Draft, applicant: Applicant) -> None:
     slot = draft.members[applicant.name].slot
     for number, mark in enumerate(applicant.marks):
-        if mark.was_served and not draft.vnodes[number].is_usable(slot, mark):
+        if mark.may_be_last and not draft.vnodes[number].is_usable(slot, mark):
             draft.list_copy(number, Copy(slot, "kept", mark.copy_id))
 
 

@@ -170,8 +170,13 @@ def certain_owner(vnode: Vnode, marks: Marks, lists_copies: bool) -> Member | No
         return None
     best = marks[found[0]]
     others = (marks[each] for each in eligible if each is not found[0])
-    has_rival = any(it.was_served and not _was_sent_to(it, best, lists_copies) for it in others)
-    return None if has_rival else found[0]
+    return None if any(_is_rival(it, best, lists_copies) for it in others) else found[0]
+
+
+def _is_rival(mark: Mark, best: Mark, lists_copies: bool) -> bool:
+    if mark.was_served:
+        return not _was_sent_to(mark, best, lists_copies)
+    return mark.may_be_last and not mark.is_covered_by(best.generation)
 
 
 def _is_set_aside(vnode: Vnode, member: Member, mark: Mark) -> bool:
@@ -218,7 +223,7 @@ def likely_owner(vnode: Vnode, marks: Marks, ring_id: int, prefer: str | None) -
         mark = marks[member]
         listed = vnode.copy_of(member.slot)
         return (
-            member.name == prefer and mark.was_served,
+            member.name == prefer and mark.may_be_last,
             listed is None or listed.id != mark.copy_id or not listed.has_lost,
             # A copy from an earlier creation of the ring wins, because its rival started out empty.
             lineage(mark.generation) != ring_id,
@@ -255,11 +260,11 @@ def _list_sender(draft: Draft, number: int, winner: Mark, marks: Marks) -> None:
 
 
 def _keep_all(draft: Draft, number: int, marks: Marks) -> None:
-    """List every served copy as kept, including those of the workers that have not reported."""
+    """List every copy that may be the last as kept, even if its worker has not reported."""
     for copy in draft.vnodes[number].copies:
         draft.list_copy(number, replace(copy, status="kept", has_lost=True))
     for member, mark in marks.items():
-        if mark.was_served:
+        if mark.may_be_last:
             draft.list_copy(number, Copy(member.slot, "kept", mark.copy_id, has_lost=True))
         else:
             draft.unlist_copy(number, member.slot)

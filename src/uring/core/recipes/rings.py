@@ -107,6 +107,8 @@ class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """The instance at the other end of the transfer."""
     transfer: ShortId = ""
     """The ID of the transfer that has sent or brought the copy."""
+    is_kept_by_sender: bool = False
+    """Whether a received copy has arrived in an upgraded ring, whose senders keep their own."""
 
     @property
     def is_copy(self) -> bool:
@@ -115,8 +117,16 @@ class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
 
     @property
     def was_served(self) -> bool:
-        """Whether the copy may have writes that are nowhere else."""
         return self.kind in ("held", "sent")
+
+    @property
+    def may_be_last(self) -> bool:
+        """Whether the copy may have writes that are nowhere else."""
+        return self.is_copy and not self.is_kept_by_sender
+
+    def is_covered_by(self, generation: int) -> bool:
+        """Return whether ``generation`` is the mark's own, or a later one of the same lineage."""
+        return lineage(self.generation) == lineage(generation) and self.generation <= generation
 
     @property
     def copy_id(self) -> str:
