@@ -208,7 +208,7 @@ class Guarantees:
         if backup_time is None:
             self._tokens = Tokens()
         self.world.ownership.forget()
-        self.admissions.has_gone_back = True
+        self.admissions.times_gone_back += 1
         self.freshness.cluster_replaced(backup_time or 0.0)
         if not self.world.hold:
             # Such a ring is not suspended, and gives up what is written under the old leases.
@@ -221,7 +221,7 @@ class Guarantees:
         recorded = self._tokens.recorded
         self._lost_handoffs = {vnode for vnode in recorded if recorded[vnode] != tenure(vnode)}
         self._tokens = Tokens()
-        self.admissions.has_gone_back = True
+        self.admissions.times_gone_back += 1
         self.freshness.rolled_back(snapshot_time)
         self.expect_stale_owners()
 

@@ -70,6 +70,10 @@ class Ownership:
         newest = max((each.token for each in self.vnodes), default=0)
         return [name for name, it in self._processes.items() if it.settled < newest or it.missing]
 
+    def last_join(self, instance):
+        members = self._members.values()
+        return next((each.last_join for each in members if each.instance == instance), None)
+
     def has_lost_instance(self, machine):
         """Return whether the ring lists a machine with a disk that it no longer has."""
         listed = [it.instance for it in self._members.values() if it.name == machine.name]
