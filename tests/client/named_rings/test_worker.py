@@ -10,6 +10,7 @@ from tests.client.named_rings.scenario import SIZE, Scenario, enter
 from tests.long.sim.rings.machine import TTL
 from uring.client import NotOwner
 from uring.client.named_rings import state_file
+from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.directory import Directory
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.gates import Gates
@@ -133,6 +134,30 @@ class LifecycleTests(Scenario):
         self.result(worker.__aexit__(None, None, None))
         self.assert_fails(RuntimeError, "only a running worker", worker.leave())
         self.assert_fails(Unavailable, "has exited", enter(worker, 0))
+
+    def test_a_restart_cancels_a_departure_whose_request_arrives_later(self):
+        self.start_filled(self.a, self.b)
+        calls = RingCalls(self.ring._context, self.ring.name)
+        for lease in (0, self.state().processes["b"].lease):
+            self.stop(self.b)
+            self.start(self.b)
+            self.result(calls.leave("b", self.b.instance, lease))
+            self.run_for(TTL)
+            self.settle()
+            self.assertEqual((self.state().members["b"].weight, len(self.b.vnodes)), (1, SIZE // 2))
+
+    def test_a_departure_does_not_interrupt_its_own_worker(self):
+        self.start_filled(self.a, self.b)
+        leave = RingCalls.leave
+
+        async def answer_late(calls, *arguments):
+            has_left = await leave(calls, *arguments)
+            await self.b.process.sleep(0.5)
+            return has_left
+
+        self.patch(RingCalls, "leave", answer_late)
+        self.assertTrue(self.result(self.b.worker.leave()))
+        self.assertEqual(self.logged("joins again"), [])
 
     def test_a_name_that_stays_in_use_is_refused(self):
         self.start(self.a)

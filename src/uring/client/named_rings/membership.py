@@ -37,6 +37,7 @@ class Membership:
         self._refusal = Problem(resources.context, resources.subject, GRACE_SECONDS, kind="cluster")
         self._suspension = Problem(resources.context, resources.subject, fails_health=False)
         self._hanging = HangingCalls(resources.problems(STUCK_HANDOFF, "stuck"))
+        self._unanswered_leaves = 0
         self._dead_since: dict[str, float] = {}
         self._redirect_at = 0.0
 
@@ -115,6 +116,9 @@ class Membership:
                 text = "{subject} is leaving, because an operator has removed it"
                 self._runtime.log.warn(text, subject=resources.subject)
                 self.is_leaving = True
+            if self._has_unwanted_departure(session.state):
+                self.end_session("an earlier request to leave has taken its weight away")
+                continue
             self._report_suspension(session.state)
             is_unrecorded = self._joining.is_unrecorded(session.state)
             record = partial(self._joining.record, session)
@@ -176,12 +180,22 @@ class Membership:
     # -- leaving -----------------------------------------------------------------------------------
 
     async def begin_leaving(self) -> None:
-        if not self.is_leaving:
+        if self.is_leaving:
+            return
+        self._unanswered_leaves += 1
+        try:
             await self._send_leave(0)
             with suppress(UringError):
                 await self._resources.follower.read()
             self.is_leaving = True
+        finally:
+            self._unanswered_leaves -= 1
             self._resources.changes.notify()
+
+    def _has_unwanted_departure(self, state: RingState) -> bool:
+        """A request to leave can take effect after it has failed, or after its process has died."""
+        is_wanted = self.is_leaving or self._unanswered_leaves
+        return not (is_wanted or state.members[self._resources.name].weight)
 
     async def _send_leave(self, lease: int) -> bool:
         resources = self._resources

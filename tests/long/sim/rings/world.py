@@ -201,11 +201,18 @@ class RingWorld(World):
             return f"the handoffs of {pending} are pending"
         if not self.ownership.pending() and (lagging := self.ownership.lagging()):
             return f"the ring does not know that the workers {lagging} have caught up"
+        if idle := [it.host for it in self.machines if self._has_lost_weight(it)]:
+            return f"the workers {idle} have the weight 0, but are not leaving"
         if not self.operator.is_idle:
             return "the operator's calls do not succeed"
         if self.plot.has_old_format and not self.ownership.lists_copies:
             return "the ring is not upgraded"
         return self._leftovers()
+
+    def _has_lost_weight(self, machine):
+        if not machine.has_session or machine.worker._membership.is_leaving:
+            return False
+        return not any(it.weight for it in self.ownership.record.members if it.name == machine.name)
 
     def _is_in_the_way(self, number):
         """Return whether a vnode's target keeps a copy, which only an operator can remove."""
