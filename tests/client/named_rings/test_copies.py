@@ -10,6 +10,7 @@ from tests.long.sim.rings.machine import TTL
 from uring.client.named_rings import joining, state_file
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.custodian import Custodian
+from uring.client.named_rings.directory import Directory
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.storage import Storage
 from uring.core.recipes.rings import Mark
@@ -56,6 +57,17 @@ class CopyScenario(Scenario):
 
     def directory(self, machine):
         return json.loads(machine.disk.volume.names[f"{machine.directory}/{state_file.NAME}"].data)
+
+    def hand_over_until_received(self, sender, receiver):
+        """Kill a new worker after the sender has dropped its copies.  Return the received ones."""
+        never_serves = self.patch(Custodian, "_serve", lambda *_: Deferred())
+        self.enter(receiver, parallel=SIZE)
+        self.until(lambda: len(self.stored(sender)) == SIZE // 2)
+        self.run_for(0.5)
+        receiver.process.crash(loses_power=False)
+        never_serves.restore()
+        self.assertEqual(len(self.stored(receiver)), SIZE // 2)
+        return self.stored(receiver)
 
     def start_rivals(self):
         """Let "a" return with its data to a ring that "b" has served since it was created again."""
@@ -369,6 +381,27 @@ class UpgradeTests(CopyScenario):
         self.accept_refused(self.a)
         self.assertEqual(len(self.enter(self.a).vnodes), SIZE // 2)
 
+    def test_a_kill_during_the_upgrade_keeps_no_copy_of_an_aborted_transfer(self):
+        self.enter(self.a)
+        self.enter(self.b)
+        self.settle()
+        self.old_nodes.restore()
+        self.patch(joining.Joining, "record", lambda *_: Deferred())
+        self.result(self.ring.upgrade())
+        self.b.process.crash(loses_power=False)
+        aborted = Mark("received", self.state().vnodes[0].generation, self.a.instance, "1")
+        load = Directory._load
+
+        def load_with_leftover(directory, encoded):
+            load(directory, encoded)
+            directory.marks[0] = aborted
+
+        self.patch(Directory, "_load", load_with_leftover)
+        self.enter(self.b)
+        self.settle()
+        self.assertEqual(self.result(self.ring.kept_copies("b")), {})
+        self.assertEqual(self.b.disk.marks[0].kind, "dropped")
+
     def test_no_new_request_is_sent_to_older_nodes(self):
         self.patch(RingCalls, "change", None)
         for call in (
@@ -419,14 +452,8 @@ class UnexpectedUpgradeTests(CopyScenario):
         self.result(self.ring.create(SIZE))
         self.enter(self.b)
         self.fill(self.b, 2)
-        never_serves = self.patch(Custodian, "_serve", lambda *_: Deferred())
-        self.enter(self.c, parallel=SIZE)
-        self.until(lambda: len(self.stored(self.b)) == SIZE // 2)
-        self.c.process.crash(loses_power=False)
-        never_serves.restore()
+        self.last_copies = self.hand_over_until_received(self.b, self.c)
         old_nodes.restore()
-        self.last_copies = self.stored(self.c)
-        self.assertEqual(list(self.last_copies.values()), [(2,)] * (SIZE // 2))
         self.enter(self.a)
 
     def assert_kept(self):
@@ -439,11 +466,9 @@ class UnexpectedUpgradeTests(CopyScenario):
         self.assertTrue(self.result(self.ring.recover(force=True)))
         self.assert_kept()
 
-    def test_their_worker_disputes_a_recovery_that_it_has_missed(self):
+    def test_their_worker_keeps_them_if_it_has_missed_the_recovery(self):
         self.assertTrue(self.result(self.ring.recover(force=True)))
         self.enter(self.c)
-        self.until(lambda: self.world.ownership.suspended())
-        self.assertTrue(self.result(self.ring.recover(force=True, prefer="a")))
         self.assert_kept()
 
     def test_an_operator_can_prefer_them(self):
@@ -458,3 +483,50 @@ class UnexpectedUpgradeTests(CopyScenario):
         self.assert_kept()
         self.result(self.ring.discard("c", self.result(self.ring.kept_copies("c"))))
         self.until(lambda: (2,) not in self.stored(self.c).values())
+
+
+class ForkedUpgradeTests(CopyScenario):
+    """The copies of "a" and "c" have one generation, but only the history of "a" is upgraded."""
+
+    def setUp(self):
+        super().setUp()
+        old_nodes = self.patch(NodeEngine, "has_cluster_version", lambda _, it: it <= 5)
+        self.enter(self.b)
+        self.fill(self.b, 1)
+        self.settle()
+        before_the_upgrade = self.back_up(self.b)
+        old_nodes.restore()
+        self.run_for(1.0)
+        self.result(self.ring.upgrade())
+        self.enter(self.a)
+        self.settle()
+        self.exit(self.a)
+        self.exit(self.b)
+
+        self.replace_cluster()
+        self.restore(self.b, before_the_upgrade)
+        self.enter(self.b)
+        self.assertTrue(self.result(self.ring.recover()))
+        self.until(lambda: self.b.vnodes == ALL)
+        self.fill(self.b, 2)
+        self.last_copies = self.hand_over_until_received(self.b, self.c)
+
+    def assert_kept(self):
+        self.run_for(3.0)
+        self.assertLessEqual(self.last_copies.items(), self.stored(self.c).items())
+        self.assertEqual(self.result(self.ring.kept_copies("c")).keys(), self.last_copies.keys())
+
+    def test_a_forced_recovery_without_their_worker_keeps_the_received_copies(self):
+        self.enter(self.a)
+        self.until(lambda: self.world.ownership.suspended())
+        self.result(self.ring.recover(force=True))
+        self.enter(self.c)
+        self.assert_kept()
+
+    def test_a_plain_recovery_keeps_the_received_copies(self):
+        self.exit(self.b)
+        self.replace_cluster()
+        for machine in (self.a, self.b, self.c):
+            self.enter(machine)
+        self.assertTrue(self.result(self.ring.recover()))
+        self.assert_kept()

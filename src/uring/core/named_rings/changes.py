@@ -1,8 +1,8 @@
 """The changes that workers and operators make to a named ring, apart from joins and recoveries.
 
 Each function changes a :class:`Draft`, or raises an error.  A worker's request names its lease and
-the generations that it has seen, so a late duplicate changes nothing.  A late announcement does
-take effect, until its worker corrects it.
+the generations that it has seen, so a late duplicate changes nothing.  A late announcement or
+request to leave does take effect, until its worker corrects it.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from uring.core.named_rings.draft import Draft
 from uring.core.recipes.rings import (
     FORMAT,
     Copy,
+    LastJoin,
     Parties,
     Record,
     Vnode,
@@ -155,6 +156,7 @@ def upgrade(draft: Draft) -> None:
     draft.format = FORMAT
     for name, process in state.processes.items():
         draft.relies_on.append(name)
+        draft.members[name] = replace(draft.members[name], last_join=LastJoin())
         for number, copy_id in process.rivals or ():
             draft.list_copy(number, Copy(state.members[name].slot, "kept", copy_id, has_lost=True))
 

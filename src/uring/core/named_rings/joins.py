@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from attrs import frozen
 from msgspec.structs import replace
@@ -69,9 +69,12 @@ def join(draft: Draft, applicant: Applicant) -> None:
         draft.relies_on.append(name)
     else:
         _admit(draft, applicant, is_foreign)
+        if _has_missed_upgrade(draft, applicant):
+            # Their senders may have dropped their own.  Served copies lead to a dispute instead.
+            _keep_unusable_copies(draft, applicant, lambda mark: mark.kind == "received")
     _record_join(draft, applicant)
     if is_accepted:
-        _keep_unusable_copies(draft, applicant)
+        _keep_unusable_copies(draft, applicant, lambda mark: mark.may_be_last)
     # The recovery places the vnodes once it knows where they are, so that none moves needlessly.
     if not (is_running or (is_foreign and draft.suspended())):
         draft.place()
@@ -185,10 +188,19 @@ def _record_join(draft: Draft, applicant: Applicant) -> None:
         draft.members[applicant.name] = replace(draft.members[applicant.name], last_join=recorded)
 
 
-def _keep_unusable_copies(draft: Draft, applicant: Applicant) -> None:
+def _has_missed_upgrade(draft: Draft, applicant: Applicant) -> bool:
+    """Return whether this directory comes from a history in which the ring was not upgraded."""
+    attempt = applicant.attempt
+    is_recorded = draft.members[applicant.name].last_join is not None
+    return attempt is not None and not attempt.count and not is_recorded
+
+
+def _keep_unusable_copies(
+    draft: Draft, applicant: Applicant, is_wanted: Callable[[Mark], bool]
+) -> None:
     slot = draft.members[applicant.name].slot
     for number, mark in enumerate(applicant.marks):
-        if mark.may_be_last and not draft.vnodes[number].is_usable(slot, mark):
+        if is_wanted(mark) and not draft.vnodes[number].is_usable(slot, mark):
             draft.list_copy(number, Copy(slot, "kept", mark.copy_id))
 
 

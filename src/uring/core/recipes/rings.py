@@ -241,6 +241,7 @@ class Member(Struct, frozen=True, omit_defaults=True):
     override: Override | None = None
     """Nodes of 0.9.0 erase this field, and the worker's next join then restores its own weight."""
     last_join: LastJoin | None = None
+    """None unless the worker has joined the upgraded ring, or was running during the upgrade."""
 
 
 class Process(Struct, frozen=True):
