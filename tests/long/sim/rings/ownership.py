@@ -70,6 +70,9 @@ class Ownership:
         newest = max((each.token for each in self.vnodes), default=0)
         return [name for name, it in self._processes.items() if it.settled < newest or it.missing]
 
+    def weightless(self):
+        return [each.name for each in self._members.values() if not each.weight]
+
     def last_join(self, instance):
         members = self._members.values()
         return next((each.last_join for each in members if each.instance == instance), None)

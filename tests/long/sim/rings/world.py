@@ -212,7 +212,7 @@ class RingWorld(World):
     def _has_lost_weight(self, machine):
         if not machine.has_session or machine.worker._membership.is_leaving:
             return False
-        return not any(it.weight for it in self.ownership.record.members if it.name == machine.name)
+        return machine.name in self.ownership.weightless()
 
     def _is_in_the_way(self, number):
         """Return whether a vnode's target keeps a copy, which only an operator can remove."""
