@@ -95,13 +95,16 @@ if TYPE_CHECKING:
     from uring.client.problems import Problem
     from uring.client.routers import links
     from uring.client.routers.calls import RouterCalls, list_routers
-    from uring.client.routers.live_key import LiveKey, UseKind
+    from uring.client.routers.endings import POLL_SECONDS
+    from uring.client.routers.failures import log_failure
+    from uring.client.routers.live_key import LiveKey
     from uring.client.routers.options import check_forwarding_port, check_key_options
     from uring.client.routers.owners import Owners, Peer
     from uring.client.routers.pools import Pool, Pools
     from uring.client.routers.recorded_owners import RecordedOwners
-    from uring.client.routers.refusal import STOPPING, Refusal
+    from uring.client.routers.refusal import UNREACHABLE, Refusal
     from uring.client.routers.ring_owners import RingOwners
+    from uring.client.routers.uses import Use, UseKind
     from uring.client.sync.facade import JobResult, present
     from uring.client.sync.generated import AnyTimerRun
     from uring.client.transactions import holds
@@ -172,13 +175,16 @@ _MODULES = {
     "partitions": ("operator_actions", "partition_count"),
     "problems": ("Problem",),
     "routers": ("links",),
-    "routers.live_key": ("LiveKey", "UseKind"),
+    "routers.endings": ("POLL_SECONDS",),
+    "routers.failures": ("log_failure",),
+    "routers.live_key": ("LiveKey",),
     "routers.options": ("check_forwarding_port", "check_key_options"),
     "routers.owners": ("Owners", "Peer"),
     "routers.pools": ("Pool", "Pools"),
     "routers.recorded_owners": ("RecordedOwners",),
-    "routers.refusal": ("Refusal", "STOPPING"),
+    "routers.refusal": ("Refusal", "UNREACHABLE"),
     "routers.ring_owners": ("RingOwners",),
+    "routers.uses": ("Use", "UseKind"),
     "routers.calls": ("RouterCalls", "list_routers"),
     "sync.facade": ("JobResult", "present"),
     "sync.generated": ("AnyTimerRun",),

@@ -69,7 +69,7 @@ class DrainTests(Scenario):
         for stream in self.process.streams:
             stream.reset()
         self.run_for(0.02)
-        self.assertFalse(self.worker._membership.custodian._handoffs._drains.has_failed(LAST))
+        self.assertFalse(self.worker._membership.custodian._handoffs._drains.goes_alone(LAST))
 
     def test_a_long_drain_does_not_delay_other_handoffs(self):
         for vnode in MOVING:

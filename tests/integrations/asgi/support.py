@@ -262,12 +262,19 @@ class RouterTestCase(SynchronousTestCase):
     async def _stop_servers(self):
         for server in self.servers:
             if isinstance(server.app, Middleware) and not server.lifespan.task.done():
-                server.app._worker().owners.table.stop(0)
+                server.app._worker().owners.stopping.begin(0)
             server.shut_down()
         for server in self.servers:
             await asyncio.wait([server.lifespan.task], timeout=WAIT_SECONDS)
             if isinstance(server.app, Middleware):
                 await server.app.client.close()
+
+
+def change_options(server, **changes):
+    """Shorten a running worker's timeouts, which a test's preparations could otherwise exceed."""
+    options = server.app._worker().owners.table.shared.options
+    for name, value in changes.items():
+        object.__setattr__(options, name, value)
 
 
 def _membership(server):

@@ -5,12 +5,8 @@ import shutil
 from contextlib import asynccontextmanager
 from itertools import count
 from pathlib import Path
-from types import SimpleNamespace
-from unittest.mock import Mock
 
-from attrs import evolve
 from msgspec.structs import replace
-from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.cluster import free_ports
 from tests.integrations.asgi.support import (
@@ -20,6 +16,7 @@ from tests.integrations.asgi.support import (
     Server,
     a_moment,
     body,
+    change_options,
     eventually,
     start,
 )
@@ -28,13 +25,12 @@ from tests.support.servers import HOST
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.asyncio import Client
-from uring.client.named_rings import directory, evictions
+from uring.client.named_rings import directory
 from uring.client.named_rings.channel import Channel
 from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.evictions import Evictions
 from uring.client.named_rings.handshake import FORWARDING, connect
 from uring.client.named_rings.sender import Transfer
-from uring.client.routers import live_key, ring_owners
+from uring.client.routers import endings, evictions, ring_owners
 from uring.client.routers.links import SILENCE_SECONDS
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.rings import Parties
@@ -130,9 +126,9 @@ class RingRouterTestCase(RouterTestCase):
 
         return release
 
-    async def hold(self, server, key=MOVING):
+    async def hold(self, server, key=MOVING, method="POST"):
         before = self.events.count("held")
-        request = server.request(f"/rooms/{key}/held")
+        request = server.request(f"/rooms/{key}/held", method)
         await eventually(lambda: self.events.count("held") > before)
         return request
 
@@ -226,7 +222,7 @@ class ForwardingTests(RingRouterTestCase):
 
 class MovingTests(RingRouterTestCase):
     async def test_a_move_ends_listeners_then_requests_then_lifespans_and_then_dumps(self):
-        self.patch(live_key, "STREAM_SECONDS", 0.2)
+        self.patch(endings, "GRACE_SECONDS", 0.2)
 
         @asynccontextmanager
         async def lifespan(owned):
@@ -245,7 +241,7 @@ class MovingTests(RingRouterTestCase):
 
         tasks = []
         release = self.held_view()
-        first = await self.worker(lifespan=lifespan)
+        first = await self.worker(lifespan=lifespan, shutdown_timeout=0)
         bystander = await first.open_socket(f"/rooms/{STAYING}")
         socket = await first.open_socket(PATH)
         streaming = first.request(f"{PATH}/stream")
@@ -269,7 +265,7 @@ class MovingTests(RingRouterTestCase):
 
     async def test_without_a_lifespan_a_move_closes_sockets_and_waits_for_requests(self):
         release = self.held_view()
-        first = await self.worker(lifespan=None)
+        first = await self.worker(lifespan=None, shutdown_timeout=0)
         request = await self.hold(first)
         socket = await first.open_socket(PATH)
         second = await self.worker("b", lifespan=None)
@@ -288,7 +284,7 @@ class MovingTests(RingRouterTestCase):
             raise OSError("cannot save")
 
         release = asyncio.Event()
-        self.patch(evictions, "BACKOFF_SECONDS", NEVER)
+        self.patch(endings, "BACKOFF_SECONDS", NEVER)
         first = await self.worker(lifespan=lifespan)
         await first.request(PATH)
         await self.worker("b")
@@ -302,12 +298,12 @@ class MovingTests(RingRouterTestCase):
         self.assertIn("cannot save", self.log)
 
     async def test_an_overlong_request_reopens_the_vnode_which_moves_afterwards(self):
-        self.patch(evictions, "BACKOFF_SECONDS", NEVER)
+        self.patch(endings, "BACKOFF_SECONDS", NEVER)
         release = self.held_view()
-        first = await self.worker(idle=0)
-        owners_of(first).eviction_seconds = 0.2
+        first = await self.worker(idle=0, shutdown_timeout=0)
         request = await self.hold(first)
         socket = await first.open_socket(PATH)
+        change_options(first, timeout=0.2)
         second = await self.worker("b")
         await self.assertRestarted(socket)
         self.assertEqual((await second.request(PATH)).text, "a")
@@ -317,17 +313,15 @@ class MovingTests(RingRouterTestCase):
         await self.moved(second)
 
     async def test_no_further_eviction_begins_while_the_overlong_request_runs(self):
-        self.patch(evictions, "BACKOFF_SECONDS", 0)
-        self.patch(evictions, "POLL_SECONDS", 0.01)
+        self.patch(endings, "BACKOFF_SECONDS", 0)
+        self.patch(evictions, "REVIEW_SECONDS", 0.01)
         release = self.held_view()
-        first = await self.worker()
-        shared = owners_of(first).table.shared
+        first = await self.worker(shutdown_timeout=0)
         request = await self.hold(first)
-        shared.options = evolve(shared.options, timeout=0.2)
-        owners_of(first).eviction_seconds = 0.2
+        change_options(first, timeout=0.2)
         second = await self.worker("b")
-        await eventually(lambda: "cannot move until a request" in self.log)
-        shared.options = evolve(shared.options, timeout=WAIT_SECONDS)
+        await eventually(lambda: f"the key {MOVING!r} has not returned" in first.notices)
+        change_options(first, timeout=WAIT_SECONDS)
         socket = await first.open_socket(PATH)
         await a_moment()
         await self.assertEchoes(socket)
@@ -346,8 +340,8 @@ class MovingTests(RingRouterTestCase):
         returned = []
         original = Transfer.offer
         self.patch(Transfer, "offer", offer)
-        self.patch(evictions, "BACKOFF_SECONDS", NEVER)
-        self.patch(evictions, "POLL_SECONDS", 0.05)
+        self.patch(endings, "BACKOFF_SECONDS", NEVER)
+        self.patch(evictions, "REVIEW_SECONDS", 0.05)
         self.storages["b"].is_failing = True
         first = await self.worker()
         (self.storages["a"].path(1) / "file").write_text("data")
@@ -363,22 +357,6 @@ class MovingTests(RingRouterTestCase):
         socket.say({"type": "websocket.disconnect", "code": 1000})
         await self.moved(second)
         self.assertEqual((self.storages["b"].path(1) / "file").read_text(), "data")
-
-
-class BackoffTests(SynchronousTestCase):
-    def test_a_socket_is_closed_at_most_five_times_in_any_ten_minutes(self):
-        clock = SimpleNamespace(seconds=lambda: now)
-        gates = Mock(**{"is_open.return_value": False, "is_draining.return_value": False})
-        guest = Mock(eviction_seconds=15, **{"has_listeners.return_value": True})
-        backoff = Evictions(clock, gates, guest)
-        closed = []
-        for now in range(3600):
-            if not backoff.is_postponed(0):
-                with backoff.evicting([0], 15):
-                    closed.append(now)
-        self.assertEqual(closed, [0, 5, 30, 155, 755, 1355, 1955, 2555, 3155])
-        backoff.forget(0)
-        self.assertFalse(backoff.is_postponed(0))
 
 
 class LeavingTests(RingRouterTestCase):
@@ -422,19 +400,20 @@ class LeavingTests(RingRouterTestCase):
         release.set()
         self.assertTrue(await second.app.leave())
 
-    async def test_a_stopping_worker_serves_its_own_requests_and_others_wait_for_its_restart(self):
+    async def test_a_stopping_worker_serves_until_it_exits_and_requests_wait_for_its_restart(self):
         for lifespan in (self.lifespan, None):
             entry, owner = await self.pair(lifespan=lifespan)
             socket = await entry.open_socket(PATH)
             owner.signal()
-            await self.assertRestarted(socket)
-            await eventually(lambda owner=owner: not owners_of(owner).table.keys)
-            own = [owner.request(PATH) for _ in range(5)]
-            self.assertEqual([(await each).text for each in own], ["b"] * 5)
+            await a_moment()
+            requests = [each.request(PATH) for each in (owner, entry) for _ in range(3)]
+            self.assertEqual([(await each).text for each in requests], ["b"] * 6)
             self.assertEqual((await owner.request(f"/rooms/{STAYING}")).text, "a")
-            await eventually(lambda owner=owner: not owners_of(owner).table.keys)
-            waiting = entry.request(PATH)
+            await self.assertEchoes(socket)
             await owner.shut_down()
+            await self.assertRestarted(socket)
+            waiting = entry.request(PATH)
+            await a_moment()
             self.assertEqual(waiting.sent, [])
             restarted = await self.worker("b")
             self.assertEqual((await waiting).text, "b")

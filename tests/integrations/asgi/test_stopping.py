@@ -2,17 +2,18 @@
 
 import asyncio
 import signal
+from contextlib import asynccontextmanager
 
 from tests.integrations.asgi.support import (
     NEVER,
     RouterTestCase,
     a_moment,
     body,
+    change_options,
     eventually,
     start,
 )
-from tests.selection import slow
-from uring.client.routers import links
+from uring.client.routers import endings, links
 
 
 class StoppingTests(RouterTestCase):
@@ -155,17 +156,17 @@ class StoppingTests(RouterTestCase):
         await entry.request("/rooms/k")
         self.assertEqual(states, ["open"])
 
-    @slow
-    async def test_a_hanging_request_does_not_prevent_the_shutdown_but_keeps_its_key(self):
-        may_end = self.add_slow_view()
-        worker = await self.worker(shutdown_timeout=0, timeout=1)
+    async def test_a_hanging_exit_does_not_prevent_the_shutdown_but_keeps_its_key(self):
+        @asynccontextmanager
+        async def lifespan(owned):
+            yield
+            await may_end.wait()
 
-        async def is_running():
-            worker.request("/rooms/k/slow")
-            await a_moment()
-            return self.calls
-
-        await eventually(is_running)
+        may_end = asyncio.Event()
+        self.patch(endings, "CANCELLED_SECONDS", 0)
+        worker = await self.worker(lifespan=lifespan, shutdown_timeout=0)
+        await worker.app.claim("k")
+        change_options(worker, timeout=0.1)
         await worker.shut_down()
         self.assertIsNotNone(await self.record("k"))
         may_end.set()

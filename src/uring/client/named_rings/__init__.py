@@ -11,7 +11,7 @@ protocol.
 - ``gates.py`` counts the open ``serving`` blocks, and ``serving.py`` admits or refuses new ones.
 - ``joining.py`` and ``membership.py`` keep the worker in the ring, and ``follower.py`` watches the
   ring's state.
-- ``guests.py`` is how ``RingRouter`` plugs in, and ``evictions.py`` ends its blocks for a handoff.
+- ``router_hooks.py`` is how ``RingRouter`` plugs in.
 - ``directory.py`` has the worker's marks, and ``storage.py`` calls the program's storage.
   ``folder_storage.py`` is a ready-made one.
 

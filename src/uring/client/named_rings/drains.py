@@ -8,6 +8,9 @@ drain waits twice as long, so that steady traffic cannot keep a vnode from movin
 from __future__ import annotations
 
 import math
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from typing import Protocol
 
 from attrs import define
 
@@ -22,6 +25,29 @@ POLL_SECONDS = 0.1
 REPORTED_SECONDS = 6.0
 
 
+class DrainPolicy(Protocol):
+    """What the handoffs need to know about the blocks of their vnodes."""
+
+    def goes_alone(self, number: int) -> bool:
+        """Return whether the vnode would keep the others of a batch closed for too long."""
+
+    def is_postponed(self, number: int) -> bool:
+        """Return whether a drain would do harm now, or would fail again."""
+
+    def patience(self, number: int) -> float:
+        """Return how long the vnode's drain may take."""
+
+    def draining(self, numbers: Sequence[int]) -> AbstractContextManager[None]:
+        """Return a context manager that surrounds a drain.  It may reopen a gate to end that."""
+
+    def forget(self, number: int) -> None: ...
+
+    def clear(self) -> None: ...
+
+    def review(self, now: float) -> float:
+        """Report the vnodes that blocks have held up for long.  Return when to look again."""
+
+
 @define
 class _Failure:
     since: float
@@ -31,15 +57,18 @@ class _Failure:
 
 
 class Drains:
-    def __init__(self, gates: Gates, problems: ProblemGroup) -> None:
+    """The :class:`DrainPolicy` for ``serving`` blocks, which end by themselves."""
+
+    def __init__(self, gates: Gates, problems: ProblemGroup, seconds: Callable[[], float]) -> None:
+        self._seconds = seconds
         self._gates = gates
         self._problems = problems
         self._failures: dict[int, _Failure] = {}
 
-    def has_failed(self, number: int) -> bool:
+    def goes_alone(self, number: int) -> bool:
         return number in self._failures
 
-    def is_blocked(self, number: int) -> bool:
+    def is_postponed(self, number: int) -> bool:
         failure = self._failures.get(number)
         return failure is not None and not failure.blocks.isdisjoint(self._gates.blocks(number))
 
@@ -47,9 +76,16 @@ class Drains:
         failure = self._failures.get(number)
         return FIRST_SECONDS if failure is None else failure.next_seconds
 
-    def fail(self, number: int, now: float) -> None:
+    @contextmanager
+    def draining(self, numbers: Sequence[int]) -> Iterator[None]:
+        yield
+        for number in filter(self._gates.is_draining, numbers):
+            self._fail(number)
+
+    def _fail(self, number: int) -> None:
         if (failure := self._failures.get(number)) is None:
-            failure = self._failures[number] = _Failure(now)
+            failure = _Failure(self._seconds())
+            self._failures[number] = failure
         else:
             failure.next_seconds = min(2 * failure.next_seconds, SECONDS_MAX)
         failure.blocks = self._gates.blocks(number)
@@ -63,7 +99,6 @@ class Drains:
             self.forget(number)
 
     def review(self, now: float) -> float:
-        """Report the vnodes that blocks have held up for long.  Return when to look again."""
         for number, failure in self._failures.items():
             if now >= failure.since + REPORTED_SECONDS:
                 failure.since = math.inf

@@ -9,13 +9,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
 from uring.client.named_rings.channel import BATCH_MAX
-from uring.client.named_rings.drains import Drains
+from uring.client.named_rings.drains import DrainPolicy, Drains
 from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.evictions import Evictions
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.retries import Retries
 from uring.client.named_rings.sender import Transfer
@@ -38,6 +36,13 @@ SLOT_SECONDS = 1.0
 """How long a transfer that waits for open blocks counts towards ``parallel``."""
 
 
+def _create_drain_policy(resources: Resources) -> DrainPolicy:
+    if resources.hooks is not None:
+        return resources.hooks.create_drain_policy(resources)
+    problems = resources.problems(STUCK_HANDOFF, "stuck")
+    return Drains(resources.gates, problems, resources.runtime.seconds)
+
+
 class Handoffs:
     """Sends vnodes in batches, which share their syncs, reads and commits.
 
@@ -49,10 +54,7 @@ class Handoffs:
         self._resources = resources
         self._problems = resources.problems(STUCK_HANDOFF, "stuck")
         self._retries = Retries(resources.runtime, self._problems)
-        self._drains = Drains(resources.gates, resources.problems(STUCK_HANDOFF, "stuck"))
-        self._evictions = None
-        if resources.guest is not None:
-            self._evictions = Evictions(resources.runtime, resources.gates, resources.guest)
+        self._drains = _create_drain_policy(resources)
         self._outgoing: dict[int, None] = {}
         self._transfers: dict[Transfer, str] = {}
         """The target of each running transfer."""
@@ -71,14 +73,11 @@ class Handoffs:
             self._outgoing.pop(number, None)
             self._retries.forget(number)
             self._drains.forget(number)
-            if self._evictions is not None:
-                self._evictions.forget(number)
             if not self._outgoing:
                 self._retries.clear()
 
     def next_retry(self, after: float) -> float:
-        eviction_at = math.inf if self._evictions is None else self._evictions.next_review(after)
-        return min(self._retries.next_retry(after), self._drains.review(after), eviction_at)
+        return min(self._retries.next_retry(after), self._drains.review(after))
 
     def clear(self) -> None:
         self._outgoing.clear()
@@ -133,22 +132,10 @@ class Handoffs:
         return (chosen, batch) if batch else retry
 
     def _goes_alone(self, number: int) -> bool:
-        if self._retries.has_failed(number) or self._drains.has_failed(number):
-            return True
-        return self._evictions is not None and self._evictions.needs_own_transfer(number)
+        return self._retries.has_failed(number) or self._drains.goes_alone(number)
 
     def _is_due(self, number: int) -> bool:
-        # A guest's blocks do not end by themselves, so waiting for them would be pointless.
-        evictions = self._evictions
-        is_held_up = self._drains.is_blocked if evictions is None else evictions.is_postponed
-        return self._retries.is_due(number) and not is_held_up(number)
-
-    def _drain_seconds(self, batch: Sequence[int]) -> float:
-        number = batch[0]
-        if self._evictions is None or len(batch) > 1:
-            return self._drains.patience(number)
-        seconds = self._evictions.patience(number, self._drains.has_failed(number))
-        return seconds or self._drains.patience(number)
+        return self._retries.is_due(number) and not self._drains.is_postponed(number)
 
     def _is_reachable(self, target: str) -> bool:
         """After a failed transfer, allow only one attempt at a time."""
@@ -178,7 +165,7 @@ class Handoffs:
         patience = BATCH_STALL_SECONDS
         if len(batch) == 1:
             patience = self._retries.patience(batch[0], STALL_SECONDS)
-        drain_seconds = self._drain_seconds(batch)
+        drain_seconds = min(map(self._drains.patience, batch))
 
         def fail(number: int, reason: str) -> None:
             # In a batch, most vnodes fail only because of one, which its own attempt will report.
@@ -207,11 +194,10 @@ class Handoffs:
     async def _drain(self, transfer: Transfer, seconds: float) -> None:
         """Wait for the open blocks.  During a long wait, let another transfer run instead."""
         resources = self._resources
-        evictions = self._evictions
         # The sockets that the last attempt has closed may have returned while this one connected.
-        if evictions is not None and any(map(evictions.is_postponed, transfer.undrained)):
+        if any(map(self._drains.is_postponed, transfer.undrained)):
             return
-        with transfer.draining(), self._evicting(transfer.undrained, seconds):
+        with transfer.draining(), self._drains.draining(transfer.undrained):
             is_drained = await transfer.close_gates(min(seconds, SLOT_SECONDS))
             if not is_drained and seconds > SLOT_SECONDS:
                 self._active.remove(transfer)
@@ -219,13 +205,7 @@ class Handoffs:
                 if await transfer.close_gates(seconds - SLOT_SECONDS):
                     await self._become_active(transfer)
             for number in transfer.undrained:
-                self._drains.fail(number, resources.runtime.seconds())
                 self._put_last(number)
-
-    def _evicting(self, numbers: Sequence[int], seconds: float) -> AbstractContextManager[None]:
-        if self._evictions is None:
-            return nullcontext()
-        return self._evictions.evicting(numbers, seconds)
 
     async def _become_active(self, transfer: Transfer) -> None:
         resources = self._resources

@@ -13,8 +13,8 @@ from uring.client.named_rings.directory import Directory
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.gates import Gates
-from uring.client.named_rings.guests import Guest
 from uring.client.named_rings.options import JoinOptions
+from uring.client.named_rings.router_hooks import RouterHooks
 from uring.client.named_rings.session import Session
 from uring.client.named_rings.storage import Storage, VnodeStorage
 from uring.client.partitions.worker_problems import ProblemGroup
@@ -33,7 +33,7 @@ class Resources:
         ring: str,
         options: JoinOptions,
         storage: VnodeStorage,
-        guest: Guest | None = None,
+        hooks: RouterHooks | None = None,
     ) -> None:
         runtime = context.runtime
         configuration = context.configuration
@@ -51,9 +51,9 @@ class Resources:
         self.changes = Changes(runtime)
         self.claims = Claims(runtime, self.changes)
         self.gates = Gates(in_loop, lambda vnode: self.changes.touch([vnode]))
-        self.guest = guest
-        if guest is not None:
-            self.gates.on_revoke = guest.lose
+        self.hooks = hooks
+        if hooks is not None:
+            self.gates.on_revoke = hooks.lose
         self.storage = Storage(runtime, storage, self._storage_returned)
 
     def problems(self, text: str, topic: Topic = "") -> ProblemGroup:

@@ -42,6 +42,11 @@ class Admission:
         self._confirmed_until = 0.0
         self._reason = ""
 
+    @property
+    def has_lease(self) -> bool:
+        session = self._membership.session
+        return session is not None and session.lease.seconds_left > 0
+
     def default_timeout(self) -> float:
         return self._resources.context.timeout
 
@@ -113,8 +118,7 @@ class Admission:
         return not self.is_closed and self.runtime.seconds() >= self._confirmed_until
 
     def _delay(self, vnode: int) -> str:
-        session = self._membership.session
-        if session is None or not session.lease.seconds_left:
+        if not self.has_lease:
             return f"{self._resources.subject} has lost its lease, and has not joined again yet"
         if self.gates.is_draining(vnode):
             return "it is about to move, and its open blocks have not ended"

@@ -21,13 +21,13 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.client.locks.lock import RELEASE_SECONDS
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.guests import Guest
 from uring.client.named_rings.handshake import FORWARDING, TRANSFER
 from uring.client.named_rings.membership import Membership
 from uring.client.named_rings.options import JoinOptions
 from uring.client.named_rings.port import Port
 from uring.client.named_rings.receiver import Reception
 from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.router_hooks import RouterHooks
 from uring.client.named_rings.serving import Admission, AsyncBlock, BlockingBlock
 from uring.client.named_rings.session import Session
 from uring.client.named_rings.storage import Binding, VnodeStorage
@@ -71,7 +71,7 @@ class RingWorker:
     _options: JoinOptions
     _storage: VnodeStorage
     _on_joined: Callable[[RingFollower, int], None]
-    _guest: Guest | None = None
+    _hooks: RouterHooks | None = None
     _resources: Resources = field(init=False)
     _port: Port | None = field(default=None, init=False)
     _membership: Membership | None = field(default=None, init=False)
@@ -193,12 +193,12 @@ class RingWorker:
             raise RuntimeError("this worker has already been used; call ring.join() again")
         runtime = self._context.runtime
         self._in_loop = runtime.threadsafe()
-        resources = Resources(self._context, self._ring, self._options, self._storage, self._guest)
+        resources = Resources(self._context, self._ring, self._options, self._storage, self._hooks)
         self._resources = resources
         self._port = Port(runtime, resources.network, self._options.port, resources.subject, "ring")
         self._port.services[TRANSFER] = Reception(resources, self._get_session).invite
-        if self._guest is not None:
-            self._port.services[FORWARDING] = self._guest.invite
+        if self._hooks is not None:
+            self._port.services[FORWARDING] = self._hooks.invite
         try:
             await self._join(self._port)
         except GeneratorExit:
@@ -216,8 +216,8 @@ class RingWorker:
         await resources.directory.open()
         await self._bind_storage()
         address = await port.open()
-        if self._guest is not None:
-            self._guest.note_opened()
+        if self._hooks is not None:
+            self._hooks.note_opened()
         if self._options.directory is None and (await resources.follower.read()).record.hold:
             raise InvalidValue(
                 f"the ring {self._ring!r} holds the data of exited workers, so it needs a "

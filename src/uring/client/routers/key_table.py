@@ -7,9 +7,11 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeAlias
 
-from uring.client.routers.live_key import POLL_SECONDS, LiveKey, Shared, Stage, Use
+from uring.client.routers.endings import POLL_SECONDS
+from uring.client.routers.live_key import LiveKey, Shared, Stage
 from uring.client.routers.options import KeyOptions
-from uring.client.routers.refusal import Refusal
+from uring.client.routers.refusal import STOPPING, Refusal
+from uring.client.routers.uses import Use
 from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
@@ -17,17 +19,24 @@ if TYPE_CHECKING:
 
 LOST_SECONDS = 1.0
 """How long a request waits for a lost ownership to end, before it tries another worker."""
+STOPPING_SECONDS = 0.5
+"""How long it waits for a key that a stop has closed, before its entry looks for an owner again."""
 
 Operation: TypeAlias = Callable[[LiveKey], Awaitable[Refusal | None]]
 """Obtains the key, calls :meth:`LiveKey.serve` and releases the key, or returns why it cannot."""
 
 
 class KeyTable:
-    def __init__(self, context: Context, subject: str, options: KeyOptions) -> None:
+    """:param unclaimed: Why a request gives up while its key's operation has yet to obtain it."""
+
+    def __init__(
+        self, context: Context, subject: str, options: KeyOptions, unclaimed: Refusal
+    ) -> None:
         self.shared = Shared(context, subject, options)
         self.keys: dict[str, LiveKey] = {}
+        self.emptied = Condition(context.runtime)
         self._runtime = context.runtime
-        self._emptied = Condition(context.runtime)
+        self._unclaimed = unclaimed
         # A key outlives the request that has started it, so it must not inherit its variables.
         self._variables = contextvars.copy_context()
 
@@ -59,18 +68,26 @@ class KeyTable:
 
     async def _wait(self, live: LiveKey, use: Use, deadline: float) -> LiveKey | Refusal | None:
         """Return None if the key's operation has ended without an outcome for this request."""
+        began = self._runtime.seconds()
         while not live.admit(use):
             now = self._runtime.seconds()
             if now >= deadline:
-                return live.refusal or Refusal("unavailable", _DELAYS[live.stage])
+                return live.refusal or self._explain_delay(live)
             if live.stage is Stage.DONE:
                 return live.refusal
             if now >= live.lost_at + LOST_SECONDS:
                 return Refusal("busy", "the key's previous ownership has not ended")
+            if "stop" in live.closed_for and now >= began + STOPPING_SECONDS:
+                return STOPPING
             # In these stages, the outcome also changes with time alone.
-            limit = POLL_SECONDS if live.stage in (Stage.LIVE, Stage.ENDING) else math.inf
+            limit = math.inf if live.stage in (Stage.CLAIMING, Stage.STARTING) else POLL_SECONDS
             await live.changed.wait(min(deadline - now, limit))
         return live
+
+    def _explain_delay(self, live: LiveKey) -> Refusal:
+        if live.stage is Stage.CLAIMING:
+            return self._unclaimed
+        return Refusal("unavailable", _DELAYS[live.stage])
 
     def start(self, live: LiveKey, operation: Operation) -> None:
         """Start an operation on a key that has none."""
@@ -88,32 +105,18 @@ class KeyTable:
             del self.keys[live.key]
             live.changed.notify()
             if not self.keys:
-                self._emptied.notify()
+                self.emptied.notify()
 
     def lose_all(self) -> None:
         for live in list(self.keys.values()):
             live.lose()
 
-    def stop(self, deadline: float) -> None:
-        """End each key once its requests and tasks have ended, or else at ``deadline``."""
-        self.shared.stop_at = min(self.shared.stop_at, deadline)
-        for live in list(self.keys.values()):
-            live.changed.notify()
-
-    async def wait_until_empty(self) -> None:
-        """After :meth:`stop`, wait for all keys, but not forever for a lifespan that hangs."""
-        shared = self.shared
-        seconds = max(0.0, shared.stop_at - self._runtime.seconds()) + shared.options.timeout
-        await self._emptied.until(lambda: not self.keys, seconds)
-        shared.failing.resolve()
-        shared.full.resolve()
-
 
 _DELAYS = {
-    Stage.CLAIMING: "the cluster has not said who owns the key",
     Stage.STARTING: "the key's lifespan has not started",
     Stage.LIVE: "the key is about to move",
     Stage.ENDING: "the key's previous lifespan has not ended",
     Stage.RELEASING: "the cluster has not released the key",
+    Stage.LINGERING: "an earlier request for the key has not returned",
     Stage.DONE: "the key has just moved",
 }

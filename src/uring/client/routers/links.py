@@ -16,9 +16,10 @@ exchanges, and ignores all frames afterwards.
 from __future__ import annotations
 
 import asyncio
+import math
 import struct
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NotRequired, TypeAlias, TypedDict, cast
 
 import msgspec
@@ -32,7 +33,8 @@ FRAME_BYTES_MAX = 65 << 20
 """This limits a WebSocket message to 64 MiB.  HTTP bodies are split."""
 QUEUED_BYTES_MAX = 128 << 10
 """A connection stops reading while this much has not been consumed."""
-KEEP_ALIVE_SECONDS = 30
+UNANSWERED_SECONDS_MAX = 90.0
+"""How long a connection outlasts a network that drops its packets, at most."""
 LINGER_SECONDS = 5.0
 """How long a closing connection has to deliver what was written."""
 SILENCE_SECONDS = 0.25
@@ -104,6 +106,10 @@ def _as_builtin(value: object) -> object:
         return str.__str__(value)
     if isinstance(value, int):
         return int(value)
+    if isinstance(value, bytes | bytearray):
+        return memoryview(value)
+    if isinstance(value, Mapping):
+        return dict(value)
     if isinstance(value, Iterable):
         return list(value)
     raise TypeError(f"an ASGI message cannot contain a {type(value).__name__}")
@@ -114,7 +120,9 @@ _decode = msgspec.msgpack.Decoder(Frame).decode
 
 
 class Link:
-    def __init__(self, channel: Channel) -> None:
+    """:param patience: The connection is aborted if the other machine ignores it for this long."""
+
+    def __init__(self, channel: Channel, patience: float = UNANSWERED_SECONDS_MAX) -> None:
         self.is_closed = False
         self.has_heard = False
         """Set whenever data arrives."""
@@ -133,7 +141,9 @@ class Link:
         self._timer: asyncio.TimerHandle | None = None
         self._stream = cast(PausableStream, channel.hand_over(self))
         self._stream.watch_writes(self._set_congested)
-        self._stream.keep_alive(KEEP_ALIVE_SECONDS)
+        self._patience = min(patience, UNANSWERED_SECONDS_MAX)
+        self._stream.keep_alive(math.ceil(self._patience / 3))
+        self._checking = self._loop.call_later(self._patience, self._check_answers)
 
     # -- waiting -----------------------------------------------------------------------------------
 
@@ -264,6 +274,13 @@ class Link:
         else:
             self.abort()
 
+    def _check_answers(self) -> None:
+        """A firewall can forget one connection, while new ones to the same worker succeed."""
+        if self._stream.unanswered_seconds() >= self._patience:
+            self.abort()
+        else:
+            self._checking = self._loop.call_later(self._patience / 10, self._check_answers)
+
     def connection_lost(self, error: BaseException | None) -> None:
         if self._timer is not None:
             self._timer.cancel()
@@ -277,5 +294,6 @@ class Link:
     def _mark_closed(self) -> None:
         if not self.is_closed:
             self.is_closed = True
+            self._checking.cancel()
             self.wake()
             self.on_close()

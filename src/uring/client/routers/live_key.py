@@ -3,39 +3,27 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias
 
 from uring.client.jobs.error_text import describe_error
 from uring.client.partitions.worker_problems import ProblemGroup
 from uring.client.problems import LOG_SECONDS, LapsingProblem, Problem
+from uring.client.routers import endings
+from uring.client.routers.failures import log_failure
+from uring.client.routers.interruptions import Interruptions
 from uring.client.routers.options import KeyOptions, Lifespan
 from uring.client.routers.refusal import Refusal
+from uring.client.routers.uses import Use
+from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-POLL_SECONDS = 0.1
-"""How often a key that is about to end looks at its uses, whose kinds change without notice."""
-LONG_SECONDS = 1.0
-"""On a stopping worker, new requests wait for a key's end unless a request has run this long."""
-LAST_SECONDS = 5.0
-"""A stopping worker admits nothing in the last seconds, so that short requests can finish."""
-STREAM_SECONDS = 2.0
-"""How long an evicted key lets its streams go on."""
-
-UseKind: TypeAlias = Literal["request", "stream", "socket", "task"]
-
-
-class Use(Protocol):
-    """Something that keeps a key in this process."""
-
-    @property
-    def kind(self) -> UseKind: ...
-
-    def interrupt(self) -> None:
-        """Ask it to end.  It has ended once it calls :meth:`LiveKey.leave`."""
+Reason: TypeAlias = Literal["stop", "move", "room"]
+"""Why a key is closed.  "room" means that a full worker needs its place for another key."""
 
 
 class Lease(Protocol):
@@ -49,6 +37,8 @@ class Stage(Enum):
     LIVE = auto()
     ENDING = auto()
     RELEASING = auto()
+    LINGERING = auto()
+    """The lifespan has exited, but an abandoned use may still be writing to the key's files."""
     DONE = auto()
 
 
@@ -58,8 +48,8 @@ class Shared:
     def __init__(self, context: Context, subject: str, options: KeyOptions) -> None:
         self.runtime = context.runtime
         self.options = options
-        self.stop_at = math.inf
-        """When a stopping worker interrupts whatever still runs."""
+        self.stop = endings.Stop(options)
+        self.interruptions = Interruptions(context.runtime, lambda: self.stop)
         self.failing = LapsingProblem(context, subject, fails_health=False)
         self.full = LapsingProblem(context, subject, fails_health=False)
         self.hanging = ProblemGroup(
@@ -68,7 +58,7 @@ class Shared:
 
     @property
     def is_stopping(self) -> bool:
-        return self.stop_at < math.inf
+        return self.stop.has_begun
 
     def report_full(self) -> None:
         limit = self.options.max_keys
@@ -94,18 +84,16 @@ class LiveKey:
         self.lost_at = math.inf
         self.idle_since = 0.0
         self.has_failed_to_end = False
+        self.uses: dict[Use, None] = {}
+        self.closed_for: frozenset[Reason] = frozenset()
         self.changed = Condition(shared.runtime)
         self._shared = shared
         self._seconds = shared.runtime.seconds
         self._lease: Lease | None = None
-        self._uses: dict[Use, float] = {}
-        """When each use began, oldest first."""
         self._waiters = 0
-        self._has_first_waiters = False
-        """Whether the requests for which the key has started have yet to be admitted."""
-        self._evicted_at = math.inf
-        self._failed_eviction_at = -math.inf
-        self._is_retired = False
+        self._claimers = 0
+        self._abandon_at = math.inf
+        """When the lifespan exits without its uses.  It is infinite until the key must end."""
         self._has_lifespan = False
         """Whether the lifespan has yielded, and is waiting for the key's end."""
 
@@ -114,90 +102,89 @@ class LiveKey:
         lease = self._lease
         return lease is not None and lease.seconds_left > 0
 
+    # -- ending ------------------------------------------------------------------------------------
+
+    @property
+    def is_leaving(self) -> bool:
+        return bool(self.closed_for) or self.stage in (Stage.ENDING, Stage.RELEASING)
+
+    @property
+    def is_idle(self) -> bool:
+        return self.stage is Stage.LIVE and not (self._is_needed or self.closed_for)
+
+    @property
+    def _is_needed(self) -> bool:
+        return bool(self.uses or self._waiters or self._claimers)
+
+    @property
+    def _must_end(self) -> bool:
+        return self._abandon_at < math.inf
+
+    def close(self, reason: Reason) -> None:
+        """Admit nothing, and end as soon as the uses have."""
+        if reason not in self.closed_for:
+            self.closed_for |= {reason}
+            self.changed.notify()
+
+    def reopen(self, reason: Reason) -> None:
+        """Undo :meth:`close`, unless the key is already ending."""
+        if reason in self.closed_for:
+            self.closed_for -= {reason}
+            self.changed.notify()
+
+    def end(self, abandon_at: float) -> None:
+        """Interrupt all uses, and exit the lifespan after them, or else at ``abandon_at``."""
+        self._abandon_at = min(self._abandon_at, abandon_at)
+        self.interrupt_if(lambda use: True)
+        self.changed.notify()
+
     def lose(self) -> None:
         """End this ownership, because another process may own the key."""
         if self._lease is not None:
             self._lease = None
             self.lost_at = self._seconds()
-            self._interrupt_uses()
-            self.changed.notify()
+            self.end(self.lost_at + endings.LOST_SECONDS)
 
-    # -- making way --------------------------------------------------------------------------------
+    def interrupt(self, use: Use) -> None:
+        if use in self.uses:
+            self._shared.interruptions.interrupt(use)
 
-    @property
-    def is_evicted(self) -> bool:
-        return self._evicted_at < math.inf
-
-    @property
-    def is_leaving(self) -> bool:
-        return self._is_retired or self.stage in (Stage.ENDING, Stage.RELEASING)
-
-    @property
-    def is_idle(self) -> bool:
-        return self.stage is Stage.LIVE and not (self._uses or self._waiters or self._is_retired)
-
-    @property
-    def has_listeners(self) -> bool:
-        return any(use.kind != "request" for use in self._uses)
-
-    @property
-    def has_stragglers(self) -> bool:
-        """Whether a request that has outlasted an eviction is still running.
-
-        Other uses do not count, because they may never end without another eviction.
-        """
-        return any(
-            use.kind == "request" and began <= self._failed_eviction_at
-            for use, began in self._uses.items()
-        )
-
-    def evict(self) -> None:
-        """Admit nothing, let the requests finish, interrupt everything else, and then end."""
-        self._evicted_at = self._seconds()
-        self.changed.notify()
-
-    def reprieve(self) -> None:
-        """Undo :meth:`evict`, unless the key is already ending."""
-        shared = self._shared
-        if self._uses and self._seconds() >= self._evicted_at + shared.options.timeout / 2:
-            self._failed_eviction_at = self._evicted_at
-            text = "vnode {vnode} cannot move until a request or task of the key {key!r:.100} ends"
-            shared.runtime.log.warn(text, vnode=self.vnode, key=self.key)
-        self._evicted_at = math.inf
-        self.changed.notify()
-
-    def retire(self) -> None:
-        """End an idle key."""
-        self._is_retired = True
-        self.changed.notify()
+    def interrupt_if(self, is_due: Callable[[Use], bool]) -> bool:
+        """Interrupt some of the uses, and return whether there were any."""
+        due = list(filter(is_due, self.uses))
+        for use in due:
+            self.interrupt(use)
+        return bool(due)
 
     # -- uses --------------------------------------------------------------------------------------
 
     def admit(self, use: Use) -> bool:
         """Add a request or a socket, unless the key takes none now."""
-        if self.stage is not Stage.LIVE or not self.is_held:
+        if self.stage is not Stage.LIVE or self.closed_for:
             return False
-        if self._evicted_at < math.inf or self._is_retired:
-            return False
-        if self._shared.stop_at < math.inf and not self._admits_while_stopping():
-            return False
-        self._uses[use] = self._seconds()
-        return True
+        return self._add(use)
 
     def add_task(self, use: Use) -> bool:
         """Add a spawned task, unless the key is ending."""
-        if self.stage not in (Stage.STARTING, Stage.LIVE) or not self.is_held:
+        if self.stage not in (Stage.STARTING, Stage.LIVE) or not self._add(use):
             return False
-        self._uses[use] = self._seconds()
         self.is_wanted = True
         return True
 
+    def _add(self, use: Use) -> bool:
+        if self._must_end or not self.is_held:
+            return False
+        use.began = self._seconds()
+        self.uses[use] = None
+        return True
+
     def leave(self, use: Use) -> None:
-        del self._uses[use]
-        if not self._uses:
+        del self.uses[use]
+        self._shared.interruptions.forget(use)
+        if not self.uses:
             self.idle_since = self._seconds()
             # A key that stays anyway learns of this when its timer fires, which is much cheaper.
-            if self.stage is not Stage.LIVE or not self._idle_seconds:
+            if self.stage is not Stage.LIVE or self.closed_for or not self._idle_seconds:
                 self.changed.notify()
 
     def add_waiter(self) -> None:
@@ -206,36 +193,26 @@ class LiveKey:
 
     def remove_waiter(self) -> None:
         self._waiters -= 1
-        self._has_first_waiters &= self._waiters > 0
-        if not (self._waiters or self._uses) and self.stage is Stage.LIVE:
+        if not (self._waiters or self.uses) and self.stage is Stage.LIVE:
             self.changed.notify()
+
+    def add_claimer(self) -> None:
+        """Keep the key from becoming idle.  Unlike a use, this delays no stop and no loss."""
+        self._claimers += 1
+
+    def remove_claimer(self) -> None:
+        self._claimers -= 1
+        self.idle_since = self._seconds()
+        self.changed.notify()
 
     @property
     def _idle_seconds(self) -> float:
-        shared = self._shared
-        may_stay = self.is_wanted and not (shared.is_stopping or self.is_evicted)
-        return shared.options.idle if may_stay else 0
-
-    def _admits_while_stopping(self) -> bool:
-        """Return whether the key will stay for so long that waiting for its end is pointless."""
-        if self._has_first_waiters:
-            return True
-        options = self._shared.options
-        now = self._seconds()
-        last = min(LAST_SECONDS, options.shutdown_timeout / 2, options.timeout / 2)
-        return now < self._shared.stop_at - last and any(
-            use.kind == "task" or (use.kind != "socket" and now >= began + LONG_SECONDS)
-            for use, began in self._uses.items()
-        )
-
-    def _interrupt_uses(self) -> None:
-        for use in list(self._uses):
-            use.interrupt()
+        return self._shared.options.idle if self.is_wanted else 0
 
     # -- the ownership -----------------------------------------------------------------------------
 
     async def serve(self, lease: Lease, token: int) -> None:
-        """Own the key under ``lease``.  Return once its uses and its lifespan have ended."""
+        """Own the key under ``lease``, and return once its lifespan has exited."""
         shared = self._shared
         self._lease = lease
         self.token = token
@@ -247,18 +224,29 @@ class LiveKey:
                 task = shared.runtime.start(self._run_lifespan(lifespan), self.changed.notify)
             if task is None or await self._wait_for_start(task):
                 self.idle_since = self._seconds()
-                self._has_first_waiters = self._waiters > 0
                 self.stage = Stage.LIVE
                 self.changed.notify()
                 await self._stay()
         finally:
             self.stage = Stage.ENDING
-            self._interrupt_uses()
+            if not self.is_held:
+                self.lose()
+            elif not self._must_end:
+                self.end(self._seconds() + shared.options.timeout)
             self.changed.notify()
-        await self._wait_for_end(task)
+        await self._wait_for_uses()
+        if task is not None:
+            await self._wait_or_report(lambda: task.is_done, shared.options.timeout, "its lifespan")
         self._lease = None
-        self.state = None
+        if not self.uses:
+            self.state = None
         self.stage = Stage.RELEASING
+
+    async def linger(self) -> None:
+        """After :meth:`serve`, wait for the abandoned uses."""
+        self.stage = Stage.LINGERING
+        cause = "a request or a task that has not returned"
+        await self._wait_or_report(lambda: not self.uses, 0, cause)
 
     async def _wait_for_start(self, lifespan: Task[None]) -> bool:
         seconds = self._shared.options.timeout
@@ -273,45 +261,36 @@ class LiveKey:
         return False
 
     async def _stay(self) -> None:
-        while self.is_held and (self._has_lifespan or self._shared.options.lifespan is None):
-            if self.is_evicted:
-                self._interrupt_listeners()
+        options = self._shared.options
+        while self.is_held and (self._has_lifespan or options.lifespan is None):
             left = self._seconds_to_stay()
             if left <= 0:
                 return
             await self.changed.wait(None if left == math.inf else left)
 
-    def _interrupt_listeners(self) -> None:
-        is_late = self._seconds() >= self._evicted_at + STREAM_SECONDS
-        for use in list(self._uses):
-            if use.kind in ("socket", "task") or (use.kind == "stream" and is_late):
-                use.interrupt()
-
     def _seconds_to_stay(self) -> float:
         """Return when to look at the key again, or 0 if it ends now."""
-        shared = self._shared
-        if self._is_retired or (self.is_evicted and not self._uses):
+        if self._must_end or (self.closed_for and not self.uses):
             return 0
-        if shared.is_stopping or self.is_evicted:
-            has_work = self._has_first_waiters or any(it.kind != "socket" for it in self._uses)
-            return min(POLL_SECONDS, shared.stop_at - self._seconds()) if has_work else 0
-        if self._uses or self._waiters:
-            return shared.options.idle or math.inf
+        if self._is_needed:
+            return self._shared.options.idle or math.inf
         return self.idle_since + self._idle_seconds - self._seconds()
 
-    async def _wait_for_end(self, lifespan: Task[None] | None) -> None:
-        def has_ended() -> bool:
-            return not self._uses and (lifespan is None or lifespan.is_done)
+    async def _wait_for_uses(self) -> None:
+        while self.uses and (left := self._abandon_at - self._seconds()) > 0:
+            await self.changed.wait(left)
 
-        shared = self._shared
-        if await self.changed.until(has_ended, shared.options.timeout):
+    async def _wait_or_report(
+        self, has_ended: Callable[[], bool], patience: float, cause: str
+    ) -> None:
+        hanging = self._shared.hanging
+        if await self.changed.until(has_ended, patience):
             return
-        cause = "a request or a task that has not returned" if self._uses else "its lifespan"
-        shared.hanging.report(self, f"the key {self.key!r:.100} is kept here by {cause}")
+        hanging.report(self, f"the key {self.key!r:.100} is kept here by {cause}")
         try:
             await self.changed.until(has_ended)
         finally:
-            shared.hanging.resolve(self)
+            hanging.resolve(self)
 
     # -- the lifespan ------------------------------------------------------------------------------
 
@@ -328,27 +307,27 @@ class LiveKey:
             if isinstance(error, runtime.Cancelled) and self.stage is Stage.ENDING:
                 raise
             self.has_failed_to_end = step == "end"
-            text = "the lifespan of the key {key!r:.100} has failed to {step}"
-            runtime.log.failure(text, key=self.key, step=step)
+            text = f"the lifespan of the key {{key!r:.100}} has failed to {step}"
+            log_failure(runtime, text, error, self.key)
             self._report_failure(f"has failed to {step}: {describe_error(error)}")
 
     async def _hold_lifespan(self) -> None:
-        def is_unused() -> bool:
-            return self.stage is Stage.ENDING and not self._uses
-
         runtime = self._shared.runtime
         self._has_lifespan = True
         self.changed.notify()
         try:
-            await self.changed.until(is_unused)
+            await self._wait_until_unused()
         except runtime.Cancelled:
             # A failing child of the lifespan's task group does this.  Requests still end first.
             self._has_lifespan = False
             self.changed.notify()
-            waiting = self.changed.until(is_unused, self._shared.options.timeout)
-            await runtime.start(waiting).finish()
+            await runtime.start(self._wait_until_unused()).finish()
             raise
 
+    async def _wait_until_unused(self) -> None:
+        await self.changed.until(lambda: self.stage not in (Stage.STARTING, Stage.LIVE))
+        await self._wait_for_uses()
+
     def _report_failure(self, text: str) -> None:
-        detail = f"has a failing lifespan: that of the key {self.key!r:.100} {text}"
+        detail = f"has a failing lifespan: that of the key {self.key!r:.100} {one_line(text)}"
         self._shared.failing.report(detail, LOG_SECONDS)

@@ -80,6 +80,11 @@ class Membership(Session):
         is_listed = lease is not None and self.registered_at and lease.id in self.workers
         return lease if lease is not None and is_listed and lease.seconds_left else None
 
+    @property
+    def has_joined_before(self) -> bool:
+        """Whether only an outage can keep this worker from holding a lease."""
+        return self._has_registered and not self.obstacle
+
     def start(self) -> None:
         followed = FollowedKeys(self._context, workers_prefix(self._name), raises="never")
         self.open(self._follow(followed))

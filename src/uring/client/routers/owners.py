@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, Protocol, TypeAlias
 
+from uring.client.lease_renewal import HeldLease
 from uring.client.named_rings.channel import Channel
 from uring.client.routers.key_table import KeyTable
-from uring.client.routers.live_key import LiveKey, Use
-from uring.client.routers.refusal import Refusal
+from uring.client.routers.live_key import LiveKey
+from uring.client.routers.refusal import NO_CLUSTER, Refusal
+from uring.client.routers.stopping import Stopping
+from uring.client.routers.uses import Use
 from uring.core.recipes.rings import Parties
 from uring.utils.runtime.network import Network
 
@@ -36,6 +39,14 @@ Attempt: TypeAlias = Callable[[Peer | None, bool], Awaitable[Refusal | None]]
 once the application has seen the request."""
 
 
+def explain(refusal: Refusal | None, lease: HeldLease | None) -> Refusal | None:
+    """Blame the cluster if the entry's ``lease`` is overdue, because an outage stops owners too."""
+    is_overdue = lease is None or lease.seconds_left < lease.ttl / 2
+    if refusal is not None and refusal.code not in ("failed", "full") and is_overdue:
+        return NO_CLUSTER
+    return refusal
+
+
 class Forwarding(Protocol):
     """The connections between workers."""
 
@@ -54,6 +65,7 @@ class Owners(Protocol):
     """Whether the workers form a "router" or a "ring"."""
     subject: str
     table: KeyTable
+    stopping: Stopping
     network: Network
 
     @property
@@ -75,7 +87,7 @@ class Owners(Protocol):
         """Add ``use`` to ``key``, if this worker owns the key or can become its owner."""
 
     def stop(self, deadline: float) -> None:
-        """Take no new keys, and end the others by ``deadline``."""
+        """Begin to end the keys.  Their uses are interrupted at ``deadline``."""
 
     async def close(self) -> None:
-        """Close the port, and end the lease unless a key is still in use."""
+        """Close the port, and end the lease unless a key's lifespan has yet to exit."""

@@ -105,7 +105,7 @@ class Pool:
             )
             if self._has_ended:
                 return None
-            link = Link(channel)
+            link = Link(channel, owners.patience)
         except StepFailed as error:
             self._note_failure(str(error))
             return None

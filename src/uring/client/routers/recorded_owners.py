@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -13,13 +14,15 @@ from uring.client.named_rings.handshake import FORWARDING
 from uring.client.named_rings.port import WRONG_ADDRESS, Invitation, Port
 from uring.client.named_rings.port_options import PortOptions
 from uring.client.routers.key_table import KeyTable
-from uring.client.routers.live_key import LiveKey, Stage, Use, UseKind
+from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership, host_id
 from uring.client.routers.options import KeyOptions
-from uring.client.routers.owners import Attempt, Forwarding, Identity
+from uring.client.routers.owners import Attempt, Forwarding, Identity, explain
 from uring.client.routers.records import Records
-from uring.client.routers.refusal import Refusal
+from uring.client.routers.refusal import NO_CLUSTER, Refusal
 from uring.client.routers.search import Search
+from uring.client.routers.stopping import Stopping
+from uring.client.routers.uses import Use, UseKind
 from uring.core.recipes.routers import Worker, worker_subject
 from uring.errors import Conflict, Unavailable
 from uring.utils.runtime.base import Cancellable
@@ -28,12 +31,18 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 
-class _Claim:
+class _Claim(Use):
     """The use that keeps a key until :meth:`RecordedOwners.claim` returns it."""
 
     kind: UseKind = "request"
 
+    def is_in_thread(self) -> bool:
+        return False
+
     def interrupt(self) -> None:
+        pass
+
+    def cancel(self) -> None:
         pass
 
 
@@ -58,7 +67,8 @@ class RecordedOwners:
     ) -> None:
         configuration = context.configuration
         self.subject = worker_subject(name)
-        self.table = KeyTable(context, self.subject, options)
+        self.table = KeyTable(context, self.subject, options, NO_CLUSTER)
+        self.stopping = Stopping(self.table, is_only_owner=False)
         self.network = context.runtime.network(configuration.ca, configuration.certificate)
         self.patience = math.inf if silent_for is None else ttl + silent_for
         self._context = context
@@ -105,7 +115,9 @@ class RecordedOwners:
         return Invitation(membership.secret, serve)
 
     async def route(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
-        return await self._search.route(key, attempt, deadline)
+        membership = self._membership
+        refusal = await self._search.route(key, attempt, deadline)
+        return explain(refusal, membership.held) if membership.has_joined_before else refusal
 
     async def acquire(
         self, key: str, use: Use, may_claim: bool, deadline: float
@@ -113,8 +125,13 @@ class RecordedOwners:
         operation = partial(self._records.operate, may_claim=may_claim)
         return await self.table.acquire(key, use, operation, deadline)
 
-    async def claim(self, key: str) -> LiveKey:
-        """Become the owner of a key that has none.  Raises Conflict or Unavailable."""
+    async def claim(
+        self, key: str, on_claimed: Callable[[LiveKey], None] = lambda live: None
+    ) -> LiveKey:
+        """Become the owner of a key that has none.  Raises Conflict or Unavailable.
+
+        ``on_claimed`` is called before the key can become idle.
+        """
         membership = self._membership
         deadline = self._context.runtime.seconds() + self._options.timeout
         await membership.changed.until(
@@ -138,7 +155,9 @@ class RecordedOwners:
         if isinstance(outcome, LiveKey):
             # While this call has waited, a request or another claim may have started the key.
             is_own = outcome in started
-            outcome.is_wanted |= is_own
+            if is_own:
+                outcome.is_wanted = True
+                on_claimed(outcome)
             outcome.leave(use)
             if not is_own:
                 raise taken
@@ -150,7 +169,7 @@ class RecordedOwners:
 
     def stop(self, deadline: float) -> None:
         self._membership.announce_stop()
-        self.table.stop(deadline)
+        self.stopping.begin(deadline)
 
     async def close(self) -> None:
         self._port.close()

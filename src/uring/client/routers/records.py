@@ -24,7 +24,7 @@ from uring.client.results import Item
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership
-from uring.client.routers.refusal import STOPPING, Refusal
+from uring.client.routers.refusal import NO_CLUSTER, STOPPING, Refusal
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.core.recipes.routers import key_of, record_of, worker_subject
 from uring.errors import Conflict, UringError
@@ -74,7 +74,7 @@ class Records:
             return await self._defer_to(record, lease) or refusal
         except UringError as error:
             self._note_failure(error)
-            return Refusal("unavailable", "the cluster has not said who owns the key")
+            return NO_CLUSTER
 
     def _objection(self, may_claim: bool) -> Refusal | None:
         shared = self._table.shared

@@ -19,7 +19,7 @@ busy
 unavailable
     The key cannot be served now, by whichever worker.
 failed
-    The key's lifespan has failed to start, so the entry does not retry.
+    The entry does not retry, for example because the key's lifespan has failed to start.
 """
 
 
@@ -34,3 +34,5 @@ class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 STOPPING = Refusal("busy", "the worker is stopping")
+UNREACHABLE = Refusal("busy", "the key's owner cannot be reached")
+NO_CLUSTER = Refusal("unavailable", "the cluster does not respond")

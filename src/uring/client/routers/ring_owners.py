@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -15,16 +14,20 @@ from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.membership import REFUSED_SECONDS
 from uring.client.named_rings.options import JoinOptions
 from uring.client.named_rings.port import WRONG_ADDRESS, Invitation
+from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.storage import VnodeStorage
 from uring.client.named_rings.worker import RingWorker
 from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
+from uring.client.routers.evictions import Evictions
 from uring.client.routers.key_table import KeyTable
-from uring.client.routers.live_key import LiveKey, Use
+from uring.client.routers.live_key import LiveKey
 from uring.client.routers.options import KeyOptions
-from uring.client.routers.owners import Attempt, Forwarding, Identity, Peer
+from uring.client.routers.owners import Attempt, Forwarding, Identity, Peer, explain
 from uring.client.routers.refusal import Refusal
 from uring.client.routers.search import PAUSE_SECONDS, PAUSE_SECONDS_MAX
+from uring.client.routers.stopping import Stopping
+from uring.client.routers.uses import Use
 from uring.client.routers.vnode_keys import NOT_SERVED, VnodeKeys
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.problems import ring_worker_subject
@@ -37,10 +40,11 @@ if TYPE_CHECKING:
 CONTACT_SECONDS = 2.0
 """How long the startup waits for a first response of the cluster."""
 NOT_JOINED = Refusal("unavailable", "the worker has not joined the ring; see its log")
+CLOSED = Refusal("failed", "the worker is stopping")
 
 
 class RingOwners:
-    """One worker of a ring; see :class:`Owners`.  To that worker, it is a :class:`Guest`."""
+    """One worker of a ring; see :class:`Owners`.  It is that worker's :class:`RouterHooks`."""
 
     kind = "ring"
     _forwarding: Forwarding
@@ -59,10 +63,10 @@ class RingOwners:
         if options.lifespan is None:
             options = evolve(options, idle=0)
         self.subject = ring_worker_subject(ring, join_options.name)
-        self.table = KeyTable(context, self.subject, options)
+        self.table = KeyTable(context, self.subject, options, NOT_SERVED)
+        self.stopping = Stopping(self.table, is_only_owner=True)
         self.network = context.runtime.network(configuration.ca, configuration.certificate)
         self.patience = join_options.ttl + options.timeout
-        self.eviction_seconds = options.timeout
         self._context = context
         self._runtime = context.runtime
         self._ring = ring
@@ -104,7 +108,7 @@ class RingOwners:
             await self._joining.wait(CONTACT_SECONDS)
             if self._context.transport.has_reached_cluster:
                 # The lease of this worker's previous process may have to expire first.
-                await self._joining.wait(self._join_options.ttl + self.eviction_seconds)
+                await self._joining.wait(self.patience)
             self._is_starting = False
             if self._joining.is_done:
                 self._joining.result()
@@ -149,7 +153,7 @@ class RingOwners:
     def _note_joined(self, follower: RingFollower, size: int) -> None:
         worker = self._worker
         assert worker is not None and worker._admission is not None
-        self._keys = VnodeKeys(worker._resources, worker._admission, self.table)
+        self._keys = VnodeKeys(worker._resources, worker._admission, self.table, self.stopping)
         self._observe()
 
     def _observe(self) -> None:
@@ -190,9 +194,16 @@ class RingOwners:
                 return refusal
             has_given_up = self._keys is None and self._joining.is_done
             if has_given_up or deadline - self._runtime.seconds() <= pause:
-                return refusal
+                return self._explain(refusal)
             await self._changed.wait(pause)
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
+
+    def _explain(self, refusal: Refusal) -> Refusal | None:
+        worker = self._worker
+        if worker is None or self._keys is None or worker.has_left:
+            return refusal
+        session = worker._get_session()
+        return explain(refusal, None if session is None else session.lease)
 
     async def _offer(self, key: str, attempt: Attempt, lease: int) -> Refusal | None:
         """Offer a request to the worker with ``lease``, or with 0, to its vnode's owner."""
@@ -203,7 +214,8 @@ class RingOwners:
         if lease:
             name = next((it for it, each in state.processes.items() if each.lease == lease), name)
         if name == self._name:
-            return await attempt(None, True)
+            # The server waits for this request, and the next process waits for the server.
+            return CLOSED if self.stopping.is_closed_for_good else await attempt(None, True)
         if name is None or (process := state.processes.get(name)) is None:
             return NOT_SERVED
         return await attempt(Peer(name, process.lease, process.address), False)
@@ -213,38 +225,17 @@ class RingOwners:
     ) -> LiveKey | Refusal:
         if self._keys is None:
             return NOT_JOINED
-        operation = partial(self._keys.operate, is_local=may_claim, deadline=deadline)
+        operation = partial(self._keys.operate, deadline=deadline)
         return await self.table.acquire(key, use, operation, deadline)
 
     # -- moving vnodes -----------------------------------------------------------------------------
 
-    def _keys_of(self, vnode: int) -> Iterable[LiveKey]:
-        if self._keys is None:
-            return ()
-        return sorted(self._keys.of(vnode), key=lambda live: live.key)
-
-    def has_lasting_blocks(self, vnode: int) -> bool:
-        if self.table.shared.options.lifespan is None:
-            return self.has_listeners(vnode)
-        return any(self._keys_of(vnode))
-
-    def has_listeners(self, vnode: int) -> bool:
-        return any(live.has_listeners for live in self._keys_of(vnode))
-
-    def has_stragglers(self, vnode: int) -> bool:
-        return any(live.has_stragglers for live in self._keys_of(vnode))
-
-    def evict(self, vnode: int) -> None:
-        for live in self._keys_of(vnode):
-            live.evict()
-
-    def reprieve(self, vnode: int) -> None:
-        for live in self._keys_of(vnode):
-            live.reprieve()
+    def create_drain_policy(self, resources: Resources) -> Evictions:
+        return Evictions(self.table, resources)
 
     def lose(self, vnode: int) -> None:
-        for live in self._keys_of(vnode):
-            live.lose()
+        if self._keys is not None:
+            self._keys.lose(vnode)
 
     # -- stopping ----------------------------------------------------------------------------------
 
@@ -254,7 +245,7 @@ class RingOwners:
         return await self._worker.leave(timeout)
 
     def stop(self, deadline: float) -> None:
-        self.table.stop(deadline)
+        self.stopping.begin(deadline)
 
     async def close(self) -> None:
         self._joining.cancel()

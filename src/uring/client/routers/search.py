@@ -10,6 +10,7 @@ import hashlib
 from collections import OrderedDict
 from functools import partial
 
+from uring.client.routers.key_table import STOPPING_SECONDS
 from uring.client.routers.membership import Membership
 from uring.client.routers.owners import Attempt, Peer
 from uring.client.routers.records import NOT_JOINED
@@ -19,6 +20,8 @@ REMEMBERED_MAX = 20_000
 """For how many keys an entry remembers the owner.  The least recently used one is forgotten."""
 PAUSE_SECONDS = 0.02
 PAUSE_SECONDS_MAX = 0.5
+ALL_STOPPING_SECONDS = 2.0
+"""How long a request waits if every worker is stopping.  It may keep the next one from starting."""
 _EXTRA_ATTEMPTS = 4
 """How many redirections a round allows, beyond one attempt for each worker."""
 
@@ -37,18 +40,27 @@ class Search:
     async def route(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
         membership = self._membership
         pause = PAUSE_SECONDS
+        attended_at = self._runtime.seconds()
         while True:
             refusal = await self._round(key, attempt, deadline)
             if refusal is None or refusal.code in ("failed", "full") or membership.obstacle:
                 return refusal
-            left = deadline - self._runtime.seconds()
-            if left <= pause:
+            now = self._runtime.seconds()
+            if not self._are_all_stopping():
+                attended_at = now
+            # The next round can itself wait for a stopping owner.
+            give_up_at = min(deadline, attended_at + ALL_STOPPING_SECONDS - STOPPING_SECONDS)
+            if give_up_at - now <= pause:
                 return refusal
             await membership.changed.wait(pause)
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
 
+    def _are_all_stopping(self) -> bool:
+        workers = self._membership.workers.values()
+        return bool(workers) and all(worker.is_stopping for worker in workers)
+
     async def _round(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
-        """Ask each worker at most once to claim the key.  Return what decides about a retry."""
+        """Ask each worker at most once to claim the key.  Return None if one has accepted."""
         membership = self._membership
         workers = membership.workers
         refusals: dict[int, Refusal] = {}

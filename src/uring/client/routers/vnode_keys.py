@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from operator import attrgetter
 
 from uring.client.named_rings.errors import NotOwner
-from uring.client.named_rings.gates import Tenure
+from uring.client.named_rings.gates import Gates, Tenure
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.serving import Admission
+from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.key_table import KeyTable
-from uring.client.routers.live_key import POLL_SECONDS, LiveKey, Stage
+from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.refusal import STOPPING, Refusal
+from uring.client.routers.stopping import Stopping
 from uring.core.recipes.partitions import partition_number
 from uring.errors import Unavailable
 
 NOT_SERVED = Refusal("unavailable", "the key's vnode is moving, or its worker is not running")
+NO_LEASE = Refusal("unavailable", "the key's worker has lost its lease")
+
+
+def keys_of(gates: Gates, vnode: int) -> list[LiveKey]:
+    keys = (block for block in gates.blocks(vnode) if isinstance(block, LiveKey))
+    return sorted(keys, key=attrgetter("key"))
 
 
 class _Hold:
@@ -30,28 +37,31 @@ class _Hold:
 
 
 class VnodeKeys:
-    def __init__(self, resources: Resources, admission: Admission, table: KeyTable) -> None:
+    def __init__(
+        self, resources: Resources, admission: Admission, table: KeyTable, stopping: Stopping
+    ) -> None:
         self._resources = resources
         self._admission = admission
         self._gates = resources.gates
         self._seconds = resources.runtime.seconds
         self._table = table
+        self._stopping = stopping
         self._served: dict[LiveKey, None] = {}
 
-    def of(self, vnode: int) -> Iterator[LiveKey]:
-        return (block for block in self._gates.blocks(vnode) if isinstance(block, LiveKey))
+    def lose(self, vnode: int) -> None:
+        for live in keys_of(self._gates, vnode):
+            live.lose()
 
-    async def operate(self, live: LiveKey, is_local: bool, deadline: float) -> Refusal | None:
+    async def operate(self, live: LiveKey, deadline: float) -> Refusal | None:
         """Serve a key inside a block of its vnode; see :data:`Operation`."""
-        # A stopping server waits for its own requests, and no other worker can take them.
-        if self._table.shared.is_stopping and not is_local:
-            return STOPPING
         vnode = partition_number(live.key, self._admission.size)
         live.vnode = vnode
         tenure = None
         while tenure is None:
             if refusal := await self._wait_for_gate(vnode, deadline):
                 return refusal
+            if self._stopping.is_closed:
+                return STOPPING
             if len(self._served) < self._table.shared.options.max_keys:
                 tenure = self._gates.enter(vnode, live, is_urgent=False)
             elif not await self._make_room(deadline):
@@ -59,10 +69,11 @@ class VnodeKeys:
         self._served[live] = None
         try:
             await live.serve(_Hold(tenure), tenure.token)
-            if live.is_evicted and live.has_failed_to_end:
+            if "move" in live.closed_for and live.has_failed_to_end:
                 # The lifespan may not have saved its state, or closed its files.
                 self._gates.reopen(vnode)
                 self._resources.changes.notify()
+            await live.linger()  # no token fences files
         finally:
             del self._served[live]
             self._gates.exit(vnode, live)
@@ -76,7 +87,7 @@ class VnodeKeys:
             process = None if state is None else state.processes.get(error.owner.name)
             return Refusal("moved", NOT_SERVED.text, 0 if process is None else process.lease)
         except Unavailable:
-            return NOT_SERVED
+            return NOT_SERVED if self._admission.has_lease else NO_LEASE
         return None
 
     async def _make_room(self, deadline: float) -> bool:
@@ -85,7 +96,7 @@ class VnodeKeys:
         idle = [live for live in self._served if live.is_idle]
         if left > 0 and idle:
             oldest = min(idle, key=attrgetter("idle_since"))
-            oldest.retire()
+            oldest.close("room")
             return await oldest.changed.until(lambda: oldest.stage is Stage.DONE, left)
         if left > 0 and any(live.is_leaving for live in self._served):
             await self._resources.runtime.sleep(min(left, POLL_SECONDS))

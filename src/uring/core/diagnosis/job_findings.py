@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
+from attrs import evolve
+
 from uring.core.diagnosis.cluster_view import ProbeResult
-from uring.core.diagnosis.findings import Finding, ordered
+from uring.core.diagnosis.findings import Finding, Kind, ordered
 from uring.core.diagnosis.jobs import check_calls, check_processes, check_schedules, check_timers
 from uring.core.diagnosis.named_rings import check_named_ring, ring_notices
 from uring.core.diagnosis.partitions_and_rings import (
@@ -14,6 +16,7 @@ from uring.core.diagnosis.partitions_and_rings import (
     check_partitions,
     check_ring_nodes,
 )
+from uring.core.recipes.problems import ProcessProblems
 
 Views: TypeAlias = Sequence[Mapping[str, Any]]
 
@@ -44,12 +47,26 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
     for result in results:
         # These come first, so that they replace the general findings about the same reports.
         for each in result.rings:
-            yield from check_named_ring(each)
+            for finding in check_named_ring(each):
+                yield _with_other_reports(finding, result.processes)
         yield from check_processes(result.processes)
         jobs = check_jobs(result.schedules, result.timers, result.assignments, result.partitions)
         for job in jobs:
             yield from job.findings
         yield from check_ring_nodes(result.ring_nodes)
+
+
+def _with_other_reports(finding: Finding, processes: Iterable[ProcessProblems]) -> Finding:
+    """Add a stuck worker's other problems, such as a failing lifespan, to the one finding on it."""
+    if finding.kind is not Kind.NO_PROGRESS:
+        return finding
+    others = dict.fromkeys(
+        report.text
+        for each in processes
+        for report in each.reports
+        if report.subject == finding.subject and not (report.topic or report.is_stuck)
+    )
+    return evolve(finding, evidence=(*finding.evidence, *others))
 
 
 def work_notices(results: Sequence[ProbeResult]) -> list[Finding]:

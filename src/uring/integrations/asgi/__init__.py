@@ -3,12 +3,14 @@
 See docs/guides/router.md.  Start with ``router.py`` and ``ring_router.py``, the public classes.
 
 - ``middleware.py`` finds a request's key with ``keys.py``, and ``lifespan.py`` starts and stops the
-  ``worker.py`` of this process, which handles or forwards the request.
-- ``call.py`` calls the application, and ``owned.py`` is what that sees of its key.
+  ``worker.py`` of this process, which handles or forwards the request.  ``servers.py`` notices a
+  stop earlier than the lifespan does.
+- ``call.py`` calls the application, and ``owned.py`` is what that sees of its key.  ``threads.py``
+  and ``claims.py`` follow what a call has started and claimed.
 - ``relay.py`` and ``inbound.py`` are the entry's and the owner's ends of a forwarded request.
 - ``exchange.py`` lets all of them interrupt a conversation with a client.
 
-Who owns a key is decided in :mod:`uring.client.routers`.
+Who owns a key, and how it ends, is decided in :mod:`uring.client.routers`.
 """
 
 from uring.integrations.asgi.folder_storage import FolderStorage

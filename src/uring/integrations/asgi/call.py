@@ -2,73 +2,112 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from copy import copy
 
-from uring.client.internal import LiveKey, UseKind
+from uring.client.internal import LiveKey, Use, UseKind, describe_error, log_failure
+from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.exchange import (
     SERVICE_RESTART,
-    ClientDisconnected,
     Exchange,
+    Progress,
     disconnect_message,
     refuse_send,
 )
 from uring.integrations.asgi.interface import App, Message
 from uring.integrations.asgi.owned import owned_of
+from uring.integrations.asgi.threads import Threads
 from uring.utils.runtime.asyncio import AsyncioRuntime
 
 _runtime = AsyncioRuntime()
 
 
-class Call(Exchange):
+class Call(Exchange, Use):
     """A use of a key, which lasts until the application returns.
 
-    The call is never cancelled: Django and FastAPI would return while a view still runs in its
-    thread.  An interrupted call receives a disconnect, and its messages are discarded.
+    An interrupted call receives a disconnect, and its messages are discarded.  ``endings.py`` in
+    :mod:`uring.client.routers` decides whether it is also cancelled.
     """
 
     on_end: Callable[[BaseException | None], None]
     """Called once, when the application returns or the call is interrupted."""
-    task: object
+    task: asyncio.Task[None]
     """The task that runs the call.  The event loop keeps only a weak reference to it."""
     is_finished = False
     """Whether the application has returned without an interruption."""
-    _live: LiveKey
+    _live: LiveKey | None = None
+    _threads: Threads
+    _unsent: Progress | None = None
+    """After an interruption, how far the response has come in the application's eyes."""
     _is_uploading = False
+    _is_running = False
+    _may_hide_threads = False
 
     @property
     def kind(self) -> UseKind:
-        progress = self.progress
-        if self.is_open_socket:
-            return "socket"
-        is_streaming = self._is_uploading or progress.start
-        return "stream" if is_streaming and not progress.is_complete else "request"
+        if self._live is not None and not self._is_running:
+            return "background"
+        kind = (self._unsent or self.progress).kind(self.scope)
+        return "upload" if self._is_uploading and kind == "request" else kind
+
+    def is_in_thread(self) -> bool:
+        return self._is_running and self._threads.is_awaited()
 
     def interrupt(self) -> None:
-        if not self.is_cut:
-            super().interrupt()
-            self.on_end(None)
+        if self.is_cut:
+            return
+        self._unsent = copy(self.progress)
+        super().interrupt()
+        self.on_end(None)
+        if self._live is not None:
+            self._live.interrupt(self)  # the server can interrupt a call, too
+
+    def cancel(self) -> None:
+        if self._is_running:
+            self._note_threads()
+            self.task.cancel()
 
     async def run(self, app: App, live: LiveKey) -> None:
         """Call the application, and then leave the key, which has admitted this call."""
         self._live = live
+        self._threads = Threads()
+        self._threads.adopt_context()
+        self._end(await self._call(app, live), live.key)
+        try:
+            if self._may_hide_threads:
+                await self._threads.wait()
+        finally:
+            live.leave(self)
+
+    async def _call(self, app: App, live: LiveKey) -> BaseException | None:
         scope = self.scope
-        failure = None
+        self._is_running = True
         try:
             # Some test clients pass the same state to every request.
             scope["state"] = {**scope.get("state", {}), "owned": owned_of(live)}
-            if not self.is_cut and self._check_held():
-                await app(scope, self._receive_for_app, self._send_for_app)
+            if self._check_held():
+                with Claims():
+                    await app(scope, self._receive_for_app, self._send_for_app)
         except GeneratorExit:
             raise
         except BaseException as error:
-            if self.is_cut:
-                log_failure(error, live.key)
-            failure = error
-        live.leave(self)
+            return error
+        finally:
+            self._is_running = False
+        return None
+
+    def _end(self, error: BaseException | None, key: str) -> None:
         if not self.is_cut:
             super().interrupt()  # a task that the application has left behind must not go on
             self.is_finished = True
-            self.on_end(failure)
+            self.on_end(error)
+        elif error is not None and not self.has_noticed_disconnect:
+            log_unless_disconnected(error, key)
+        elif error is not None and not _follows_disconnect(error):
+            # Frameworks raise all sorts of exceptions once their client is gone.
+            text = "an interrupted request for the key {key!r:.100} has raised {error!r}"
+            _runtime.log.warn(text, key=key, error=describe_error(error))
 
     def dispose(self) -> None:
         """Break an ended call's reference cycles, which spares the garbage collector."""
@@ -76,28 +115,55 @@ class Call(Exchange):
         del self.on_end, self.task, self._receive, self._send
 
     def _check_held(self) -> bool:
-        if not self._live.is_held:
+        if self._live is not None and not self._live.is_held:
             self.interrupt()
         return not self.is_cut
+
+    def _note_threads(self) -> None:
+        self._may_hide_threads = True
+        self._threads.look()
+
+    def _note_disconnect(self) -> None:
+        # Another request can write to this socket, but this call learns nothing from that.
+        if self.has_noticed_disconnect or not (self._is_running and self._threads.is_current):
+            return
+        self.has_noticed_disconnect = True
+        # Django and Starlette cancel their view now.  Its thread may be writing to a vnode.
+        has_files = self._live is not None and self._live.vnode is not None
+        if self.is_cut or (has_files and self.kind != "background"):
+            self._note_threads()
 
     async def _receive_for_app(self) -> Message:
         message = None if self.is_cut else await self._unless_cut(self._receive())
         if message is None or not self._check_held():
-            return disconnect_message(self.scope, SERVICE_RESTART)
+            message = disconnect_message(self.scope, SERVICE_RESTART)
+        if message["type"].endswith(".disconnect"):
+            self._note_disconnect()
         self._is_uploading = message.get("more_body", False)
         return message
 
     async def _send_for_app(self, message: Message) -> None:
-        if not self._check_held():
-            await refuse_send(self.scope)
-            return
-        progress = self.progress
-        progress.note(message)
-        if not self._live.is_wanted and self._accepts_key(message):
-            self._live.is_wanted = True
-        await self._unless_cut(self._send(message))
-        if progress.is_last(message) and not self.is_cut:
+        is_held = self._check_held()
+        (self._unsent or self.progress).note(message)
+        try:
+            if is_held:
+                self._note_acceptance(message)
+                await self._unless_cut(self._send(message))
+            else:
+                await refuse_send(self.scope)
+        except OSError:
+            self._note_disconnect()
+            raise
+        progress = self._unsent or self.progress
+        if progress.is_last(message):
             progress.is_complete = True
+            if self.is_open_socket:  # the application has closed it
+                self._note_disconnect()
+
+    def _note_acceptance(self, message: Message) -> None:
+        live = self._live
+        if live is not None and not live.is_wanted and self._accepts_key(message):
+            live.is_wanted = True
 
     def _accepts_key(self, message: Message) -> bool:
         """Strangers can name any key, and a CORS preflight succeeds without authentication."""
@@ -106,8 +172,17 @@ class Call(Exchange):
         return self.is_open_socket
 
 
-def log_failure(error: BaseException, key: str) -> None:
-    """Log an exception that no server will see, unless it only follows from a disconnect."""
-    if isinstance(error, ClientDisconnected) or isinstance(error.__context__, ClientDisconnected):
-        return
-    _runtime.log_error("the application has failed for the key {key!r:.100}", error, key=key)
+def log_unless_disconnected(error: BaseException, key: str) -> None:
+    """Log an exception that no server will see, unless it only says that the client is gone."""
+    if not _follows_disconnect(error):
+        log_failure(_runtime, "the application has failed for the key {key!r:.100}", error, key)
+
+
+def _follows_disconnect(error: BaseException) -> bool:
+    """Each framework has exceptions of its own, such as Starlette's WebSocketDisconnect."""
+    if isinstance(error, BaseExceptionGroup):
+        return all(map(_follows_disconnect, error.exceptions))
+    return isinstance(error, asyncio.CancelledError) or any(
+        type(each).__name__.endswith(("Disconnect", "Disconnected"))
+        for each in (error, error.__context__)
+    )

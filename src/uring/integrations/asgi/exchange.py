@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Iterable, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, TypeVar
 
 import msgspec
 
+from uring.client.internal import UseKind
 from uring.integrations.asgi.interface import Message, Receive, Scope, Send
+from uring.integrations.asgi.servers import drop_connection
 
 T = TypeVar("T")
 SERVICE_RESTART = 1012
@@ -32,19 +34,38 @@ class BrokenResponse(RuntimeError):
 class Progress:
     """How far the response has come."""
 
-    __slots__ = ("_has_trailers", "is_complete", "start")
+    __slots__ = ("_has_trailers", "_headers", "is_complete", "start")
 
     def __init__(self) -> None:
         self.start = ""
         """The type of the message with which the response has started."""
         self.is_complete = False
         self._has_trailers = False
+        self._headers: Iterable[Sequence[bytes]] = ()
 
     def note(self, message: Message) -> None:
         """Take note of a message that is about to be sent."""
         if message["type"] in STARTS:
             self.start = message["type"]
             self._has_trailers = message.get("trailers", False)
+            self._headers = message.get("headers") or ()
+
+    def kind(self, scope: Scope) -> UseKind:
+        """Return the kind of the exchange, unless it is an upload."""
+        if self.start == "websocket.accept":
+            return "socket"
+        if self.is_complete:
+            return "background"
+        method = scope.get("method", "GET")
+        if not self.start:
+            return "read" if method in ("GET", "HEAD") else "request"
+        return "events" if method == "GET" and self._is_event_stream() else "download"
+
+    def _is_event_stream(self) -> bool:
+        return any(
+            name.lower() == b"content-type" and value.lower().startswith(b"text/event-stream")
+            for name, value in self._headers
+        )
 
     def is_last(self, message: Message) -> bool:
         kind = message["type"]
@@ -99,6 +120,10 @@ class Exchange:
     def is_open_socket(self) -> bool:
         return self.progress.start == "websocket.accept"
 
+    @property
+    def kind(self) -> UseKind:
+        return self.progress.kind(self.scope)
+
     def interrupt(self) -> None:
         """Cut the conversation, and wake whoever waits for the server."""
         if not self.is_cut:
@@ -130,6 +155,8 @@ class Exchange:
         if self.progress.is_complete:
             return
         if self.progress.start and not self.is_open_socket:
+            if drop_connection(self.scope):
+                return
             raise BrokenResponse("the response was broken off, because its key or owner is gone")
         # The client may be gone, too, and each server raises something else then.
         with suppress(Exception):

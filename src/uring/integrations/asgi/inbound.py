@@ -8,7 +8,7 @@ from typing import Any, TypeVar, cast
 
 from uring.client.internal import LiveKey, Owners, Refusal, describe_error, links
 from uring.integrations.asgi.bodies import in_pieces, may_have_body
-from uring.integrations.asgi.call import Call, log_failure
+from uring.integrations.asgi.call import Call, log_unless_disconnected
 from uring.integrations.asgi.exchange import disconnect_message, refuse_send
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import Message, Scope
@@ -115,7 +115,7 @@ class Forwarded:
 
     def _end(self, error: BaseException | None) -> None:
         if error is not None:
-            log_failure(error, self._request.key)
+            log_unless_disconnected(error, self._request.key)
         if not self._is_attached:
             return
         if self._call.is_finished:

@@ -39,23 +39,21 @@ def _as_uuid(text: str) -> str:
 _NORMALIZERS = {"int": _as_int, "uuid": _as_uuid}
 
 
-def route_path(scope: Scope, own_root: str = "") -> str:
+def route_path(scope: Scope, own_roots: tuple[str, ...] = ()) -> str:
     """Return the path without ``root_path``.  Only some servers include that in the path."""
     path: str = scope["path"]
-    root = own_root or scope.get("root_path")
-    if root and path.startswith(root) and path[len(root) : len(root) + 1] in ("", "/"):
-        return path[len(root) :]
+    for root in (*own_roots, scope.get("root_path")):
+        if root and path.startswith(root) and path[len(root) : len(root) + 1] in ("", "/"):
+            return path[len(root) :]
     return path
 
 
 class Keys:
-    """The ``key`` option of a router.
+    """The ``key`` option of a router."""
 
-    :param root_path: The application's own setting, with which FastAPI replaces the server's.
-    """
-
-    def __init__(self, key: str | KeyFunction, root_path: object = None) -> None:
-        self._root = root_path if isinstance(root_path, str) else ""
+    def __init__(self, key: str | KeyFunction) -> None:
+        self.roots: tuple[str, ...] = ()
+        """The application's own settings, which replace the server's ``root_path``."""
         self._normalize: Callable[[str], str] | None = None
         if isinstance(key, str):
             self._find = self._parse(key)
@@ -82,7 +80,7 @@ class Keys:
         match = re.compile(rf"{before}(?!\Z)([^/]*){after}(?:/|$)").match
 
         def find(scope: Scope) -> str | None:
-            found = match(route_path(scope, self._root))
+            found = match(route_path(scope, self.roots))
             return None if found is None else found[1]
 
         return find

@@ -2,48 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
-import signal
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager
-from typing import Any
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 
 from uring.integrations.asgi.interface import App, Message, Receive, Scope, Send
 from uring.utils.runtime.standard_log import StandardLog
 
 _log = StandardLog()
-
-
-@contextmanager
-def on_exit_signal(stop: Callable[[], None]) -> Iterator[None]:
-    """Call ``stop`` in the loop whenever the server's own handler of SIGTERM or SIGINT runs.
-
-    uvicorn sends the lifespan's shutdown only after its streams have ended, which is too late.
-    """
-    loop = asyncio.get_running_loop()
-    process = os.getpid()
-    previous: dict[int, Any] = {}
-    is_active = True
-
-    def handle(number: int, frame: Any) -> None:
-        if is_active and os.getpid() == process and not loop.is_closed():
-            loop.call_soon_threadsafe(stop)
-        previous[number](number, frame)
-
-    if threading.current_thread() is threading.main_thread():
-        for number in (signal.SIGTERM, signal.SIGINT):
-            if callable(handler := signal.getsignal(number)):
-                previous[number] = handler
-                signal.signal(number, handle)
-    try:
-        yield
-    finally:
-        is_active = False
-        for each, handler in previous.items():
-            if signal.getsignal(each) is handle:
-                signal.signal(each, handler)
 
 
 class Lifespan:

@@ -7,18 +7,21 @@ import contextvars
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from http import HTTPStatus
 from typing import Any, TypeAlias
 
 from uring.client.asyncio import Client
 from uring.client.internal import InvalidType, LiveKey, Owners, context_of
+from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.exchange import answer
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import App, Receive, Scope, Send
 from uring.integrations.asgi.keys import InvalidKey, KeyFunction, Keys
-from uring.integrations.asgi.lifespan import Lifespan, on_exit_signal
+from uring.integrations.asgi.lifespan import Lifespan
 from uring.integrations.asgi.owned import Owned, owned_of
+from uring.integrations.asgi.root_paths import root_paths
+from uring.integrations.asgi.servers import Uvicorn, on_exit_signal
 from uring.integrations.asgi.worker import Worker
 
 KeyLifespan: TypeAlias = Callable[[Owned], AbstractAsyncContextManager[Any]]
@@ -63,7 +66,8 @@ class Middleware(ABC):
         self.client = Client() if client is None else client
         self._closes_client = client is None
         self._context = context_of(self.client)
-        self._keys = Keys(key, getattr(app, "root_path", None))
+        self._keys = Keys(key)
+        self._keys.roots = root_paths(app, {})
         self._workers: dict[asyncio.AbstractEventLoop, Worker] = {}
 
     @abstractmethod
@@ -82,7 +86,8 @@ class Middleware(ABC):
             await answer(scope, send, HTTPStatus.BAD_REQUEST, str(error))
             return
         if key is None:
-            await self.app(scope, receive, send)
+            with Claims():
+                await self.app(scope, receive, send)
         else:
             await self._worker().handle(key, scope, receive, send)
 
@@ -100,16 +105,26 @@ class Middleware(ABC):
         own = {name: scope[name] for name in ("state", "app") if name in scope}
         own["state"] = dict(own["state"])  # granian clears it while requests can still arrive
         host = Host(self.app, loop, self._context.runtime.seconds, own, variables)
-        try:
+        self._keys.roots = root_paths(self.app, scope)
+        server = Uvicorn.starting(scope)
+        async with AsyncExitStack() as stack:
+            if self._closes_client:
+                stack.push_async_callback(self.client.close)
             worker = Worker(self._context, host, self._create_owners())
+            if server is not None:
+                watching = self._context.runtime.spawn(self._watch(server, worker))
+                stack.callback(watching.cancel)
             await worker.owners.start(worker)
             self._workers[loop] = worker
-            with on_exit_signal(worker.stop):
-                try:
-                    yield
-                finally:
-                    await worker.close()
-        finally:
-            self._workers.pop(loop, None)
-            if self._closes_client:
-                await self.client.close()
+            stack.callback(self._workers.pop, loop)
+            if server is None:
+                stack.enter_context(on_exit_signal(worker.stop))
+            stack.push_async_callback(worker.close)
+            yield
+
+    async def _watch(self, server: Uvicorn, worker: Worker) -> None:
+        # After gunicorn's SIGHUP, a RingRouter's startup waits for the previous worker's exit.
+        await server.beat_until(lambda: worker in self._workers.values())
+        await server.wait_for_stop()
+        worker.stop(server.is_accepting)
+        await server.beat_until(lambda: worker.owners.stopping.is_over)

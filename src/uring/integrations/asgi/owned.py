@@ -3,27 +3,55 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 from collections.abc import Coroutine
-from functools import partial
 from typing import Any, TypeVar
 
 from uring.client import LockLost
-from uring.client.internal import InvalidType, LiveKey, UseKind
+from uring.client.internal import InvalidType, LiveKey, Use, UseKind, log_failure
+from uring.integrations.asgi.threads import Threads
 from uring.utils.runtime.asyncio import AsyncioRuntime
 
 T = TypeVar("T")
 _runtime = AsyncioRuntime()
 
 
-class _Spawned:
+class _Spawned(Use):
     kind: UseKind = "task"
     task: asyncio.Task[Any]
-    _is_cancelled = False
+
+    def __init__(self, live: LiveKey) -> None:
+        self._live = live
+        self._threads = Threads()
+
+    def start(self, coroutine: Coroutine[Any, Any, Any]) -> None:
+        context = contextvars.copy_context()
+        context.run(self._threads.adopt_context)
+        self.task = asyncio.get_running_loop().create_task(coroutine, context=context)
+        self.task.add_done_callback(self._finish)
+
+    def is_in_thread(self) -> bool:
+        return self._threads.is_awaited()
 
     def interrupt(self) -> None:
-        if not self._is_cancelled:  # a second cancellation would interrupt its cleanup
-            self._is_cancelled = True
-            self.task.cancel()
+        self._threads.look()
+        self.task.cancel()
+
+    def cancel(self) -> None:
+        """Do nothing, because a second cancellation would interrupt the task's cleanup."""
+
+    def _finish(self, task: asyncio.Task[Any]) -> None:
+        if not task.cancelled() and (error := task.exception()) is not None:
+            text = "a task of the key {key!r:.100} has failed"
+            log_failure(_runtime, text, error, self._live.key)
+        if (task.cancelling() or task.cancelled()) and self._threads.look():
+            _runtime.spawn(self._leave_after_threads())
+        else:
+            self._live.leave(self)
+
+    async def _leave_after_threads(self) -> None:
+        await self._threads.wait()
+        self._live.leave(self)
 
 
 class Owned:
@@ -72,26 +100,21 @@ class Owned:
     def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run ``coroutine`` as a task, which keeps the key in this process until it finishes.
 
-        The task is cancelled if the key is lost, or when ``shutdown_timeout`` has passed.  Its
-        exception is logged.  Raises LockLost if this ownership has ended, or is about to.
+        The task is cancelled if the key is lost, or once a stop or a move has waited for
+        ``shutdown_timeout``.  Its exception is logged.  Raises LockLost if this ownership has
+        ended, or is about to.
         """
         if not asyncio.iscoroutine(coroutine):
             raise InvalidType(f"pass a coroutine, as in spawn(work()), and not {coroutine!r}")
         if _runtime.current_loop() is not self._loop:
             coroutine.close()
             raise RuntimeError("call spawn in the event loop, such as in an `async def` endpoint")
-        use = _Spawned()
+        use = _Spawned(self._live)
         if not self._live.add_task(use):
             coroutine.close()
             raise LockLost(f"this process no longer owns the key {self.key!r:.100}")
-        use.task = self._loop.create_task(coroutine)
-        use.task.add_done_callback(partial(self._finish, use))
+        use.start(coroutine)
         return use.task
-
-    def _finish(self, use: _Spawned, task: asyncio.Task[Any]) -> None:
-        self._live.leave(use)
-        if not task.cancelled() and (error := task.exception()) is not None:
-            _runtime.log_error("a task of the key {key!r:.100} has failed", error, key=self.key)
 
 
 def owned_of(live: LiveKey) -> Owned:

@@ -31,6 +31,7 @@ class RingRouter(Middleware):
     :param name: The name of the ring.
     :param storage: Your data, as a :class:`FolderStorage` or another :class:`VnodeStorage`.
     :param timeout: How long a request waits for its key, and a vnode's keys may take to end.
+    :param shutdown_timeout: How long a stop or a move waits for long requests and tasks.
     :param max_keys: How many keys are live at most.  The longest idle one ends for a new one.
     """
 

@@ -17,6 +17,7 @@ from uring.client.internal import (
     check_ttl,
 )
 from uring.core.recipes.routers import name_problem
+from uring.integrations.asgi.claims import keep_for_caller
 from uring.integrations.asgi.interface import App
 from uring.integrations.asgi.keys import KeyFunction
 from uring.integrations.asgi.middleware import KeyLifespan, Middleware, for_live_keys
@@ -41,7 +42,8 @@ class Router(Middleware):
     :param ttl: If this worker is cut off from the cluster, it loses its keys within this time.
     :param silent_for: How long the keys stay while this worker's event loop is blocked or paused.
     :param timeout: How long a request waits for its key, and a lifespan may take to start.
-    :param shutdown_timeout: How long a stopping worker lets requests and tasks finish.
+    :param shutdown_timeout: How long a stopping worker lets requests and tasks finish.  Its
+        lifespans exit at most three seconds later.
     :param max_keys: How many keys this worker owns at most, up to 9,000.
     :param listen: The ``host:port`` on which other workers forward requests.  By default, it is
         ``advertise``, or else a free port on loopback.
@@ -102,8 +104,9 @@ class Router(Middleware):
     async def claim(self, key: str) -> Owned:
         """Make this process the owner of a key that the server has invented, such as a run's ID.
 
-        The key's lifespan has started when this returns.  Raises Conflict if the key has an owner,
-        and Unavailable if this worker is stopping, is full or cannot reach the cluster.
+        The key's lifespan has started when this returns, and the key does not become idle while the
+        calling request or socket is open.  Raises Conflict if the key has an owner, and Unavailable
+        if this worker is stopping, is full or cannot reach the cluster.
         """
         owners = cast(RecordedOwners, self._worker().owners)
-        return owned_of(await owners.claim(self._keys.check(key)))
+        return owned_of(await owners.claim(self._keys.check(key), keep_for_caller))

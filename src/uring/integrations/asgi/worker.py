@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
 
 from uring.client.internal import (
+    POLL_SECONDS,
+    UNREACHABLE,
     Channel,
     Context,
     LiveKey,
@@ -26,9 +29,6 @@ from uring.integrations.asgi.interface import Receive, Scope, Send
 from uring.integrations.asgi.relay import Relay, forwarded_scope
 from uring.utils.runtime.base import Condition, resolve
 
-STOP_POLL_SECONDS = 0.1
-_UNREACHABLE = Refusal("busy", "the key's owner cannot be reached")
-
 
 class Worker:
     def __init__(self, context: Context, host: Host, owners: Owners) -> None:
@@ -37,8 +37,8 @@ class Worker:
         self._table = owners.table
         self._options = owners.table.shared.options
         self._pools = Pools(context, owners)
-        self._clients: set[Exchange] = set()
-        """The relayed exchanges, and the sockets.  Stopping ends them, wherever their keys are."""
+        self._clients: dict[Exchange, float] = {}
+        """When each exchange with one of this server's own clients began."""
         self._inbound: dict[Inbound, Parties] = {}
         self._is_closing = False
         self._changed = Condition(context.runtime)
@@ -48,61 +48,61 @@ class Worker:
 
     async def handle(self, key: str, scope: Scope, receive: Receive, send: Send) -> None:
         call = Call(scope, receive, send)
+        began = self._host.seconds()
         live = self._table.admit(key, call)
         if live is not None:
-            await self._call_here(call, live)
+            await self._call_here(call, live, began)
             return
-        deadline = min(self._host.seconds() + self._options.timeout, self._table.shared.stop_at)
+        deadline = min(began + self._options.timeout, self._table.shared.stop.deadline_of(began))
 
         async def attempt(peer: Peer | None, may_claim: bool) -> Refusal | None:
             if peer is None:
                 outcome = await self.owners.acquire(key, call, may_claim, deadline)
                 if isinstance(outcome, Refusal):
                     return outcome
-                await self._call_here(call, outcome)
+                await self._call_here(call, outcome, began)
                 return None
             pool = self._pools.of(peer)
             if may_claim and pool.failing_since < math.inf:
-                return _UNREACHABLE
+                return UNREACHABLE
             link = pool.take_idle() or await pool.open(deadline - self._host.seconds())
             if link is None:
-                return _UNREACHABLE
+                return UNREACHABLE
             seconds = deadline - self._host.seconds()
             relay = Relay(scope, receive, send, pool, link)
-            self._clients.add(relay)
+            self._clients[relay] = began
             try:
                 return await relay.run(
                     links.Request(key, may_claim, seconds, forwarded_scope(scope))
                 )
             finally:
-                self._clients.remove(relay)
+                del self._clients[relay]
 
         refusal = await self.owners.route(key, attempt, deadline)
         if refusal is not None:
             text = f"the request was not executed: {refusal.text}"
             await answer(scope, send, HTTPStatus.SERVICE_UNAVAILABLE, text)
 
-    async def _call_here(self, call: Call, live: LiveKey) -> None:
+    async def _call_here(self, call: Call, live: LiveKey, began: float) -> None:
         """Run the call in its own task, so that the server's cancellation cannot reach it."""
         loop = self._host.loop
         ended: asyncio.Future[BaseException | None] = loop.create_future()
         call.on_end = partial(resolve, ended)
         call.task = loop.create_task(call.run(self._host.app, live))
-        if call.scope["type"] == "websocket":
-            self._clients.add(call)
+        self._clients[call] = began
         try:
             if (error := await ended) is not None:
                 raise error
             if not call.is_finished:
                 await call.break_off()
         finally:
-            self._clients.discard(call)
+            del self._clients[call]
             call.interrupt()
 
     # -- connections -------------------------------------------------------------------------------
 
     def accept(self, channel: Channel, parties: Parties) -> None:
-        link = links.Link(channel)
+        link = links.Link(channel, self.owners.patience)
         inbound = Inbound(link, self._host, self.owners)
         self._inbound[inbound] = parties
         link.on_close = partial(self._forget, inbound)
@@ -125,33 +125,38 @@ class Worker:
 
     # -- stopping ----------------------------------------------------------------------------------
 
-    def stop(self) -> None:
-        """Take no new keys, and give the requests ``shutdown_timeout`` to finish."""
+    def stop(self, is_accepting: Callable[[], bool] = lambda: False) -> None:
+        """Begin to end the keys.  The worker remains an entry while its server ``is_accepting``."""
         if self._ending_clients is None:
             self.owners.stop(self._host.seconds() + self._options.shutdown_timeout)
-            self._ending_clients = self._host.loop.create_task(self._end_clients())
+            self._ending_clients = self._host.loop.create_task(self._end_clients(is_accepting))
 
-    async def _end_clients(self) -> None:
+    async def _end_clients(self, is_accepting: Callable[[], bool]) -> None:
         # The server can still pass on requests, and sockets can still be accepted.
+        holds_up_server = self.owners.stopping.holds_up_server
         while True:
-            is_late = self._host.seconds() >= self._table.shared.stop_at
-            for exchange in list(self._clients):
-                if is_late or exchange.is_open_socket:
+            now = self._host.seconds()
+            stop = self._table.shared.stop
+            is_waiting = not is_accepting()
+            for exchange, began in list(self._clients.items()):
+                is_late = now >= stop.deadline_of(began)
+                if is_late or (is_waiting and holds_up_server(exchange.kind)):
                     exchange.interrupt()
             if self._is_closing and not self._clients:
                 return
-            await asyncio.sleep(STOP_POLL_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     async def close(self) -> None:
         self.stop()
         assert self._ending_clients is not None
         try:
-            await self._table.wait_until_empty()
+            await self.owners.stopping.finish()
             self._is_closing = True
             for inbound in list(self._inbound):
                 inbound.retire()
             # An entry closes a connection once it has read the goodbye, and so all before it.
-            seconds = max(CLOSING_SECONDS, self._table.shared.stop_at - self._host.seconds())
+            left = self._table.shared.stop.interrupt_at - self._host.seconds()
+            seconds = max(CLOSING_SECONDS, left)
             await self._changed.until(lambda: not self._inbound, seconds)
             await self._ending_clients
         finally:

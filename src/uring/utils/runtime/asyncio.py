@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import struct
 import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
@@ -25,6 +26,8 @@ _tasks: set[asyncio.Future[Any]] = set()
 asyncio keeps only weak references, so a task could otherwise be garbage collected while it runs.
 """
 _buffers: WeakKeyDictionary[asyncio.AbstractEventLoop, memoryview] = WeakKeyDictionary()
+_TCP_INFO = struct.Struct("=2xBB40xI8xI")
+"""Of Linux's ``tcp_info``: retransmits, probes, last_data_sent and last_ack_recv."""
 
 
 class _Protocol(asyncio.BufferedProtocol):
@@ -89,6 +92,19 @@ class _Stream:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, seconds)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, max(1, seconds // 3))
+
+    def unanswered_seconds(self) -> float:
+        sock = self._transport.get_extra_info("socket")
+        if sock is None or sys.platform != "linux":
+            return 0.0
+        try:
+            info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+        except OSError:  # it is closed
+            return 0.0
+        retransmits, probes, sent_ms_ago, acknowledged_ms_ago = _TCP_INFO.unpack(info)
+        # One probe or segment may only be on its way.
+        is_ignored = probes > 1 or (retransmits > 1 and sent_ms_ago < acknowledged_ms_ago)
+        return acknowledged_ms_ago / 1000 if is_ignored else 0.0
 
 
 class _AsyncioNetwork(SocketNetwork):

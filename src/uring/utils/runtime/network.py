@@ -36,6 +36,12 @@ class PausableStream(Stream, Protocol):
     def keep_alive(self, seconds: int, /) -> None:
         """Have the kernel probe the connection when it has been silent for ``seconds``."""
 
+    def unanswered_seconds(self) -> float:
+        """Return how long the other machine has ignored this connection's packets, or 0.
+
+        A program that only does not read still answers them.  Only Linux can tell.
+        """
+
 
 class Receiver(Protocol):
     """The callbacks for a connection's incoming data and its closing."""

@@ -86,6 +86,9 @@ class TlsStream:
     def keep_alive(self, seconds: int) -> None:
         cast(PausableStream, self._plain).keep_alive(seconds)
 
+    def unanswered_seconds(self) -> float:
+        return cast(PausableStream, self._plain).unanswered_seconds()
+
     def data_received(self, data: bytes) -> None:
         self._incoming.write(data)
         if not self._is_open:

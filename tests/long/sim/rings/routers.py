@@ -85,7 +85,7 @@ class RouterWorker:
             return
         owners = self._owners
         owners.stop(self.world.now + self._options.shutdown_timeout)
-        await owners.table.wait_until_empty()
+        await owners.stopping.finish()
         await owners.close()
         if kind is None:
             owners._worker._raise_refusal()

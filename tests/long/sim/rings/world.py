@@ -24,7 +24,8 @@ from tests.long.sim.rings.plots import OLD_FORMAT, choose_plot
 from tests.long.sim.rings.routers import BACKOFF, ROUTERS, choose_key_options
 from tests.long.sim.world import World
 from uring.client import context
-from uring.client.named_rings import evictions, handoffs, state_file
+from uring.client.named_rings import handoffs, state_file
+from uring.client.routers import endings
 from uring.core.recipes.rings import FORMAT_VERSION
 
 FAULT_SECONDS = 4.0
@@ -110,7 +111,7 @@ class RingWorld(World):
             stack.enter_context(patch.multiple(context, socket=host, os=host))
             stack.enter_context(patch.multiple(state_file, os=self.files, fcntl=self.files))
             if self.key_options is not None:
-                stack.enter_context(patch.multiple(evictions, **BACKOFF))
+                stack.enter_context(patch.multiple(endings, **BACKOFF))
             if self.cuts_batches:
                 stack.enter_context(patch.object(handoffs, "OVERRUN_MAX", 0.01))
             yield

@@ -113,7 +113,7 @@ class RouterProcess(ServerProcess):
         self.stop_at = self.world.now + self.options.shutdown_timeout
         self.owners.stop(self.stop_at)
         await self.sleep(self.random.choice((0.0, 0.5)))  # the server's other requests
-        await self.owners.table.wait_until_empty()
+        await self.owners.stopping.finish()
         self.is_closed = True
         await self.owners.close()
         await self.client.close()

@@ -1,0 +1,25 @@
+"""The interface through which ``RingRouter`` runs inside a ring's worker."""
+
+from __future__ import annotations
+
+from typing import Any, Protocol
+
+from uring.client.named_rings.channel import Hello
+from uring.client.named_rings.drains import DrainPolicy
+from uring.client.named_rings.port import Invitation
+
+
+class RouterHooks(Protocol):
+    """Lets ``RingRouter`` use the worker's port, and end its keys before their vnode moves."""
+
+    async def invite(self, hello: Hello) -> Invitation:
+        """Answer a connection for forwarding; see :data:`Service`."""
+
+    def note_opened(self) -> None:
+        """Called once the worker has its directory and its port, and needs only the cluster."""
+
+    def create_drain_policy(self, resources: Any) -> DrainPolicy:
+        """Return the policy that ends the keys' blocks, given the worker's ``Resources``."""
+
+    def lose(self, vnode: int) -> None:
+        """Interrupt the requests, because this worker has lost the vnode."""

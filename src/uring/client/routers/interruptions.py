@@ -1,0 +1,46 @@
+"""Interrupts uses, and cancels the calls that go on regardless."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from uring.client.routers import endings
+from uring.client.routers.uses import Use
+from uring.utils.runtime.base import Runtime
+
+
+class Interruptions:
+    """The interrupted uses of a worker.  An abandoned one stays here after its key has ended."""
+
+    def __init__(self, runtime: Runtime, get_stop: Callable[[], endings.Stop]) -> None:
+        self._runtime = runtime
+        self._get_stop = get_stop
+        self._uses: dict[Use, None] = {}
+        self._is_watching = False
+
+    def interrupt(self, use: Use) -> None:
+        if use.interrupted_at < math.inf:
+            return
+        use.interrupted_at = self._runtime.seconds()
+        self._uses[use] = None
+        self._watch()
+        use.interrupt()
+
+    def forget(self, use: Use) -> None:
+        self._uses.pop(use, None)
+
+    def _watch(self) -> None:
+        if self._uses and not self._is_watching:
+            self._is_watching = True
+            self._runtime.call_later(endings.POLL_SECONDS, self._cancel_overdue)
+
+    def _cancel_overdue(self) -> None:
+        self._is_watching = False
+        now = self._runtime.seconds()
+        stop = self._get_stop()
+        for use in list(self._uses):
+            if endings.must_cancel(use, now, stop):
+                self.forget(use)  # a second cancellation would interrupt its cleanup
+                use.cancel()
+        self._watch()

@@ -1,0 +1,109 @@
+"""Ends the keys of a worker that stops, as ``endings.py`` prescribes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from uring.client.routers import endings
+from uring.client.routers.endings import POLL_SECONDS, Phase, Stop
+from uring.client.routers.key_table import KeyTable
+from uring.client.routers.live_key import LiveKey, Stage
+from uring.client.routers.uses import UseKind
+from uring.utils.runtime.base import Cancellable
+
+
+class Stopping:
+    """A ``Router`` gives up each key as soon as it can, so that another worker takes it.
+
+    :param is_only_owner: Nobody else can serve the keys, as in a ``RingRouter``.  So they all stay
+        open, and new ones start, until the server and every key are ready to end.
+    """
+
+    def __init__(self, table: KeyTable, *, is_only_owner: bool) -> None:
+        self.is_closed = False
+        """Whether no key starts now."""
+        self._table = table
+        self._shared = table.shared
+        self._runtime = table.shared.runtime
+        self._is_only_owner = is_only_owner
+        self._listeners = endings.LISTENERS if is_only_owner else endings.SOCKETS
+        self._waits_for_server = is_only_owner
+        self._has_lasting_uses = False
+        self._timer: Cancellable | None = None
+
+    @property
+    def is_closed_for_good(self) -> bool:
+        return self._runtime.seconds() >= self._shared.stop.close_at
+
+    @property
+    def is_over(self) -> bool:
+        """Whether it is too late for any lifespan to begin its exit, or to finish it."""
+        stop = self._shared.stop
+        now = self._runtime.seconds()
+        has_exited = all(live.stage is Stage.LINGERING for live in self._table.keys.values())
+        return now >= (stop.abandon_at if has_exited else stop.give_up_at)
+
+    def holds_up_server(self, kind: UseKind) -> bool:
+        """Return whether a server that waits for its connections would wait for this in vain."""
+        return kind == "socket" or (kind in self._listeners and not self._has_lasting_uses)
+
+    def begin(self, interrupt_at: float) -> None:
+        shared = self._shared
+        shared.stop = Stop(shared.options, min(shared.stop.interrupt_at, interrupt_at))
+        self._review()
+
+    async def finish(self) -> None:
+        """Wait for all keys, but not forever.  The server has no more requests of its own."""
+        table = self._table
+        self._waits_for_server = False
+        self._review()
+        try:
+            while table.keys and not self.is_over:
+                await table.emptied.wait(POLL_SECONDS)
+        finally:
+            self._cancel_timer()
+        self.is_closed = True
+        self._shared.failing.resolve()
+        self._shared.full.resolve()
+
+    def _review(self) -> None:
+        self._cancel_timer()
+        stop = self._shared.stop
+        now = self._runtime.seconds()
+        keys = list(self._table.keys.values())
+        if self._is_only_owner:
+            self.is_closed = self._review_group(keys, now) is not Phase.SERVING
+        else:
+            self.is_closed = True
+            for live in keys:
+                self._review_group([live], now)
+        if now < stop.interrupt_at:
+            seconds = min(POLL_SECONDS, stop.interrupt_at - now)
+            self._timer = self._runtime.call_later(seconds, self._review)
+        else:
+            for live in keys:
+                live.end(stop.abandon_at)
+
+    def _review_group(self, keys: Collection[LiveKey], now: float) -> Phase:
+        """Open or close keys that do so together."""
+        uses = [use for live in keys for use in live.uses]
+        phase = Phase.CLOSED
+        self._has_lasting_uses = False
+        if not self.is_closed_for_good:
+            phase = endings.phase(uses, self._listeners, now, self._shared.options)
+            self._has_lasting_uses = phase is Phase.SERVING
+            if self._waits_for_server:
+                phase = Phase.SERVING
+        for live in keys:
+            if phase is Phase.SERVING:
+                live.reopen("stop")
+            elif live.stage is Stage.LIVE:  # a starting key first admits those that wait for it
+                live.close("stop")
+            if phase is Phase.CLOSED:
+                live.interrupt_if(lambda use: use.kind in self._listeners)
+        return phase
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None

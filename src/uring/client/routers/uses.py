@@ -1,0 +1,55 @@
+"""The requests, sockets and tasks that keep a key in this process."""
+
+from __future__ import annotations
+
+import math
+from abc import ABC, abstractmethod
+from typing import Literal, TypeAlias
+
+UseKind: TypeAlias = Literal[
+    "read", "request", "upload", "download", "events", "socket", "background", "task"
+]
+"""
+read
+    A GET or HEAD request, or a socket's handshake, that has not been answered.
+request
+    Any other request that has not been answered.
+upload
+    Such a request, while its body is arriving.
+download
+    A response that has begun, and is not an event stream.
+events
+    A GET request that is being answered with ``text/event-stream``.
+socket
+    An accepted WebSocket.
+background
+    A call that goes on after its response is complete.
+task
+    A task of ``owned.spawn``.
+"""
+
+
+class Use(ABC):
+    """Keeps a key from its admission until :meth:`LiveKey.leave`.  All but tasks are *calls*."""
+
+    began = 0.0
+    interrupted_at = math.inf
+    has_noticed_disconnect = False
+    """Whether the application knows that its client is gone, and so is probably cleaning up."""
+
+    @property
+    @abstractmethod
+    def kind(self) -> UseKind:
+        """The kind changes as the call proceeds, without any notification."""
+
+    @abstractmethod
+    def is_in_thread(self) -> bool:
+        """Return whether the use is waiting for a thread.  This can be slow."""
+
+    @abstractmethod
+    def interrupt(self) -> None:
+        """Tell a call's client, and give the application a disconnect.  Cancel a task."""
+
+    @abstractmethod
+    def cancel(self) -> None:
+        """Cancel an interrupted use."""

@@ -1,0 +1,35 @@
+"""Keeps the keys that a request or a socket has claimed, for as long as it is open."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+
+from uring.client.internal import LiveKey
+
+_current: ContextVar[Claims | None] = ContextVar("uring_claims", default=None)
+
+
+class Claims:
+    """Surrounds a call of the application.  MCP's SSE transport invents an ID in such a call."""
+
+    _keys: tuple[LiveKey, ...] = ()
+    _is_open = True
+
+    def __enter__(self) -> None:
+        self._outer = _current.get()
+        _current.set(self)
+
+    def __exit__(self, *raised: object) -> None:
+        self._is_open = False
+        if _current.get() is self:  # the garbage collector closes a call in any context
+            _current.set(self._outer)
+        self._outer = None
+        for live in self._keys:
+            live.remove_claimer()
+
+
+def keep_for_caller(live: LiveKey) -> None:
+    claims = _current.get()
+    if claims is not None and claims._is_open:
+        claims._keys += (live,)
+        live.add_claimer()
