@@ -11,20 +11,35 @@ from tests.long.sim.routers.plots import Plot
 from tests.long.sim.routers.process import RouterProcess
 from tests.long.sim.routers.world import RouterWorld
 from tests.long.sim.world import Options
+from uring.client.routers import uses
 from uring.client.routers.options import KeyOptions
 
 OPTIONS = KeyOptions(None, idle=0.5, timeout=5, shutdown_timeout=1, max_keys=5)
 
 
-class Use:
-    """See ``live_key.Use``.  It ends only when the test says so."""
+class Use(uses.Use):
+    """A use that ends only when the test says so."""
+
+    kind = "request"
 
     def __init__(self, kind="request"):
         self.kind = kind
-        self.is_interrupted = False
+        self.has_thread = False
+        self.interruptions = 0
+        self.cancellations = 0
+
+    @property
+    def is_interrupted(self):
+        return self.interruptions > 0
+
+    def is_in_thread(self):
+        return self.has_thread
+
+    def cancel(self):
+        self.cancellations += 1
 
     def interrupt(self):
-        self.is_interrupted = True
+        self.interruptions += 1
 
 
 class Scenario(SynchronousTestCase):

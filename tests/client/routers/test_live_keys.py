@@ -8,7 +8,8 @@ from twisted.internet.defer import Deferred
 from tests.client.routers.scenario import Scenario, Use
 from tests.long.sim.routers.application import LifespanFailed
 from uring.client.problems import LINGER_SECONDS
-from uring.client.routers.live_key import LONG_SECONDS, Stage
+from uring.client.routers.endings import LASTING_SECONDS
+from uring.client.routers.live_key import Stage
 from uring.client.routers.refusal import STOPPING
 
 IDLE = 1.0
@@ -62,19 +63,6 @@ class LossTests(KeyScenario):
         self.assertEqual(self.acquire(worker, "x", Use()).code, "busy")
 
 
-class EvictionTests(KeyScenario):
-    def test_only_a_request_that_has_outlasted_an_eviction_prevents_the_next_one(self):
-        use = Use()
-        live = self.acquire(self.join("a", timeout=1.0), "x", use)
-        live.evict()
-        self.pass_time(1.0)
-        live.reprieve()
-        self.assertTrue(live.has_stragglers)
-        for kind in ("stream", "socket", "task"):
-            use.kind = kind
-            self.assertFalse(live.has_stragglers, kind)
-
-
 class StoppingTests(KeyScenario):
     def setUp(self):
         super().setUp()
@@ -115,7 +103,7 @@ class StoppingTests(KeyScenario):
     def test_a_short_request_finishes_and_the_next_one_waits_for_another_owner(self):
         use = self.stop_with("request")
         waiting = Deferred.fromCoroutine(self.worker.owners.acquire("x", Use(), True, 60))
-        self.pass_time(LONG_SECONDS / 2)
+        self.pass_time(LASTING_SECONDS / 2)
         self.assertNoResult(waiting)
         self.assertFalse(use.is_interrupted)
         self.live.leave(use)
@@ -125,7 +113,7 @@ class StoppingTests(KeyScenario):
     def test_a_key_with_a_long_request_admits_others(self):
         self.stop_with("request")
         self.assertFalse(self.admits())
-        self.pass_time(LONG_SECONDS + 0.01)
+        self.pass_time(LASTING_SECONDS + MOMENT)
         self.assertTrue(self.admits())
 
     def test_a_key_with_a_task_admits_requests_except_shortly_before_the_task_is_cancelled(self):

@@ -18,6 +18,7 @@ from uring.client.named_rings.port_options import PortOptions
 from uring.client.routers.options import KeyOptions
 from uring.client.routers.refusal import Refusal
 from uring.client.routers.ring_owners import RingOwners
+from uring.client.routers.uses import Use
 from uring.core.recipes.partitions import partition_number
 from uring.utils.runtime.base import Condition
 
@@ -27,7 +28,7 @@ SHARE = 0.15
 BACKOFF = {"BACKOFF_SECONDS": 0.3, "BACKOFF_SECONDS_MAX": 8.0}
 """The real pauses between evictions would outlast a run."""
 USES_A_SECOND = 4.0
-USE_KINDS = ("request", "request", "socket", "stream", "task")
+USE_KINDS = ("request", "request", "socket", "events", "task")
 KEYS_OF_VNODE = 2
 LIFESPAN_SHARE = 0.8
 SLOW_SHARE = 0.08
@@ -108,7 +109,7 @@ class RouterWorker:
         return partition_number(key, self.world.ring_size)
 
     async def _use(self, key, kind):
-        use = Use(self.process, kind)
+        use = Work(self.process, kind)
         live = await self._owners.acquire(key, use, True, self.world.now + self._options.timeout)
         if isinstance(live, Refusal):
             self.world.operations[f"refused: {live.code}"] += 1
@@ -117,7 +118,7 @@ class RouterWorker:
         with self.block(live) as block:
             if kind != "request":
                 await use.wait_for_interruption()
-                self.world.operations[f"evicted {kind}"] += live.is_evicted
+                self.world.operations[f"evicted {kind}"] += "move" in live.closed_for
             await self.work()
             self.save(live, block)
         live.leave(use)
@@ -142,13 +143,19 @@ class RouterWorker:
             self.world.guarantees.acknowledged(block)
 
 
-class Use:
-    """See ``live_key.Use``."""
+class Work(Use):
+    kind = "request"
 
     def __init__(self, process, kind):
         self.kind = kind
         self._is_interrupted = False
         self._changed = Condition(process.runtime)
+
+    def is_in_thread(self):
+        return False
+
+    def cancel(self):
+        pass
 
     def interrupt(self):
         self._is_interrupted = True
@@ -180,4 +187,4 @@ class Lifespan:
             if worker.strikes(FAILING_SHARE):
                 raise StorageFailed
             worker.save(self._live, self._block)
-            worker.world.operations["evicted lifespan"] += self._live.is_evicted
+            worker.world.operations["evicted lifespan"] += "move" in self._live.closed_for

@@ -73,7 +73,7 @@ class RingSeedTests(SynchronousTestCase):
         self.fail(f"no seed has {sorted(each.kind for each in wanted)}")
 
     def test_routers_keep_the_guarantees_and_evict_their_keys(self):
-        wanted = {"lifespan", "socket", "stream", "task"}
+        wanted = {"lifespan", "socket", "events", "task"}
         for seed in seeds_with_routers(30):
             outcome = simulate(seed, RINGS)
             self.assertEqual(outcome.problem, "", command(seed, RINGS))

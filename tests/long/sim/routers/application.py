@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import define
 
 from uring.client.routers.refusal import Refusal
+from uring.client.routers.uses import Use
 from uring.errors import Conflict, Unavailable
 from uring.utils.runtime.base import Condition
 
@@ -28,8 +29,8 @@ class Request:
         return f"the request {self.number} for {self.key}"
 
 
-class Work:
-    """A request or a task in its key's owner; see ``live_key.Use``."""
+class Work(Use):
+    kind = "request"
 
     def __init__(self, process, kind):
         self.kind = kind
@@ -38,6 +39,12 @@ class Work:
         self._owned = None
         self._is_interrupted = False
         self._changed = Condition(process.runtime)
+
+    def is_in_thread(self):
+        return False
+
+    def cancel(self):
+        pass
 
     def interrupt(self):
         if self._owned is not None and not self._is_interrupted:
