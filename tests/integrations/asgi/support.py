@@ -28,6 +28,10 @@ def start(status=200):
     return {"type": "http.response.start", "status": status, "headers": []}
 
 
+def start_events():
+    return {**start(), "headers": [(b"Content-Type", b"text/event-stream; charset=utf-8")]}
+
+
 def body(data=b"", has_more=False):
     return {"type": "http.response.body", "body": data, "more_body": has_more}
 
@@ -41,6 +45,11 @@ async def eventually(condition, what="a condition"):
             return result
         await asyncio.sleep(0.005)
     raise TimedOut(f"timeout: {what}")
+
+
+async def wait_for_disconnect(receive):
+    while not (await receive())["type"].endswith(".disconnect"):
+        pass
 
 
 async def a_moment():
@@ -104,9 +113,9 @@ class Server:
         self.lifespan = Conversation(self.app, scope, {"type": "lifespan.startup"})
         return await self.lifespan.message(0)
 
-    def signal(self):
+    def signal(self, is_accepting=lambda: False):
         """Do what SIGTERM does, but to this worker alone."""
-        self.app._worker().stop()
+        self.app._worker().stop(is_accepting)
 
     def shut_down(self):
         self.lifespan.say({"type": "lifespan.shutdown"})

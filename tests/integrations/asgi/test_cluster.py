@@ -1,7 +1,7 @@
 """A router whose cluster is unreachable, or is etcd."""
 
 from contrib.cluster import free_ports
-from tests.integrations.asgi.support import RouterTestCase, a_moment, eventually
+from tests.integrations.asgi.support import RouterTestCase, a_moment, change_options, eventually
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from tests.support.servers import HOST
@@ -57,6 +57,18 @@ class OutageTests(RouterTestCase):
             return (await worker.request("/rooms/new")).status == 200
 
         await eventually(is_served)
+
+    @slow
+    async def test_a_long_outage_is_blamed_on_the_cluster_and_not_on_the_owner(self):
+        proxy = self.behind_proxy()
+        owner = await self.worker("a", ttl=3)
+        await owner.app.claim("k")
+        entry = await self.worker("b", ttl=4)
+        await entry.request("/rooms/k")
+        change_options(entry, timeout=0.2)
+        with proxy.down():
+            await eventually(lambda: "end k" in self.events)
+            self.assertNotExecuted(await entry.request("/rooms/k"), "the cluster does not respond")
 
     @slow
     async def test_a_worker_that_is_cut_off_for_ttl_ends_its_keys(self):

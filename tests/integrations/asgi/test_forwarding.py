@@ -1,7 +1,14 @@
 """The connections between workers.  ``conformance`` has what real servers can show."""
 
+import subprocess
+import sys
+from shutil import which
 from socket import create_server
+from unittest import SkipTest
 
+from twisted.trial.unittest import SynchronousTestCase
+
+from contrib import sandbox
 from contrib.cluster import free_ports
 from tests.integrations.asgi.support import (
     ACCEPT,
@@ -10,10 +17,13 @@ from tests.integrations.asgi.support import (
     body,
     eventually,
     start,
+    wait_for_disconnect,
 )
+from tests.manual.pages import ROOT
 from tests.selection import slow
 from tests.support.servers import HOST
 from tests.support.tcp_proxy import TcpProxy
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.routers import links
 from uring.integrations.asgi.exchange import BrokenResponse
 
@@ -183,6 +193,22 @@ class BrokenConnectionTests(RouterTestCase):
         self.assertEqual((await request).text, "a")
         self.assertEqual(len(self.calls), 1)
 
+    async def test_a_connection_that_the_other_machine_ignores_gives_502(self):
+        @self.view
+        async def wait(scope, receive, send):
+            await wait_for_disconnect(receive)
+
+        self.patch(links, "UNANSWERED_SECONDS_MAX", 0.05)
+        entry = await self.begin()
+        request = entry.request("/rooms/k/wait")
+        await eventually(lambda: self.calls)
+        await a_moment()
+        self.assertEqual(request.sent, [])
+        (pool,) = entry.app._worker()._pools._pools.values()
+        for link in pool._active:
+            link._stream.unanswered_seconds = lambda: 1
+        self.assertEqual((await request).status, 502)
+
     @slow
     async def test_an_unreachable_owner_gives_503_and_is_reported_until_it_is_back(self):
         entry = await self.begin(timeout=1)
@@ -204,3 +230,13 @@ class BrokenConnectionTests(RouterTestCase):
         with create_server((HOST, self.proxy.target)):
             self.assertNotExecuted(await entry.request("/rooms/k"))
             await eventually(lambda: "cannot reach another worker" in entry.notices)
+
+
+@slow
+class FirewallTests(SynchronousTestCase):
+    def test_forgotten_connections_are_closed_and_stalled_or_quiet_ones_are_not(self):
+        if reason := sandbox.lacking() or (not which("nft") and "nft is not installed"):
+            raise SkipTest(reason)
+        words = [sys.executable, "-m", "tests.integrations.asgi.forgetful_firewall"]
+        done = subprocess.run(words, cwd=ROOT, capture_output=True, timeout=2 * WAIT_SECONDS)
+        self.assertEqual(done.returncode, 0, done.stderr.decode())

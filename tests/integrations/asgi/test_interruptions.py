@@ -53,6 +53,17 @@ class Cases:
 
         self.assertEqual((await (await self.begin()).request("/rooms/k/pause")).status, 502)
 
+    async def test_nothing_is_received_once_the_lease_has_run_out(self):
+        @self.view
+        async def pause(scope, receive, send):
+            self.owned._live._lease = type("Expired", (), {"seconds_left": 0})
+            received.append(await receive())
+
+        received = []
+        await (await self.begin()).request("/rooms/k/pause", "POST", b"a command")
+        await eventually(lambda: received)
+        self.assertEqual(received, [DISCONNECT])
+
     async def test_a_stream_whose_key_is_lost_does_not_look_complete(self):
         @self.view
         async def stream(scope, receive, send):

@@ -234,3 +234,26 @@ class FailingLifespanTests(RouterTestCase):
     async def is_served(self, worker):
         await worker.request("/rooms/k")
         return self.events
+
+    async def test_a_key_cannot_forge_a_line_of_the_log_through_an_exception(self):
+        @asynccontextmanager
+        async def lifespan(owned):
+            if owned.key.endswith("!"):
+                raise LookupError(f"there is no room {owned.key}")
+            yield
+
+        @self.view
+        async def fail(scope, receive, send):
+            raise LookupError(f"there is no room {scope['state']['owned'].key}")
+
+        key = "x\x1b[2J\nforged"
+        owner, entry = await self.pair(lifespan=lifespan)
+        self.assertNotExecuted(await owner.request(f"/rooms/{key}!"))
+        await owner.app.claim(key)
+        with self.assertRaises(RuntimeError) as raised:
+            await entry.request(f"/rooms/{key}/fail")
+        self.assertEqual(self.log.count("Traceback"), 2)
+        for text in (self.log, owner.notices + entry.notices, str(raised.exception)):
+            self.assertIn(r"there is no room x\x1b[2J\nforged", text)
+            self.assertNotIn("\x1b", text)
+            self.assertNotIn("\nforged", text)

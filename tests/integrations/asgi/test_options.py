@@ -1,8 +1,11 @@
 """A router's options, and how it finds a request's key."""
 
 from datetime import timedelta
+from types import SimpleNamespace
+from unittest.mock import patch
 
 from fastapi import FastAPI
+from fastapi.middleware.gzip import GZipMiddleware
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.integrations.asgi.support import RouterTestCase
@@ -131,3 +134,30 @@ class RequestKeyTests(RouterTestCase):
         for path in ("/api/rooms/x", "/rooms/y"):
             self.assertEqual((await worker.request(path)).status, 200)
         self.assertEqual(self.events, ["start x", "start y"])
+
+    async def assertRoot(self, app, root):
+        worker = await self.worker(app=app)
+        await worker.request(f"{root}/rooms/x")
+        self.assertEqual(self.events[:1], ["start x"])
+
+    async def test_the_root_path_is_found_behind_middleware_that_copies_the_scope(self):
+        class Copying:
+            def __init__(self, inner):
+                self.inner = inner
+
+            async def __call__(self, scope, receive, send):
+                await self.inner(dict(scope), receive, send)
+
+        await self.assertRoot(Copying(GZipMiddleware(FastAPI(root_path="/api"))), "/api")
+
+    async def test_the_root_path_is_found_behind_middleware_that_is_a_function(self):
+        async def middleware(scope, receive, send):
+            await api(scope, receive, send)
+
+        api = FastAPI(root_path="/api")
+        await self.assertRoot(middleware, "/api")
+
+    async def test_djangos_script_name_is_a_root_path(self):
+        settings = SimpleNamespace(configured=True, FORCE_SCRIPT_NAME="/shop/")
+        self.enterContext(patch("django.conf.settings", settings))
+        await self.assertRoot(self.application("a"), "/shop")

@@ -3,6 +3,7 @@
 import asyncio
 import signal
 from contextlib import asynccontextmanager
+from types import MethodType, SimpleNamespace
 
 from tests.integrations.asgi.support import (
     NEVER,
@@ -13,7 +14,7 @@ from tests.integrations.asgi.support import (
     eventually,
     start,
 )
-from uring.client.routers import endings, links
+from uring.client.routers import endings, links, search
 
 
 class StoppingTests(RouterTestCase):
@@ -42,6 +43,38 @@ class StoppingTests(RouterTestCase):
         self.assertEqual((received, self.events), ([signal.SIGTERM], ["start k", "end k"]))
         await worker.shut_down()
         self.assertIs(signal.getsignal(signal.SIGTERM), handle)
+
+    async def test_libraries_still_find_the_server_through_its_signal_handler(self):
+        server = SimpleNamespace(received=[])
+        handler = MethodType(lambda self, number, frame: self.received.append(number), server)
+        signal.signal(signal.SIGTERM, handler)
+        worker = await self.worker()
+        await worker.app.claim("k")
+        self.assertIs(signal.getsignal(signal.SIGTERM).__self__, server)
+        signal.raise_signal(signal.SIGTERM)
+        await self.released("k")
+        self.assertEqual(server.received, [signal.SIGTERM])
+
+    async def test_a_server_that_still_accepts_requests_relays_them_beyond_shutdown_timeout(self):
+        may_end = self.add_slow_view()
+        _, entry = await self.pair(shutdown_timeout=0)
+        entry.signal(is_accepting=lambda: True)
+        change_options(entry, shutdown_timeout=NEVER)
+        socket = await entry.open_socket("/rooms/k")
+        request = entry.request("/rooms/k/slow")
+        await a_moment()
+        may_end.set()
+        self.assertEqual((await request).text, "done")
+        self.assertFalse(socket.task.done())
+        socket.say({"type": "websocket.disconnect", "code": 1000})
+
+    async def test_a_request_gets_503_soon_if_every_worker_is_stopping(self):
+        self.patch(search, "ALL_STOPPING_SECONDS", 0)
+        workers = await self.pair(timeout=NEVER, shutdown_timeout=NEVER)
+        for each in workers:
+            each.signal(is_accepting=lambda: True)
+        await self.released("k")
+        self.assertNotExecuted(await workers[1].request("/rooms/k"), "stopping")
 
     async def test_a_stopping_worker_passes_new_keys_on(self):
         stopping, other = await self.pair()

@@ -98,6 +98,13 @@ class RingProblemTests(SiteTestCase):
         )
         return [each.json() for each in ordered(check_work([result]))]
 
+    async def test_a_stuck_handoff_does_not_hide_the_workers_other_problems(self):
+        await self.store(MOVING)
+        await self.report("has a stuck handoff: vnode 4", "has a failing lifespan: that of 'k'")
+        (finding,) = await self.findings()
+        self.assertEqual(finding["text"], "has a stuck handoff: vnode 4")
+        self.assertEqual(finding["evidence"], ["has a failing lifespan: that of 'k'"])
+
     async def test_disputed_vnodes_have_their_cause_and_advise_a_dry_run_first(self):
         await self.store([(8, Vnode(1, "suspended", is_disputed=True))], cause="'b' has copies")
         (finding,) = await self.findings()

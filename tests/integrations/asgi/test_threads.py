@@ -1,0 +1,76 @@
+"""Finding the threads that work for a call."""
+
+import asyncio
+import queue
+import threading
+from contextvars import copy_context
+from types import SimpleNamespace
+
+import anyio
+
+from tests.integrations.asgi.support import RouterTestCase, eventually
+from tests.integrations.asgi.thread_support import WAYS, Blocker
+from tests.support.waiting import WAIT_SECONDS
+from uring.integrations.asgi.threads import Threads
+
+OLD_ANYIO = """
+def run(self, context):
+    self.queue.get(timeout=seconds)
+"""
+
+
+def start_call(function, *arguments):
+    async def call():
+        threads.adopt_context()
+        await function(*arguments)
+
+    threads = Threads()
+    return threads, asyncio.create_task(call())
+
+
+class ThreadTests(RouterTestCase):
+    async def test_a_thread_belongs_to_its_call_until_it_returns_even_after_a_cancellation(self):
+        for name, way in WAYS.items():
+            blocker = Blocker(self, [])
+            threads, task = start_call(way, blocker.write)
+            await blocker.begun()
+            self.assertTrue(threads.look(), name)
+            self.assertFalse(Threads().look(), name)
+            task.cancel()
+            await asyncio.wait([task], timeout=0.05)
+            self.assertTrue(threads.look(), name)
+            blocker.release()
+            await threads.wait()
+
+    async def test_a_thread_with_a_context_is_found_although_its_call_was_cancelled_first(self):
+        for name in ("to_thread", "anyio", "asgiref"):
+            blocker = Blocker(self, [])
+            threads, task = start_call(WAYS[name], blocker.write)
+            await blocker.begun()
+            task.cancel()
+            await asyncio.wait([task], timeout=0.05)
+            self.assertTrue(threads.look(), name)
+            blocker.release()
+
+    async def test_a_thread_that_waits_on_the_applications_own_queue_is_running(self):
+        messages = queue.Queue()
+        self.addCleanup(messages.put, None)
+        threads, task = start_call(anyio.to_thread.run_sync, messages.get, True, WAIT_SECONDS)
+        await eventually(lambda: messages.not_empty._waiters)
+        self.assertTrue(threads.look())
+        messages.put(None)
+        await task
+
+    async def test_an_idle_thread_that_still_has_the_calls_context_is_not_running(self):
+        module = {"__name__": "anyio._backends._asyncio", "seconds": WAIT_SECONDS}
+        exec(OLD_ANYIO, module)
+        threads = Threads()
+        context = copy_context()
+        context.run(threads.adopt_context)
+        idle = SimpleNamespace(queue=queue.Queue())
+        thread = threading.Thread(target=module["run"], args=(idle, context))
+        thread.start()
+        self.addCleanup(thread.join)
+        self.addCleanup(idle.queue.put, None)
+        await eventually(lambda: idle.queue.not_empty._waiters)
+        self.assertFalse(threads.look())
