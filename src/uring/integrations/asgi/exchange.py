@@ -12,7 +12,7 @@ import msgspec
 
 from uring.client.internal import UseKind
 from uring.integrations.asgi.interface import Message, Receive, Scope, Send
-from uring.integrations.asgi.servers import drop_connection
+from uring.integrations.asgi.servers import break_quietly
 
 T = TypeVar("T")
 SERVICE_RESTART = 1012
@@ -155,7 +155,7 @@ class Exchange:
         if self.progress.is_complete:
             return
         if self.progress.start and not self.is_open_socket:
-            if drop_connection(self.scope):
+            if break_quietly(self.scope, self._send):
                 return
             raise BrokenResponse("the response was broken off, because its key or owner is gone")
         # The client may be gone, too, and each server raises something else then.

@@ -17,7 +17,7 @@ from types import FrameType, MethodType
 from typing import Any
 
 from uring.client.internal import POLL_SECONDS
-from uring.integrations.asgi.interface import Scope
+from uring.integrations.asgi.interface import Scope, Send
 
 _STARTUP = ("uvicorn.server", "startup")
 
@@ -68,11 +68,14 @@ def _awaiting_frames(task: asyncio.Task[Any]) -> Iterator[FrameType]:
         awaiting = awaiting.cr_await
 
 
-def drop_connection(scope: Scope) -> bool:
-    """Close the HTTP/1 connection of uvicorn's current request, or return False.
+def break_quietly(scope: Scope, send: Send) -> bool:
+    """Make sure that the current response breaks off if its call returns now, or return False.
 
-    ASGI's only way to break off a response is an exception, whose traceback the server would log.
+    ASGI's only way to do so is an exception, whose traceback the server would log.  Middleware
+    could complete a response that is merely left unfinished.
     """
+    if type(getattr(send, "__self__", None)).__module__.startswith("granian."):
+        return True
     task = asyncio.current_task()
     frame = None if task is None else next(_awaiting_frames(task), None)
     if frame is None or not scope.get("http_version", "").startswith("1"):
