@@ -206,6 +206,22 @@ class StopTests(EndingTestCase):
         self.assertFalse(self.task.cancelled())
         self.assertIn(f"end {MOVING}", self.events)
 
+    async def test_a_listener_that_is_slow_to_clean_up_reopens_the_keys(self):
+        @self.view
+        async def tidy(scope, receive, send):
+            await send(ACCEPT)
+            await wait_for_disconnect(receive)
+            await self.may_end.wait()
+
+        self.patch(endings, "CANCELLED_SECONDS", 0)
+        entry, owner = await self.pair(shutdown_timeout=NEVER)
+        socket = await entry.open_socket(f"{PATH}/tidy")
+        stopping = owner.shut_down()
+        await self.assertRestarted(socket)
+        await self.assertServedBy("b", entry)
+        self.may_end.set()
+        await stopping
+
     async def test_the_servers_own_event_streams_do_not_keep_it_from_shutting_down(self):
         _, owner = await self.pair(shutdown_timeout=NEVER)
         streams = [await self.stream(owner, f"/rooms/{key}/events") for key in (STAYING, MOVING)]

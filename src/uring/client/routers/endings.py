@@ -70,6 +70,7 @@ def phase(
 ) -> Phase:
     """Return what keys that are about to end do, as long as they have time to wait."""
     lasting_since = now - min(LASTING_SECONDS, grace(options))
+    overdue_since = now - grace(options) - CANCELLED_SECONDS
     found = Phase.CLOSED
     for use in uses:
         kind = use.kind
@@ -77,6 +78,8 @@ def phase(
             if kind == "task" or use.began <= lasting_since:
                 return Phase.SERVING
             found = Phase.PAUSED
+        elif use.interrupted_at <= overdue_since:  # its cleanup can take all of ``timeout``
+            return Phase.SERVING
     return found
 
 
