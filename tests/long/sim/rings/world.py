@@ -21,7 +21,7 @@ from tests.long.sim.rings.machine import Machine
 from tests.long.sim.rings.operator import RingOperator
 from tests.long.sim.rings.ownership import Ownership
 from tests.long.sim.rings.plots import OLD_FORMAT, choose_plot
-from tests.long.sim.rings.routers import BACKOFF, ROUTERS, choose_key_options
+from tests.long.sim.rings.routers import ENDING_TIMES, ROUTERS, choose_key_options
 from tests.long.sim.world import World
 from uring.client import context
 from uring.client.named_rings import handoffs, state_file
@@ -30,6 +30,7 @@ from uring.core.recipes.rings import FORMAT_VERSION
 
 FAULT_SECONDS = 4.0
 CALM_SECONDS = 90.0
+BUSY_MOVE_SHARE = 0.4
 
 
 class RingWorld(World):
@@ -59,6 +60,8 @@ class RingWorld(World):
             self.ring_size = 12
         self.key_options = choose_key_options(self.random("routers"), options)
         """The options of the workers if they are routers, and otherwise None."""
+        self.routers = {}
+        """The newest router on each machine."""
         self.operations = Counter()
         self.remains = []
         self.listeners = {}
@@ -80,6 +83,11 @@ class RingWorld(World):
 
     def applied(self, changes):
         self.ownership.apply(changes)
+
+    def step(self):
+        super().step()
+        for router in self.routers.values():
+            router.checks.look()
 
     def usable_disks(self):
         return [it.disk for it in self.machines if it.instance not in self.ownership.abandoned]
@@ -111,7 +119,7 @@ class RingWorld(World):
             stack.enter_context(patch.multiple(context, socket=host, os=host))
             stack.enter_context(patch.multiple(state_file, os=self.files, fcntl=self.files))
             if self.key_options is not None:
-                stack.enter_context(patch.multiple(endings, **BACKOFF))
+                stack.enter_context(patch.multiple(endings, **ENDING_TIMES))
             if self.cuts_batches:
                 stack.enter_context(patch.object(handoffs, "OVERRUN_MAX", 0.01))
             yield
@@ -172,10 +180,32 @@ class RingWorld(World):
             self.wait_until_nothing(self.absent)
             self.strain.finish()
         self.wait_until_nothing(self.unfinished)
+        if self.key_options is not None and self.random("busy move").random() < BUSY_MOVE_SHARE:
+            self._move_busy_vnodes()
         self._visit_every_vnode()
         self.is_over = True
         self.wait_until_nothing(self.unfinished)
+        if self.key_options is not None:
+            self._stop_a_router()
         self.run_until(self.now + 0.01)  # a violation is raised in a step of its own
+
+    def _busiest(self):
+        return max(self.machines, key=lambda each: len(each.vnodes))
+
+    def _move_busy_vnodes(self):
+        """While the faults last, few uses live long enough to meet a move."""
+        self.routers[self._busiest()].occupy()
+        self.worker_faults.cause_handoffs()
+        self.run_until(self.now + 0.1)
+        self.wait_until_nothing(self.unfinished)
+
+    def _stop_a_router(self):
+        """Only a stop without faults shows whether the lease is revoked."""
+        machine = self._busiest()
+        self.routers[machine].occupy()
+        machine.is_on = False
+        machine.ask_to("stop")
+        self.wait_until_nothing(lambda: machine.is_running and f"{machine.host} does not stop")
 
     def wait_until_nothing(self, unfinished):
         deadline = self.now + CALM_SECONDS

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from attrs import define
 
+from tests.long.sim.routers import habits
+from tests.long.sim.routers.work import Work
 from uring.client.routers.refusal import Refusal
-from uring.client.routers.uses import Use
 from uring.errors import Conflict, Unavailable
-from uring.utils.runtime.base import Condition
 
 ACCEPTED_SHARE = 0.7
 """The share of requests that the application answers with 2xx."""
+LONG_SECONDS = 2.5
+STUBBORN_SECONDS = 7.0
+"""Long enough to outlast a stop, and the five seconds after a loss."""
 
 
 class LifespanFailed(Exception):
@@ -21,6 +24,7 @@ class LifespanFailed(Exception):
 class Request:
     number: int
     key: str
+    is_stubborn: bool = False
     executions: int = 0
     refusal: Refusal | None = None
     is_finished: bool = False
@@ -29,63 +33,40 @@ class Request:
         return f"the request {self.number} for {self.key}"
 
 
-class Work(Use):
-    kind = "request"
-
-    def __init__(self, process, kind):
-        self.kind = kind
-        self._process = process
-        self._guarantees = process.world.guarantees
-        self._owned = None
-        self._is_interrupted = False
-        self._changed = Condition(process.runtime)
-
-    def is_in_thread(self):
-        return False
-
-    def cancel(self):
-        pass
-
-    def interrupt(self):
-        if self._owned is not None and not self._is_interrupted:
-            self._guarantees.interrupted(self._owned)
-        self._is_interrupted = True
-        self._changed.notify()
-
-    async def run(self, owned, seconds):
-        self._owned = owned
-        self._guarantees.use_begins(owned, self)
-        if await self._changed.until(lambda: self._is_interrupted, seconds):
-            await self._process.sleep(self._process.random.choice((0.001, 0.2)))  # its cleanup
-        self._guarantees.use_ends(owned, self)
-        owned.live.leave(self)
-
-
 class Lifespan:
     def __init__(self, application, live):
         self._application = application
         self._process = application.process
         self._guarantees = self._process.world.guarantees
+        self._checks = self._process.checks
+        self._live = live
         self._owned = self._guarantees.ownership_of(self._process, live)
 
     async def __aenter__(self):
         self._owned.has_lifespan = True
+        self._checks.lifespan_begins(self._live)
         try:
             self._application.maybe_spawn(self._owned)
             await self._work()
         except Exception:
-            self._owned.has_lifespan = False
+            self._end()
             raise
+        self._checks.lifespan_started(self._live)
         self._guarantees.started(self._owned)
 
     async def __aexit__(self, kind, error, traceback):
         if kind is GeneratorExit:  # the run is over
             return
+        self._checks.exit_begins(self._live)
         self._guarantees.lifespan_ends(self._owned)
         try:
             await self._work()
         finally:
-            self._owned.has_lifespan = False
+            self._end()
+
+    def _end(self):
+        self._owned.has_lifespan = False
+        self._checks.lifespan_ends(self._live)
 
     async def _work(self):
         process = self._process
@@ -109,35 +90,66 @@ class Application:
     def lifespan(self, live):
         return Lifespan(self, live)
 
+    def create_work(self, request):
+        process = self.process
+        random = process.random
+        if not (request.is_stubborn or self._strikes("long request")):
+            return Work(process, process.checks, habits.brief(random))
+        return self._create(habits.lasting(random, LONG_SECONDS), request.is_stubborn)
+
+    def _create(self, habit, is_stubborn=False):
+        process = self.process
+        if is_stubborn or self._strikes("stubborn use"):
+            habit = habits.stubborn(process.random, habit, STUBBORN_SECONDS)
+        return Work(process, process.checks, habit)
+
+    def _strikes(self, kind):
+        return self._world.worker_faults.strikes(kind)
+
     async def serve(self, request, work, live):
         world = self._world
-        random = self.process.random
         owned = world.guarantees.ownership_of(self.process, live)
         world.guarantees.executed(request)
         world.operations["executed"] += 1
-        if random.random() < ACCEPTED_SHARE:
+        if self.process.random.random() < ACCEPTED_SHARE:
             owned.is_wanted = True
             live.is_wanted = True
         self.maybe_spawn(owned)
-        is_long = world.worker_faults.strikes("long request")
-        await work.run(owned, random.uniform(0.0, 2.5 if is_long else 0.05))
+        await self._run(work, owned)
+
+    async def _run(self, work, owned):
+        guarantees = self._world.guarantees
+        guarantees.use_begins(owned, work)
+        await work.run(owned.live)
+        guarantees.use_ends(owned, work)
+        owned.live.leave(work)
 
     def maybe_spawn(self, owned):
-        process = self.process
-        if self._world.worker_faults.strikes("spawned task"):
-            task = Work(process, "task")
+        if self._strikes("spawned task"):
+            task = self._create(habits.task(self.process.random, LONG_SECONDS))
             if owned.live.add_task(task):
                 owned.is_wanted = True
-                process.spawn(task.run(owned, process.random.uniform(0.0, 2.0)))
+                self.process.spawn(self._run(task, owned))
 
     async def claim(self, key):
+        """Claim a key for a connection, which keeps it from becoming idle."""
+        process = self.process
         world = self._world
+        claimed = []
+
+        def keep(live):
+            claimed.append(world.guarantees.ownership_of(process, live))
+            world.guarantees.claimer_comes(claimed[0])
+            live.add_claimer()
+
         try:
-            live = await self.process.owners.claim(key)
+            live = await process.owners.claim(key, keep)
         except (Conflict, Unavailable) as error:
             world.operations[f"claim: {type(error).__name__}"] += 1
             return
         world.operations["claimed"] += 1
-        # With ``idle=0``, or on a stopping worker, the key may already have ended.
-        if live.handle is not None or live.is_held:
-            world.guarantees.claimed(world.guarantees.ownership_of(self.process, live))
+        (owned,) = claimed
+        is_open = self._strikes("open claim")
+        await process.sleep(process.random.uniform(0.0, LONG_SECONDS if is_open else 0.01))
+        world.guarantees.claimer_goes(owned)
+        live.remove_claimer()

@@ -20,7 +20,9 @@ OF_APPLICATIONS = {
     "slow lifespan": 0.15,
     "hanging lifespan": 0.03,
     "failing lifespan": 0.05,
-    "long request": 0.08,
+    "long request": 0.15,
+    "stubborn use": 0.6,
+    "open claim": 0.5,
     "spawned task": 0.08,
 }
 OF_OPERATIONS = OF_APPLICATIONS | {

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from attrs import Factory, define
 
 from tests.long.sim.actors import violated
@@ -28,6 +30,7 @@ class Ownership:
     is_ending: bool = False
     is_wanted: bool = False
     is_claimed: bool = False
+    has_claimer: bool = False
     uses: list = Factory(list)
     used_at: float = 0.0
 
@@ -36,8 +39,12 @@ class Ownership:
 
     @property
     def is_running(self):
-        is_active = self.has_lifespan or self.uses or self.live.stage is Stage.LIVE
+        is_active = self.has_lifespan or self.live.stage is Stage.LIVE or self.is_used
         return is_active and not self.process.has_ended
+
+    @property
+    def is_used(self):
+        return not all(map(self.process.checks.may_abandon, self.uses))
 
 
 class Guarantees:
@@ -96,13 +103,7 @@ class Guarantees:
         owned.uses.remove(use)
         owned.used_at = self.world.now
 
-    def interrupted(self, owned):
-        is_late = self.world.now >= owned.process.stop_at - ROUNDING
-        may_end = is_late or not owned.is_started or self._is_lost(owned)
-        self._require(may_end, "stay", owned, "interrupts its work")
-
     def lifespan_ends(self, owned):
-        self._require(not owned.uses, "stay", owned, "ends its lifespan while it is used")
         self._ends(owned)
 
     def _ends(self, owned):
@@ -128,6 +129,14 @@ class Guarantees:
         owned.is_wanted = True
         owned.used_at = self.world.now
 
+    def claimer_comes(self, owned):
+        self.claimed(owned)
+        owned.has_claimer = True
+
+    def claimer_goes(self, owned):
+        owned.has_claimer = False
+        owned.used_at = self.world.now
+
     # -- after every step --------------------------------------------------------------------------
 
     def look(self):
@@ -149,6 +158,8 @@ class Guarantees:
         elif live.is_held and not lease.exists:
             is_excused = lease.was_taken_away and now < lease.ended_at + owned.held.ttl
             self._require(is_excused, "held", owned, "is held after its lease has ended")
+        if not live.is_held and any(use.told_at == now for use in owned.uses):
+            self._require(self._is_lost(owned), "stay", owned, "is given up without a loss")
         if live.stage is Stage.LIVE and not owned.uses:
             latest = max(self._due(owned), owned.process.paused_until) + RELEASE_SECONDS
             self._require(now <= latest, "release", owned, "stays although nothing needs it")
@@ -156,6 +167,8 @@ class Guarantees:
     def _due(self, owned):
         process = owned.process
         due = owned.used_at + (process.options.idle if owned.is_wanted else 0.0)
+        if owned.has_claimer:
+            due = math.inf
         return min(due, max(owned.used_at, process.stopping_since))
 
     def _is_deleted(self, owned):

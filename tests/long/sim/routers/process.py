@@ -11,7 +11,8 @@ from twisted.logger import formatEvent
 from tests.long.sim.actors import violated
 from tests.long.sim.jobs.process import JobProcess
 from tests.long.sim.rings.peers import WorkerNetwork
-from tests.long.sim.routers.application import Application, LifespanFailed, Work
+from tests.long.sim.routers.application import Application, LifespanFailed
+from tests.long.sim.routers.ending_checks import EndingChecks
 from tests.long.sim.routers.forwarding import UNREACHABLE, SimForwarding
 from tests.long.sim.routers.transactions import UnreliableTransactions
 from uring.client.named_rings.port_options import PortOptions
@@ -45,7 +46,6 @@ class RouterProcess(ServerProcess):
         self.address = f"{name}:{PORT}"
         self.ttl = world.plot.ttl
         self.stopping_since = math.inf
-        self.stop_at = math.inf
         self.is_closed = False
         self.requests = []
         """The unfinished requests whose entry it is."""
@@ -53,6 +53,7 @@ class RouterProcess(ServerProcess):
         self.forwarding = SimForwarding(self)
         lifespan = self.application.lifespan if world.has_lifespans else None
         self.options = evolve(world.key_options, lifespan=lifespan)
+        self.checks = EndingChecks(self, self.options)
         port = PortOptions((name, PORT), (name, PORT), None)
         context = self.client._context
         self.owners = RecordedOwners(context, world.router_name, self.options, port, self.ttl, None)
@@ -60,7 +61,7 @@ class RouterProcess(ServerProcess):
 
     @property
     def is_stopping(self):
-        return self.stop_at < math.inf
+        return self.stopping_since < math.inf
 
     @property
     def has_joined(self):
@@ -78,9 +79,9 @@ class RouterProcess(ServerProcess):
 
     async def handle(self, request):
         world = self.world
-        deadline = min(world.now + self.options.timeout, self.stop_at)
+        deadline = world.now + self.options.timeout
         self.requests.append(request)
-        work = Work(self, "request")
+        work = self.application.create_work(request)
         if (live := self.owners.table.admit(request.key, work)) is not None:
             await self.application.serve(request, work, live)
         else:
@@ -97,7 +98,7 @@ class RouterProcess(ServerProcess):
         """Execute a request here, or return why not."""
         if self.is_closed:
             return UNREACHABLE
-        work = Work(self, "request")
+        work = self.application.create_work(request)
         outcome = await self.owners.acquire(request.key, work, may_claim, deadline)
         if isinstance(outcome, Refusal):
             return outcome
@@ -110,12 +111,18 @@ class RouterProcess(ServerProcess):
     async def _shut_down(self):
         self.note("is stopping")
         self.stopping_since = self.world.now
-        self.stop_at = self.world.now + self.options.shutdown_timeout
-        self.owners.stop(self.stop_at)
+        self.checks.stop_begins()
+        self.owners.stop(self.checks.stop_at)
         await self.sleep(self.random.choice((0.0, 0.5)))  # the server's other requests
         await self.owners.stopping.finish()
+        self.checks.stop_finishes()
         self.is_closed = True
+        # While the faults last, a revocation can get lost.
+        revoked = self.leases() if self.world.is_over and not self.checks.has_lifespans else []
         await self.owners.close()
+        for lease in revoked:
+            is_gone = lease not in self.world.view.leases
+            self.checks.require(is_gone, "save", f"the lease {lease}", "outlasts the stop")
         await self.client.close()
         self.kill()
 

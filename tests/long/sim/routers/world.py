@@ -34,6 +34,8 @@ FAULT_SECONDS = 2.5
 CALM_SECONDS = 30.0
 REQUESTS_A_SECOND = 9.0
 CLAIM_SHARE = 0.12
+BUSY_STOP_SHARE = 0.25
+"""The share of runs whose last stop meets stubborn calls."""
 KEYS = ("x", "y/ä", "z")
 SWEEP_TIMES = {"SWEEP_SECONDS": 1.5, "DOUBT_SECONDS": 0.2}
 
@@ -87,6 +89,9 @@ class RouterWorld(World):
     def step(self):
         super().step()
         self.guarantees.look()
+        for machine in self.machines:
+            if machine.process is not None:
+                machine.process.checks.look()
 
     def running(self):
         return [each.process for each in self.machines if not each.process.has_ended]
@@ -135,8 +140,8 @@ class RouterWorld(World):
         else:
             self._request(process, key)
 
-    def _request(self, process, key):
-        request = Request(next(self._numbers), key)
+    def _request(self, process, key, is_stubborn=False):
+        request = Request(next(self._numbers), key, is_stubborn)
         self._enter(process, lambda: process.handle(request))
         return request
 
@@ -187,11 +192,24 @@ class RouterWorld(World):
         self.wait_until_nothing(self._unsettled)
         for key in self.keys:
             self._expect_answer(key)
+        if self._visitors.random() < BUSY_STOP_SHARE:
+            self._occupy_workers()
         self.is_over = True
         for process in self.running():
             process.stop()
         self.wait_until_nothing(lambda: [f"{it.name} does not stop" for it in self.running()])
         self.run_until(self.now + 0.01)  # a violation is raised in a step of its own
+
+    def _occupy_workers(self):
+        """While the faults last, few stubborn calls meet a stop or a loss."""
+        visitors = self._visitors
+        for key in self.keys * 3:
+            self._request(visitors.choice(self.running()), key, is_stubborn=True)
+        self.run_until(self.now + 0.2)
+        if self.view.records and not self.plot.keeps_leases and visitors.random() < 0.5:
+            self.revoke(self.view.records[min(self.view.records)].lease)
+            self.run_until(self.now + visitors.uniform(0.1, self.plot.ttl))
+            self.wait_until_nothing(self._absent)
 
     def wait_until_nothing(self, unfinished):
         deadline = self.now + CALM_SECONDS
@@ -206,6 +224,9 @@ class RouterWorld(World):
         return [f"{process.name} has not joined" for process in absent]
 
     def _unsettled(self):
+        for process in self.running():
+            for work in process.checks.uses:
+                work.dismiss()
         if absent := self._absent():
             return absent
         for process in self.running():
