@@ -1,6 +1,7 @@
-"""uvicorn and granian as processes, and a round-robin nginx in front of them."""
+"""uvicorn, gunicorn and granian as processes, and a round-robin nginx in front of them."""
 
 from contextlib import contextmanager
+from importlib.util import find_spec
 from unittest import SkipTest
 
 from contrib.cluster import free_ports
@@ -10,9 +11,17 @@ from tests.support.waiting import wait_until
 
 _OPTIONS = {
     "uvicorn": ("--no-access-log", "--timeout-keep-alive=600"),
+    "gunicorn": ("--worker-class=uvicorn_worker.UvicornWorker", "--preload", "--keep-alive=600"),
     "granian": ("--interface=asgi",),
 }
 ROOT_PATH_OPTIONS = {"uvicorn": "--root-path", "granian": "--url-path-prefix"}
+
+
+def require_modules(*names):
+    """Raise SkipTest unless all of them are installed."""
+    for name in names:
+        if find_spec(name) is None:
+            raise SkipTest(f"{name} is not installed")
 
 
 class AsgiServer(Program):
@@ -25,6 +34,11 @@ class AsgiServer(Program):
         self.name = name
         self.port = port or free_ports(1)[0]
         address = f"--host={HOST}", f"--port={self.port}"
+        if server == "gunicorn":
+            address = (f"--bind={HOST}:{self.port}",)
+            # All of a user's servers would share one socket.  Old versions lack the option, and
+            # ignore it only in this file.
+            (directory / "gunicorn.conf.py").write_text("control_socket_disable = True\n")
         super().__init__(
             python("-m", server, *address, *_OPTIONS[server], *options, target),
             directory / f"{name}.log",

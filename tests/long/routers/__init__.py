@@ -1,4 +1,4 @@
-"""Drills for both routers with uvicorn, three nodes and a round-robin nginx: ``tox -e routers``.
+"""Drills for both routers with three nodes and a round-robin nginx: ``tox -e routers``.
 
 - ``conformance``: ``tests/integrations/asgi/conformance`` in all eight setups.
 - ``rooms``: python-socketio and pycrdt-websocket, while two workers become four and the leader is
@@ -19,7 +19,22 @@ For ``RingRouter``, with one SQLite file for each key, and mostly a LevelDB that
 - ``ring_faults``: workers and nodes are killed and paused twenty times, while vnodes move.
 - ``ring_disks``: a full disk, and six power cuts.  It needs root and loop devices.
 
-``site.py`` starts the processes, and ``load.py`` has the clients.
+With default options, and the calls of ``stubborn_service.py``, which ignore their disconnect or
+write in threads.  The prefix ``ring_`` runs each of these with a ``RingRouter``:
+
+- ``end_stop``: a worker gets SIGTERM.  Every lifespan's exit must begin in time.
+- ``end_recycle``, ``end_reload``: the same for gunicorn's ``--max-requests``, and for its SIGHUP.
+- ``end_outage``: all nodes are paused for longer than ``ttl``.  In a ring, a worker then leaves.
+- ``mixed``: a worker of 0.11.0 and one of this checkout forward to each other, and both restart.
+
+With the same service, only for ``RingRouter``:
+
+- ``ring_end_move``: a worker leaves.  No vnode may be dumped while a thread writes to it.
+- ``ring_restart``: a rolling restart, with event streams and tasks of 20 seconds, fails no request.
+- ``ring_download``: downloads of ten seconds survive a move.
+
+``site.py`` starts the processes, and ``load.py`` has the clients.  ``stubborn_site.py`` and
+``stubborn_calls.py`` do so for ``stubborn_service.py``, which reports to ``journal.py``.
 """
 
 RING = "counters"

@@ -4,7 +4,16 @@ import asyncio
 
 from contrib import sandbox
 from tests.integrations.asgi.conformance.setups import SETUPS, run_cases
-from tests.long.routers import faults, ring_faults, ring_moves, rooms, sizes
+from tests.long.routers import (
+    endings,
+    faults,
+    mixed,
+    ring_faults,
+    ring_moves,
+    ring_waits,
+    rooms,
+    sizes,
+)
 from tests.long.routers.site import running_site
 from tests.long.runner import Parser, Report, none_of
 from tests.support.servers import require_servers
@@ -17,6 +26,10 @@ SCENARIOS = {
         *(ring_moves.ring_fastapi, ring_moves.ring_django, ring_moves.ring_sockets),
         *(ring_moves.ring_backoff, ring_moves.ring_workers),
         *(ring_faults.ring_faults, ring_faults.ring_disks),
+        *(endings.end_stop, endings.end_recycle, endings.end_reload, endings.end_outage),
+        *(endings.ring_end_stop, endings.ring_end_recycle, endings.ring_end_reload),
+        *(endings.ring_end_move, endings.ring_end_outage),
+        *(ring_waits.ring_restart, ring_waits.ring_download, mixed.mixed, mixed.ring_mixed),
     )
 }
 

@@ -22,17 +22,19 @@ VNODES = 16
 class RingSite:
     """Except for :meth:`add`, its methods block."""
 
-    def __init__(self, site, **variables):
+    def __init__(self, site, service=SERVICE, vnodes=VNODES, **variables):
         self.site = site
         self.ring = site.connect().ring(RING)
-        self.ring.create(VNODES)
+        self.ring.create(vnodes)
+        self._service = service
+        self._vnodes = vnodes
         self._variables = variables
 
     async def add(self, count, *options, **variables):
-        await self.site.add(count, SERVICE, *options, **self._variables, **variables)
+        await self.site.add(count, self._service, *options, **self._variables, **variables)
 
     def owners(self):
-        owners = [self.ring.owner(vnode=number) for number in range(VNODES)]
+        owners = [self.ring.owner(vnode=number) for number in range(self._vnodes)]
         return [owner and owner.name for owner in owners]
 
     def wait_until_balanced(self):
