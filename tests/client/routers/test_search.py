@@ -119,3 +119,37 @@ class SearchTests(SynchronousTestCase):
         for key in "abac":
             self.route(key)
         self.assertEqual(list(self.search._owners), ["a", "c"])
+
+    def stop_all_workers(self):
+        self.workers.update({lease: worker(lease, is_stopping=True) for lease in self.workers})
+        self.answers = dict.fromkeys(self.workers, STOPPING)
+
+    def test_a_request_waits_at_most_two_seconds_if_all_workers_are_stopping(self):
+        self.stop_all_workers()
+        routing = self.route()
+        self.clock.pump([0.01] * 100)
+        self.assertNoResult(routing)
+        self.clock.pump([0.01] * 50)  # the last round may wait for another half second
+        self.assertEqual(self.successResultOf(routing), STOPPING)
+
+    def test_the_two_seconds_begin_when_the_last_worker_stops(self):
+        self.answers = dict.fromkeys(self.workers, STOPPING)
+        routing = self.route()
+        self.clock.pump([0.01] * 250)
+        self.stop_all_workers()
+        self.clock.pump([0.01] * 50)
+        self.assertNoResult(routing)
+        self.clock.pump([0.01] * 100)
+        self.assertEqual(self.successResultOf(routing), STOPPING)
+
+    def test_a_worker_that_joins_while_all_others_stop_takes_the_request(self):
+        self.stop_all_workers()
+        routing = self.route()
+        self.workers[4] = worker(4)
+        self.clock.advance(search.PAUSE_SECONDS)
+        self.assertIsNone(self.successResultOf(routing))
+
+    def test_a_request_does_not_wait_if_its_entry_cannot_join(self):
+        self.membership.held = None
+        self.membership.obstacle = "a permission is missing"
+        self.assertIn("has not joined", self.successResultOf(self.route()).text)

@@ -29,6 +29,8 @@ BUGS = (
 EVICTION_BUGS = (
     "a key's block ends before its lifespan has saved",
     "an eviction never ends a stream",
+    "a move does not wait for downloads and tasks",
+    "a ring's key does not linger for its abandoned calls",
 )
 
 

@@ -12,7 +12,12 @@ from tests.long.sim.world import Options
 from tests.selection import slow
 
 ROUTERS = Options(layer="routers")
-BUGS = ("a claim overwrites the key's record", "a release does not wait for the lifespan's end")
+BUGS = (
+    "a claim overwrites the key's record",
+    "a release does not wait for the lifespan's end",
+    "an interrupted call is cancelled only by a stop",
+    "a stop never abandons a call",
+)
 
 
 class RouterSeedTests(SynchronousTestCase):
@@ -28,6 +33,8 @@ class RouterSeedTests(SynchronousTestCase):
             self.assertEqual(outcome.problem, "", command(seed, ROUTERS))
             counts += outcome.operations + outcome.faults
         for kind in ("executed", "forwarded", "claimed", "refused: full", "replayed request"):
+            self.assertGreater(counts[kind], 0, kind)
+        for kind in ("interrupted", "cancelled", "abandoned"):
             self.assertGreater(counts[kind], 0, kind)
 
     @slow
