@@ -344,8 +344,18 @@ class StartupTests(RingRouterTestCase):
     async def test_a_directory_in_use_fails_the_startup_and_names_the_option(self):
         worker = await self.worker("a")
         self.patch(directory, "LOCK_SECONDS", 0.2)
-        self.assertIn("not --workers 2", await self.failure("a"))
+        impatient = {"shutdown_timeout": 0, "timeout": 0.01}
+        self.assertIn("not --workers 2", await self.failure("a", **impatient))
         self.assertEqual((await worker.request(PATH)).text, "a")
+
+    async def test_a_new_worker_waits_for_as_long_as_the_previous_one_may_take_to_stop(self):
+        self.patch(directory, "LOCK_SECONDS", 0)
+        previous = await self.worker("a")
+        starting = asyncio.create_task(self.worker("a"))
+        await eventually(lambda: "to release the directory" in self.log)
+        await a_moment()
+        await previous.shut_down()
+        self.assertEqual((await (await starting).request(PATH)).text, "a")
 
     async def test_a_root_of_another_worker_fails_the_startup(self):
         await self.worker("a")

@@ -66,10 +66,13 @@ class Directory:
     def is_synced(self) -> bool:
         return self._synced == self._changes
 
-    async def open(self) -> None:
-        """Lock and read the directory.  Raises Conflict if this worker must not use it."""
+    async def open(self, stop_seconds: float = 0.0) -> None:
+        """Lock and read the directory.  Raises Conflict if this worker must not use it.
+
+        ``stop_seconds`` prolongs the wait for the previous process.
+        """
         if self._path is not None:
-            content = await self._lock_soon(self._path)
+            content = await self._lock_soon(self._path, LOCK_SECONDS + stop_seconds)
             if content is not None:
                 self._load(content)
             try:
@@ -82,9 +85,9 @@ class Directory:
             self._file.close()
             self._file = None
 
-    async def _lock_soon(self, path: str) -> bytes | None:
+    async def _lock_soon(self, path: str, seconds: float) -> bytes | None:
         runtime = self._runtime
-        deadline = runtime.seconds() + LOCK_SECONDS
+        deadline = runtime.seconds() + seconds
         has_logged = False
         while runtime.seconds() < deadline:
             with suppress(BlockingIOError):
@@ -95,7 +98,7 @@ class Directory:
                     "waiting up to {seconds:g} s for another worker to release the directory "
                     "{path}; a directory has one process, so a server cannot use --workers"
                 )
-                runtime.log.warn(text, seconds=LOCK_SECONDS, path=path)
+                runtime.log.warn(text, seconds=seconds, path=path)
             await runtime.sleep(_POLL_SECONDS)
         raise Conflict(
             f"the directory {path} is in use by another worker; run one process for each "

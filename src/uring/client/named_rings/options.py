@@ -27,6 +27,8 @@ class JoinOptions:
     ttl: float
     weight: int
     parallel: int
+    stop_seconds: float = 0.0
+    """How long the worker's previous process may go on working after it was told to stop."""
 
 
 def check_options(

@@ -213,7 +213,7 @@ class RingWorker:
 
     async def _join(self, port: Port) -> None:
         resources = self._resources
-        await resources.directory.open()
+        await resources.directory.open(self._options.stop_seconds)
         await self._bind_storage()
         address = await port.open()
         if self._hooks is not None:

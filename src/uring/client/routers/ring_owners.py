@@ -71,7 +71,8 @@ class RingOwners:
         self._runtime = context.runtime
         self._ring = ring
         self._name = join_options.name
-        self._join_options = join_options
+        stop_seconds = options.shutdown_timeout + options.timeout
+        self._join_options = evolve(join_options, stop_seconds=stop_seconds)
         self._storage = storage
         self._worker: RingWorker | None = None
         self._keys: VnodeKeys | None = None
