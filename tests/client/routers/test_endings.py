@@ -54,7 +54,7 @@ class PhaseTests(SynchronousTestCase):
 class StopTests(SynchronousTestCase):
     def test_a_stop_closes_interrupts_cancels_abandons_and_gives_up_in_this_order(self):
         stop = Stop(OPTIONS, 100)
-        times = stop.close_at, stop.cancel_at, stop.abandon_at, stop.give_up_at
+        times = stop.close_at, stop.cancel_at, stop.abandon_at, stop.give_up_at(0)
         self.assertEqual(times, (95, 102, 103, 115))
 
     def test_short_timeouts_shorten_the_time_for_which_a_worker_is_closed(self):

@@ -112,10 +112,12 @@ class Stop:
     def abandon_at(self) -> float:
         return self.cancel_at + CANCELLED_SECONDS
 
-    @property
-    def give_up_at(self) -> float:
-        """When the worker leaves a hanging exit behind, and lets its lease expire."""
-        return self.abandon_at + self.options.timeout
+    def give_up_at(self, interrupted_at: float) -> float:
+        """Return when the worker leaves a hanging exit behind, and lets its lease expire.
+
+        A blocked event loop can delay the interruption, which must not cost the exits their time.
+        """
+        return max(self.abandon_at, interrupted_at) + self.options.timeout
 
     def deadline_of(self, began: float) -> float:
         """Return when the worker interrupts a call that it relays.  Late ones get the full time."""
@@ -178,7 +180,7 @@ class Move:
 
     def is_postponed(self, uses: Collection[Use], now: float) -> bool:
         """Return whether a vnode that has keys makes no attempt now."""
-        if not self._stragglers.isdisjoint(uses):
+        if any(use in self._stragglers and _is_straggler(use) for use in uses):
             return True
         if now < self._retry_at and (self.has_failed or has_listeners(uses)):
             return True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection
 
 from uring.client.routers import endings
@@ -29,6 +30,7 @@ class Stopping:
         self._listeners = endings.LISTENERS if is_only_owner else endings.SOCKETS
         self._waits_for_server = is_only_owner
         self._has_lasting_uses = False
+        self._interrupted_at = math.inf
         self._timer: Cancellable | None = None
 
     @property
@@ -41,7 +43,7 @@ class Stopping:
         stop = self._shared.stop
         now = self._runtime.seconds()
         has_exited = all(live.stage is Stage.LINGERING for live in self._table.keys.values())
-        return now >= (stop.abandon_at if has_exited else stop.give_up_at)
+        return now >= (stop.abandon_at if has_exited else stop.give_up_at(self._interrupted_at))
 
     def holds_up_server(self, kind: UseKind) -> bool:
         """Return whether a server that waits for its connections would wait for this in vain."""
@@ -81,6 +83,7 @@ class Stopping:
             seconds = min(POLL_SECONDS, stop.interrupt_at - now)
             self._timer = self._runtime.call_later(seconds, self._review)
         else:
+            self._interrupted_at = min(self._interrupted_at, now)
             for live in keys:
                 live.end(stop.abandon_at)
 
