@@ -143,6 +143,12 @@ class MoveTests(SynchronousTestCase):
             self.assertTrue(self.move.is_postponed([each], 1000), each.kind)
         self.assertFalse(self.move.is_postponed(others, 1000))
 
+    def test_a_post_that_has_begun_to_stream_no_longer_prevents_the_next_attempt(self):
+        post = use("request")
+        self.move.conclude(Outcome.FAILED, [post], False, 0)
+        post.kind = "download"
+        self.assertFalse(self.move.is_postponed([post], 5))
+
 
 class AttemptTests(SynchronousTestCase):
     def setUp(self):

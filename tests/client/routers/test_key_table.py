@@ -190,13 +190,14 @@ class WaitingTests(TableScenario):
 
 class FailingLifespanTests(TableScenario):
     def test_the_task_of_a_lifespan_whose_start_hangs_is_interrupted_and_no_other_begins(self):
-        self.starting = Deferred()
+        added = []
+        self.starting = Deferred(lambda _: added.append(live.add_task(Use("task"))))
         self.request(Use())
         live = self.table.keys["x"]
         task = Use("task")
         live.add_task(task)
         self.assert_happens_at(TIMEOUT, lambda: task.is_interrupted)
-        self.assertFalse(live.add_task(Use("task")))
+        self.assertEqual(added, [False])
         self.assertFalse(any("log_failure" in event for event in self.logged))
 
     def test_a_key_cannot_forge_a_line_of_the_log_and_a_printable_one_keeps_its_failure(self):

@@ -8,8 +8,10 @@ from uring.client.named_rings.port_options import PortOptions
 from uring.client.routers import recorded_owners
 from uring.client.routers.calls import RouterCalls
 from uring.client.routers.membership import REFUSED_SECONDS
+from uring.client.transactions import put_op
 from uring.client.transport.rest_operations import ROUTES
-from uring.errors import Forbidden, Unavailable
+from uring.core.recipes.routers import workers_prefix
+from uring.errors import Forbidden, PreconditionFailed, Unavailable
 
 
 class JoinTests(Scenario):
@@ -70,12 +72,32 @@ class JoinTests(Scenario):
             self.assert_cannot_join(process, "upgrade them")
         self.assert_recovers(process)
 
+    def test_an_operator_is_asked_for_an_upgrade_if_the_nodes_know_no_routers(self):
+        calls = RouterCalls(self.create("a").client._context, self.world.router_name)
+        with patch.dict(ROUTES, {"GetRouters": "GET /unknown"}):
+            self.failureResultOf(self.finished(calls.summary()), PreconditionFailed)
+
     def test_a_worker_reports_a_missing_permission_until_it_is_granted(self):
         refusal = Forbidden("this token may not write routers/chats/")
         with patch.object(RouterCalls, "secret", side_effect=refusal):
             process = self.start("a")
             self.assert_cannot_join(process, "may not write routers/chats/")
         self.assert_recovers(process)
+
+    def test_a_refused_worker_pauses_before_it_asks_again(self):
+        secret = self.replace(RouterCalls, "secret", Mock(side_effect=Forbidden("no")))
+        self.start("a")
+        self.pass_time(REFUSED_SECONDS)
+        self.assertEqual(secret.call_count, 1)
+
+    def test_a_foreign_key_among_the_workers_is_ignored(self):
+        membership = self.join("a").owners._membership
+        lease = membership.lease.id
+        prefix = workers_prefix(self.world.router_name)
+        for key in (f"{prefix}note", membership.key.replace(prefix, f"{prefix}other/")):
+            self.result(membership.calls.txn([], [put_op(key, "text")]))
+        self.pass_time(0.5)
+        self.assertEqual(list(membership.workers), [lease])
 
 
 class EndedLeaseTests(Scenario):

@@ -9,7 +9,7 @@ from uring.client.routers.live_key import Stage
 from uring.client.routers.membership import Membership
 from uring.client.transactions import put_op
 from uring.core.recipes.routers import record_of
-from uring.errors import OutcomeUnknown, Unavailable
+from uring.errors import Conflict, OutcomeUnknown, Unavailable
 
 SWEEP_SECONDS = 3
 
@@ -92,6 +92,44 @@ class SweepTests(Scenario):
             self.pass_time(0.5)
         self.assertIn("x", self.world.view.records)
         self.until(lambda: not self.world.view.records, within=1)
+
+
+class ClaimTests(Scenario):
+    def setUp(self):
+        super().setUp()
+        self.worker = self.join("a")
+        self.membership = self.worker.owners._membership
+
+    def test_a_worker_that_has_not_joined_refuses_without_asking_the_cluster(self):
+        acquiring = self.start("b").owners.acquire("x", Use(), False, 60)
+        self.assertEqual(self.successResultOf(acquiring), records.NOT_JOINED)
+
+    def test_a_lookup_claims_nothing(self):
+        self.assertEqual(self.acquire(self.worker, "x", Use(), may_claim=False).code, "free")
+        self.assertEqual(self.world.view.records, {})
+
+    def test_a_claim_of_an_owned_key_names_the_lease_of_its_owner(self):
+        self.acquire(self.worker, "x", Use())
+        refusal = self.acquire(self.join("b"), "x", Use())
+        self.assertEqual((refusal.code, refusal.owner), ("moved", self.membership.lease.id))
+
+    def test_the_reply_to_a_claim_does_not_count_after_its_lease_has_ended(self):
+        txn = self.membership.calls.txn
+
+        async def outlast_lease(*arguments):
+            self.membership.calls.txn = txn
+            done = await txn(*arguments)
+            self.membership.lose_lease("the test has ended it")
+            return done
+
+        self.membership.calls.txn = outlast_lease
+        self.assertEqual(self.acquire(self.worker, "x", Use()), records.NOT_JOINED)
+
+    def test_a_worker_gives_up_a_lease_that_a_claim_has_found_to_be_gone(self):
+        lease = self.membership.lease
+        with patch.object(self.membership.calls, "txn", side_effect=Conflict("no such lease")):
+            self.assertEqual(self.acquire(self.worker, "x", Use()), records.NOT_JOINED)
+        self.assertIsNot(self.membership.lease, lease)
 
 
 class RestoreTests(Scenario):

@@ -153,3 +153,18 @@ class SearchTests(SynchronousTestCase):
         self.membership.held = None
         self.membership.obstacle = "a permission is missing"
         self.assertIn("has not joined", self.successResultOf(self.route()).text)
+
+    def test_a_worker_that_has_refused_is_not_remembered_as_the_owner(self):
+        self.answers = dict.fromkeys(self.workers, FULL)
+        self.route()
+        self.answers = {}
+        self.assert_taken((self.first, True))
+
+    def test_no_other_worker_is_asked_after_the_deadline(self):
+        async def attempt(peer, may_claim):
+            self.asked.append(peer)
+            self.clock.advance(TIMEOUT)
+            return STOPPING
+
+        self.assertEqual(self.successResultOf(self.search.route("x", attempt, TIMEOUT)), STOPPING)
+        self.assertEqual(len(self.asked), 1)

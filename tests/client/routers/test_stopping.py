@@ -53,6 +53,15 @@ class RouterStopTests(StopScenario):
         finishing = self.finish()
         self.assert_happens_at(ABANDON_AT + TIMEOUT, lambda: finishing.called)
 
+    def test_the_exits_get_their_time_even_if_the_event_loop_was_blocked(self):
+        self.exiting = Deferred()
+        self.begin()
+        self.stop()
+        finishing = self.finish()
+        self.clock.advance(100)
+        self.assert_happens_at(100 + TIMEOUT, lambda: finishing.called)
+        self.assertTrue(self.has_exited())
+
     def test_an_idle_key_ends_while_a_busy_one_serves_until_the_last_seconds(self):
         idle = self.begin(key="idle")
         self.live.leave(idle)
