@@ -57,7 +57,7 @@ async def _stubborn_calls(stubborn, seconds):
             stubborn.keys.extend({each.key for each in replies})
             checks.append(await stubborn.every_key_answers())
     endless = {name: calls.outcomes.get(name) for kind, name in begun if kind in ENDLESS}
-    print("short requests:", dict(Counter(each.status for each in replies)))
+    _print_short_requests(replies)
     checks += [
         none_of(
             f"endless calls that were not broken off {dict(Counter(endless.values()))}",
@@ -68,6 +68,13 @@ async def _stubborn_calls(stubborn, seconds):
         stubborn.no_tracebacks(),
         *(_threads_write_alone(site) if stubborn.ring else ()),
     ]
+
+
+def _print_short_requests(replies):
+    """Some may fail, because nobody serves a key while its calls hold up its end."""
+    failures = [it.ended - replies[0].ended for it in replies if it.status != 200]
+    period = f", failing from {min(failures):.0f} s to {max(failures):.0f} s" if failures else ""
+    print(f"short requests: {dict(Counter(each.status for each in replies))}{period}")
 
 
 def _is_interruption(outcome):
@@ -233,6 +240,10 @@ async def ring_end_move(site):
 
 
 async def _outage(site, router):
+    def have_joined_again():
+        serving = {each.worker for each in entries(site, "enter") if each.id not in entered}
+        return serving >= {each.name for each in site.workers[:2]}
+
     stubborn = StubbornSite(site, router)
     await stubborn.add(3)
     seconds = stubborn.default("ttl") + 5
@@ -242,7 +253,8 @@ async def _outage(site, router):
         with paused(*(each.pid for each in site.nodes)):
             await asyncio.sleep(seconds)
         if stubborn.ring:
-            await stubborn.settle()  # a worker cannot leave before another one has joined again
+            # A worker cannot leave before another one has joined again.
+            await eventually(have_joined_again, "keys start again")
             await _leave(stubborn)
     exited = {each.id for each in entries(site, "exit")}
     checks.append(none_of(f"of {len(entered)} lost keys, those without an exit", entered - exited))
