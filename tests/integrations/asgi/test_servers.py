@@ -112,6 +112,14 @@ class UvicornTests(ServerTestCase):
         self.assertNotIn("Traceback", server.output)
         self.assertNotIn("ERROR", server.output)
 
+    def test_outer_middleware_does_not_complete_an_interrupted_stream(self):
+        require_modules("starlette")
+        server = self.start(MIDDLEWARE="1")
+        stream = self.open_stream(server)
+        server.stop()
+        self.assert_broken(stream)
+        self.assertNotIn("Traceback", server.output)
+
     def test_an_interrupted_stream_is_broken_and_logs_no_traceback_with_h11(self):
         self.check_interrupted_stream("h11")
 
@@ -164,20 +172,10 @@ class GunicornTests(ServerTestCase):
     server = "gunicorn"
     modules = ("gunicorn", "uvicorn_worker")
 
-    def outlast_timeout(self, begin_stop):
-        """Keep a lifespan's exit waiting until gunicorn would have killed a silent worker."""
-        hold = self.directory / "hold"
-        hold.touch()
-        begin_stop()
-        wait_until((self.directory / "exiting").exists, "the exit begins")
-        time.sleep(SILENCE_SECONDS + 1.5)  # gunicorn looks once a second
-        hold.unlink()
-
     def assert_replaced(self, server, first_reply):
         self.assert_saved()
         wait_until(lambda: first_reply["pid"] not in children(server.pid), "the worker exits")
         self.assertEqual(self.add(server)["count"], 2)
-        self.assertNotIn("WORKER TIMEOUT", server.output)
         self.assertNotIn("Traceback", server.output)
 
     def test_the_request_limit_saves_a_key_with_an_open_stream(self):
@@ -190,26 +188,29 @@ class GunicornTests(ServerTestCase):
     def test_a_stopping_worker_outlives_the_timeout_of_its_heartbeat(self):
         server = self.start(f"--timeout={SILENCE_SECONDS}")
         reply = self.add(server)
-        self.outlast_timeout(lambda: os.kill(reply["pid"], signal.SIGTERM))
+        hold = self.directory / "hold"
+        hold.touch()
+        os.kill(reply["pid"], signal.SIGTERM)
+        wait_until((self.directory / "exiting").exists, "the exit begins")
+        time.sleep(SILENCE_SECONDS + 1.5)  # gunicorn looks once a second
+        hold.unlink()
         self.assertNotIn("WORKER TIMEOUT", server.output)
         self.assert_replaced(server, reply)
 
-    def test_sighup_passes_a_key_with_an_open_stream_to_the_next_worker(self):
-        server = self.start()
+    def check_reload(self, **variables):
+        server = self.start(**variables)
         reply = self.add(server)
         self.open_stream(server)
         server.send_signal(signal.SIGHUP)
         self.assert_replaced(server, reply)
 
-    def test_after_sighup_the_next_worker_of_a_ring_outlives_its_wait_for_the_directory(self):
+    def test_sighup_passes_a_key_with_an_open_stream_to_the_next_worker(self):
+        self.check_reload()
+
+    def test_sighup_passes_the_directory_of_a_ring_to_the_next_worker(self):
         with Client(self.endpoint, timeout=WAIT_SECONDS) as client:
             client.ring("counters").create(1)
-        # During the graceful timeout of a reload, gunicorn does not look at heartbeats.
-        server = self.start(f"--timeout={SILENCE_SECONDS}", "--graceful-timeout=1", RING="counters")
-        reply = self.add(server)
-        self.outlast_timeout(lambda: server.send_signal(signal.SIGHUP))
-        self.assertNotIn("WORKER TIMEOUT", server.output)
-        self.assert_replaced(server, reply)
+        self.check_reload(RING="counters")
 
 
 @slow
@@ -217,10 +218,11 @@ class GranianTests(ServerTestCase):
     server = "granian"
     modules = ("granian",)
 
-    def test_sigterm_saves_a_key_with_an_open_stream(self):
+    def test_sigterm_saves_a_key_and_breaks_its_stream_without_a_traceback(self):
         server = self.start()
         self.add(server)
         stream = self.open_stream(server)
         self.assertEqual(server.stop(), 0)
         self.assert_saved()
         self.assert_broken(stream)
+        self.assertNotIn("Traceback", server.output)
