@@ -96,8 +96,9 @@ class JoinTests(Scenario):
         prefix = workers_prefix(self.world.router_name)
         for key in (f"{prefix}note", membership.key.replace(prefix, f"{prefix}other/")):
             self.result(membership.calls.txn([], [put_op(key, "text")]))
+        other = self.join("b").owners.identity.lease
         self.pass_time(0.5)
-        self.assertEqual(list(membership.workers), [lease])
+        self.assertEqual(list(membership.workers), [lease, other])
 
 
 class EndedLeaseTests(Scenario):

@@ -5,7 +5,7 @@ from unittest.mock import patch
 from tests.client.routers.scenario import Scenario, Use
 from tests.long.sim.routers.plots import Replacement
 from uring.client.routers import records
-from uring.client.routers.live_key import Stage
+from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership
 from uring.client.transactions import put_op
 from uring.core.recipes.routers import record_of
@@ -123,7 +123,9 @@ class ClaimTests(Scenario):
             return done
 
         self.membership.calls.txn = outlast_lease
-        self.assertEqual(self.acquire(self.worker, "x", Use()), records.NOT_JOINED)
+        with patch.object(LiveKey, "serve") as serve:
+            self.assertEqual(self.acquire(self.worker, "x", Use()), records.NOT_JOINED)
+        serve.assert_not_called()
 
     def test_a_worker_gives_up_a_lease_that_a_claim_has_found_to_be_gone(self):
         lease = self.membership.lease
