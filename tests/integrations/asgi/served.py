@@ -1,7 +1,8 @@
 """The service of ``test_servers.py``: counters that are saved only when their lifespans exit.
 
 OPTIONS has the router's options as JSON.  With RING, it is a ``RingRouter``.  A lifespan's exit
-creates the file "exiting", and then waits while the file "hold" exists.
+creates the file "exiting", and then waits while the file "hold" exists.  With MIDDLEWARE, the
+router is inside Starlette's BaseHTTPMiddleware.
 """
 
 import asyncio
@@ -75,3 +76,7 @@ if ring := os.environ.get("RING"):
     app = RingRouter(api, ring, storage=storage, worker=WORKER, directory="ring", **options)
 else:
     app = Router(api, "counters", **options)
+if "MIDDLEWARE" in os.environ:
+    from starlette.middleware.base import BaseHTTPMiddleware
+
+    app = BaseHTTPMiddleware(app, lambda request, call_next: call_next(request))

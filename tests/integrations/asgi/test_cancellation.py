@@ -18,6 +18,7 @@ from tests.integrations.asgi.support import (
     wait_for_disconnect,
 )
 from tests.integrations.asgi.thread_support import WAYS, Blocker
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.routers import endings
 from uring.integrations.asgi.exchange import BrokenResponse
 
@@ -83,6 +84,34 @@ class Cases:
     async def test_a_long_poll_is_cancelled(self):
         await self.lose_key(await self.call(lambda *_: self.hang()))
         await self.assertCancelled()
+
+    async def test_a_stream_that_waits_for_nothing_lets_the_loop_run_and_is_cancelled(self):
+        async def view(scope, receive, send):
+            await send(start())
+            scope["state"]["owned"]._live.lose()
+            deadline = time.monotonic() + WAIT_SECONDS / 2
+            try:
+                while time.monotonic() < deadline:
+                    await send(body(b"more", True))
+            except asyncio.CancelledError:
+                self.events.append("cancelled")
+
+        self.end_grace()
+        await self.lose_key(await self.call(view))
+        await self.assertCancelled()
+
+    async def test_a_discarded_message_does_not_suspend_its_sender(self):
+        """Starlette would cancel a stream there, and leave its generator to the collector."""
+
+        async def view(scope, receive, send):
+            await wait_for_disconnect(receive)
+            asyncio.get_running_loop().call_soon(self.events.append, "next turn")
+            await send(start())
+            self.events.append("sent")
+
+        (await self.call(view)).say({"type": "http.disconnect"})
+        await eventually(lambda: len(self.events) == 2)
+        self.assertEqual(self.events, ["sent", "next turn"])
 
     async def test_a_post_is_not_cancelled(self):
         await self.lose_key(await self.call(lambda *_: self.hang(), "POST"))
@@ -228,6 +257,18 @@ class Cases:
             raise RuntimeError("the socket is not connected")
 
         await self.lose_key(await self.call(view))
+        await eventually(lambda: "the socket is not connected" in self.log)
+        self.assertNotIn("Traceback", self.log)
+
+    async def test_a_socket_that_its_stopping_server_has_closed_counts_as_interrupted(self):
+        async def view(scope, receive, send):
+            await send(ACCEPT)
+            await wait_for_disconnect(receive)
+            raise RuntimeError("the socket is not connected")
+
+        socket = await self.call(view, "SOCKET")
+        socket.say({"type": "websocket.disconnect", "code": 1012})
+        await socket
         await eventually(lambda: "the socket is not connected" in self.log)
         self.assertNotIn("Traceback", self.log)
 

@@ -164,7 +164,7 @@ class DisconnectTests(RelayTestCase):
         (inbound,) = self.owner.app._worker()._inbound
         link = self.pool.take_idle()
         inbound.retire()
-        refusal = await relay.Relay(request.scope, None, None, self.pool, link).run(request)
+        refusal = await relay.Relay(request.scope, None, None, self.pool, link).run(request, None)
         self.assertEqual(refusal.text, "the key's owner cannot be reached")
 
 

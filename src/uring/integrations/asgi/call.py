@@ -9,6 +9,7 @@ from copy import copy
 from uring.client.internal import LiveKey, Use, UseKind, describe_error, log_failure
 from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.exchange import (
+    BURST_MESSAGES,
     SERVICE_RESTART,
     Exchange,
     Progress,
@@ -43,6 +44,7 @@ class Call(Exchange, Use):
     _is_uploading = False
     _is_running = False
     _may_hide_threads = False
+    _refused = 0
 
     @property
     def kind(self) -> UseKind:
@@ -137,6 +139,8 @@ class Call(Exchange, Use):
         message = None if self.is_cut else await self._unless_cut(self._receive())
         if message is None or not self._check_held():
             message = disconnect_message(self.scope, SERVICE_RESTART)
+        elif message.get("code") == SERVICE_RESTART:  # the server or the entry is stopping
+            self.interrupt()
         if message["type"].endswith(".disconnect"):
             self._note_disconnect()
         self._is_uploading = message.get("more_body", False)
@@ -150,7 +154,7 @@ class Call(Exchange, Use):
                 self._note_acceptance(message)
                 await self._unless_cut(self._send(message))
             else:
-                await refuse_send(self.scope)
+                await self._refuse()
         except OSError:
             self._note_disconnect()
             raise
@@ -159,6 +163,12 @@ class Call(Exchange, Use):
             progress.is_complete = True
             if self.is_open_socket:  # the application has closed it
                 self._note_disconnect()
+
+    async def _refuse(self) -> None:
+        self._refused += 1
+        if self._refused % BURST_MESSAGES == 0:
+            await asyncio.sleep(0)
+        refuse_send(self.scope)
 
     def _note_acceptance(self, message: Message) -> None:
         live = self._live

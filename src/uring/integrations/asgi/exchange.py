@@ -12,12 +12,16 @@ import msgspec
 
 from uring.client.internal import UseKind
 from uring.integrations.asgi.interface import Message, Receive, Scope, Send
-from uring.integrations.asgi.servers import break_quietly
+from uring.integrations.asgi.servers import Uvicorn, break_quietly
 
 T = TypeVar("T")
 SERVICE_RESTART = 1012
 CLOSING_SECONDS = 2.0
 """How long the router's last message to a client may wait for a stalled reader."""
+BURST_MESSAGES = 64
+"""After this many messages, the loop gets a turn.  Sending to a client that has gone never blocks,
+so a stream that waits for nothing else would otherwise stop the whole worker.  A turn for each
+message would let Starlette cancel a stream outside its generator, whose cleanup is then late."""
 STARTS = frozenset(("http.response.start", "websocket.accept", "websocket.http.response.start"))
 _BODIES = ("http.response.body", "websocket.http.response.body", "http.response.zerocopysend")
 _ENDS = ("websocket.close", "http.response.pathsend")
@@ -82,9 +86,8 @@ def disconnect_message(scope: Scope, code: int) -> Message:
     return {"type": "websocket.disconnect", "code": code, "reason": ""}
 
 
-async def refuse_send(scope: Scope) -> None:
+def refuse_send(scope: Scope) -> None:
     """Do what a server does with a message for a client that has gone."""
-    await asyncio.sleep(0)  # an endless stream must not block the loop
     version = scope.get("asgi", {}).get("spec_version", "2.0")
     if scope["type"] == "websocket" or tuple(map(int, version.split("."))) >= (2, 4):
         raise ClientDisconnected("the client has disconnected")
@@ -150,12 +153,12 @@ class Exchange:
             if self.is_cut:
                 task.uncancel()
 
-    async def break_off(self) -> None:
+    async def break_off(self, uvicorn: Uvicorn | None) -> None:
         """Tell the client that the conversation has ended before the application did."""
         if self.progress.is_complete:
             return
         if self.progress.start and not self.is_open_socket:
-            if break_quietly(self.scope, self._send):
+            if break_quietly(uvicorn, self.scope, self._send):
                 return
             raise BrokenResponse("the response was broken off, because its key or owner is gone")
         # The client may be gone, too, and each server raises something else then.

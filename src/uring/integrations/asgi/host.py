@@ -10,6 +10,7 @@ from typing import Any
 from attrs import frozen
 
 from uring.integrations.asgi.interface import App
+from uring.integrations.asgi.servers import Uvicorn
 
 
 @frozen
@@ -21,3 +22,4 @@ class Host:
     """What this process adds to a forwarded request's scope: the lifespan's state, and "app"."""
     variables: Context
     """The context variables with which a forwarded request starts."""
+    uvicorn: Uvicorn | None

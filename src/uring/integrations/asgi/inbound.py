@@ -9,15 +9,12 @@ from typing import Any, TypeVar, cast
 from uring.client.internal import LiveKey, Owners, Refusal, describe_error, links
 from uring.integrations.asgi.bodies import in_pieces, may_have_body
 from uring.integrations.asgi.call import Call, log_unless_disconnected
-from uring.integrations.asgi.exchange import disconnect_message, refuse_send
+from uring.integrations.asgi.exchange import BURST_MESSAGES, disconnect_message, refuse_send
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import Message, Scope
 
 T = TypeVar("T")
 ABNORMAL_CLOSURE = 1006
-BURST_MESSAGES = 64
-"""After this many messages, the loop gets a turn.  Writing to a broken connection never blocks, so
-a stream that waits for nothing else would otherwise stop the whole worker."""
 
 
 class Inbound:
@@ -153,7 +150,7 @@ class Forwarded:
             while self._is_attached and link.is_congested:
                 await link.changed()
             if link.is_closed or not self._is_attached:
-                await refuse_send(self._scope)
+                refuse_send(self._scope)
                 return
             is_start = piece["type"] == "http.response.start"
             link.send(links.Event(cast(dict[str, Any], piece)), has_more=is_start)

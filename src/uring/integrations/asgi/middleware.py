@@ -104,9 +104,9 @@ class Middleware(ABC):
             raise RuntimeError("it is already running in this event loop")
         own = {name: scope[name] for name in ("state", "app") if name in scope}
         own["state"] = dict(own["state"])  # granian clears it while requests can still arrive
-        host = Host(self.app, loop, self._context.runtime.seconds, own, variables)
         self._keys.roots = root_paths(self.app, scope)
         server = Uvicorn.starting(scope)
+        host = Host(self.app, loop, self._context.runtime.seconds, own, variables, server)
         async with AsyncExitStack() as stack:
             if self._closes_client:
                 stack.push_async_callback(self.client.close)

@@ -10,6 +10,7 @@ from uring.client.internal import UNREACHABLE, Pool, Refusal, links
 from uring.integrations.asgi.bodies import in_pieces, may_have_body
 from uring.integrations.asgi.exchange import SERVICE_RESTART, Exchange, disconnect_message
 from uring.integrations.asgi.interface import Message, Receive, Scope, Send
+from uring.integrations.asgi.servers import Uvicorn
 from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.standard_log import StandardLog
 
@@ -68,7 +69,7 @@ class Relay(Exchange):
         if self._state is not State.RELEASED:
             self._link.wake()
 
-    async def run(self, request: links.Request) -> Refusal | None:
+    async def run(self, request: links.Request, uvicorn: Uvicorn | None) -> Refusal | None:
         """Forward the request, and return the owner's refusal if it has not executed it."""
         link = self._link
         try:
@@ -90,7 +91,7 @@ class Relay(Exchange):
         finally:
             self._release(is_reusable=False)
         if has_client:
-            await self.break_off()
+            await self.break_off(uvicorn)
         return None
 
     def _conclude(self, frame: links.Frame) -> Refusal | None:

@@ -23,7 +23,7 @@ _STARTUP = ("uvicorn.server", "startup")
 
 
 class Uvicorn:
-    """Reads uvicorn's ``Server``.  The server and its signal handlers remain unchanged."""
+    """Wraps uvicorn's ``Server``, whose signal handlers remain unchanged."""
 
     def __init__(self, server: Any) -> None:
         self._server = server
@@ -44,6 +44,19 @@ class Uvicorn:
     def is_accepting(self) -> bool:
         server = self._server
         return not server.started or any(each.is_serving() for each in server.servers)
+
+    def drop_connection(self, scope: Scope) -> bool:
+        """Close the connection of a request.  Return False if it has none of its own."""
+        if not scope.get("http_version", "").startswith("1"):
+            return False
+        for connection in self._server.server_state.connections:
+            cycle = getattr(connection, "cycle", None)
+            # Each request has its own "asgi" dictionary, which a copy of its scope shares.
+            if cycle is not None and cycle.scope["asgi"] is scope.get("asgi"):
+                cycle.disconnected = True
+                cycle.transport.abort()  # ``close`` would wait for a stalled reader
+                return True
+        return False
 
     async def wait_for_stop(self) -> None:
         server = self._server
@@ -68,24 +81,15 @@ def _awaiting_frames(task: asyncio.Task[Any]) -> Iterator[FrameType]:
         awaiting = awaiting.cr_await
 
 
-def break_quietly(scope: Scope, send: Send) -> bool:
-    """Make sure that the current response breaks off if its call returns now, or return False.
+def break_quietly(uvicorn: Uvicorn | None, scope: Scope, send: Send) -> bool:
+    """Make sure that a response breaks off if its call returns now, or return False.
 
-    ASGI's only way to do so is an exception, whose traceback the server would log.  Middleware
-    could complete a response that is merely left unfinished.
+    ASGI's only way to do so is an exception.  The server would log its traceback, and Starlette's
+    BaseHTTPMiddleware would complete the response first.
     """
-    if type(getattr(send, "__self__", None)).__module__.startswith("granian."):
-        return True
-    task = asyncio.current_task()
-    frame = None if task is None else next(_awaiting_frames(task), None)
-    if frame is None or not scope.get("http_version", "").startswith("1"):
-        return False
-    if not frame.f_globals["__name__"].startswith("uvicorn.protocols.http."):
-        return False
-    cycle = frame.f_locals["self"]
-    cycle.disconnected = True
-    cycle.transport.abort()  # after ``close``, a stalled reader would keep the server from stopping
-    return True
+    if uvicorn is not None:
+        return uvicorn.drop_connection(scope)
+    return type(getattr(send, "__self__", None)).__module__.startswith("granian.")
 
 
 @contextmanager

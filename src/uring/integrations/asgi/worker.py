@@ -72,9 +72,8 @@ class Worker:
             relay = Relay(scope, receive, send, pool, link)
             self._clients[relay] = began
             try:
-                return await relay.run(
-                    links.Request(key, may_claim, seconds, forwarded_scope(scope))
-                )
+                request = links.Request(key, may_claim, seconds, forwarded_scope(scope))
+                return await relay.run(request, self._host.uvicorn)
             finally:
                 del self._clients[relay]
 
@@ -94,7 +93,7 @@ class Worker:
             if (error := await ended) is not None:
                 raise error
             if not call.is_finished:
-                await call.break_off()
+                await call.break_off(self._host.uvicorn)
         finally:
             del self._clients[call]
             call.interrupt()
