@@ -35,6 +35,7 @@ class JoinTests(Scenario):
 
     def assert_recovers(self, process):
         self.until(lambda: process.has_joined, within=REFUSED_SECONDS + 1)
+        self.assertTrue(process.owners.identity.secret)
         self.assertEqual(process.client.health().problems, [])
         self.result(process.owners.claim("x"))
 
