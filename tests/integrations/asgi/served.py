@@ -12,9 +12,12 @@ import signal
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+from uring.client.routers import endings
 from uring.integrations.asgi import FolderStorage, RingRouter, Router
 
 WORKER = os.environ["WORKER"]
+# The only option that shortens the grace is ``timeout``, which a busy machine needs to be long.
+endings.GRACE_SECONDS = 0.1
 
 
 @asynccontextmanager
