@@ -1,7 +1,9 @@
 """A request or a socket that has claimed a key."""
 
 import asyncio
+from types import SimpleNamespace
 
+from tests.integrations.asgi.fakes import LoopTestCase
 from tests.integrations.asgi.support import (
     ACCEPT,
     NEVER,
@@ -10,6 +12,7 @@ from tests.integrations.asgi.support import (
     eventually,
     wait_for_disconnect,
 )
+from uring.integrations.asgi.claims import Claims, keep_for_caller
 
 
 class ClaimTests(RouterTestCase):
@@ -57,3 +60,18 @@ class ClaimTests(RouterTestCase):
         await worker.request("/detach")
         await tasks[0]
         await self.released("new")
+
+
+class NestingTests(LoopTestCase):
+    def test_a_request_keeps_what_it_claims_after_a_nested_call_has_returned(self):
+        events = []
+        live = SimpleNamespace(
+            add_claimer=lambda: events.append("kept"),
+            remove_claimer=lambda: events.append("released"),
+        )
+        with Claims():
+            with Claims():
+                pass
+            keep_for_caller(live)
+            self.assertEqual(events, ["kept"])
+        self.assertEqual(events, ["kept", "released"])

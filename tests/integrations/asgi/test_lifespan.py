@@ -2,16 +2,18 @@
 
 import asyncio
 import socket
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 
 from fastapi import FastAPI, Request
 from fastapi.testclient import TestClient
 
 from contrib.cluster import free_ports
-from tests.integrations.asgi.support import NAME, RouterTestCase, Server
+from tests.integrations.asgi.fakes import LoopTestCase, settle
+from tests.integrations.asgi.support import NAME, Conversation, RouterTestCase, Server
 from tests.support.servers import HOST
 from uring.core.recipes.routers import workers_prefix
 from uring.integrations.asgi import Router
+from uring.integrations.asgi.lifespan import Lifespan
 
 
 class LifespanTestCase(RouterTestCase):
@@ -95,6 +97,61 @@ class ProtocolTests(LifespanTestCase):
             api.add_middleware(Router, NAME, key="/rooms/{key}")
             servers.append(await self.serve(api))
         self.assertEqual([(await each.request("/rooms/k")).text for each in servers], ['"k"'] * 2)
+
+    async def test_a_second_startup_in_one_loop_fails_and_leaves_the_first_running(self):
+        worker = await self.worker()
+        second = Server(worker.app)
+        self.assertIn("already running", (await second.start()).get("message", ""))
+        with self.assertRaises(RuntimeError):
+            await second.lifespan
+        self.assertEqual((await worker.request("/rooms/k")).status, 200)
+
+    async def test_the_shutdown_closes_a_client_that_the_router_has_created(self):
+        async def record_close():
+            await close()
+            self.events.append("closed")
+
+        router = Router(self.application("a"), NAME, key="/rooms/{key}")
+        close = router.client.close
+        self.patch(router.client, "close", record_close)
+        await (await self.serve(router)).shut_down()
+        self.assertEqual(self.events, ["closed"])
+
+
+class EventTests(LoopTestCase):
+    async def begin(self, app, *events):
+        async def run(scope, receive, send):
+            await Lifespan(nullcontext(), receive, send).run(app, scope)
+
+        lifespan = Conversation(run, {"type": "lifespan"}, *events)
+        await settle()
+        return lifespan
+
+    async def test_the_router_waits_for_the_startup_although_the_application_does_not(self):
+        lifespan = await self.begin(lambda *_: asyncio.sleep(0))
+        self.assertEqual(lifespan.sent, [])
+        lifespan.say({"type": "lifespan.startup"})
+        self.assertEqual(await lifespan.message(0), {"type": "lifespan.startup.complete"})
+
+    async def test_an_exception_after_the_application_has_received_an_event_is_logged(self):
+        async def app(scope, receive, send):
+            await receive()
+            raise KeyError("planned")
+
+        await self.begin(app, {"type": "lifespan.startup"})
+        self.assertIn("planned", self.log)
+
+    async def test_a_response_to_a_lifespan_event_never_reaches_the_server(self):
+        async def app(scope, receive, send):
+            await send({"type": "http.response.start", "status": 200})
+
+        lifespan = await self.begin(
+            app, {"type": "lifespan.startup"}, {"type": "lifespan.shutdown"}
+        )
+        self.assertEqual(
+            [each["type"] for each in lifespan.sent],
+            ["lifespan.startup.complete", "lifespan.shutdown.complete"],
+        )
 
 
 class TestClientTests(LifespanTestCase):

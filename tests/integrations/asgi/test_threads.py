@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import anyio
 
+from tests.integrations.asgi.fakes import LoopTestCase
 from tests.integrations.asgi.support import RouterTestCase, eventually
 from tests.integrations.asgi.thread_support import WAYS, Blocker
 from tests.support.waiting import WAIT_SECONDS
@@ -16,6 +17,10 @@ from uring.integrations.asgi.threads import Threads
 OLD_ANYIO = """
 def run(self, context):
     self.queue.get(timeout=seconds)
+"""
+WITHOUT_QUEUE = """
+def run(context, work):
+    work()
 """
 
 
@@ -74,3 +79,29 @@ class ThreadTests(RouterTestCase):
         self.addCleanup(idle.queue.put, None)
         await eventually(lambda: idle.queue.not_empty._waiters)
         self.assertFalse(threads.look())
+
+
+class StackTests(LoopTestCase):
+    async def test_a_thread_that_runs_a_builtin_function_is_running(self):
+        """Such a function has no frame, so anyio's is the innermost."""
+        messages = queue.SimpleQueue()
+        threads, task = start_call(anyio.to_thread.run_sync, messages.get, True, WAIT_SECONDS)
+        try:
+            await eventually(threads.look)
+        finally:
+            messages.put(None)
+        await task
+
+    async def test_a_librarys_thread_that_has_no_queue_is_running(self):
+        module = {"__name__": "asgiref.sync"}
+        exec(WITHOUT_QUEUE, module)
+        threads = Threads()
+        context = copy_context()
+        context.run(threads.adopt_context)
+        blocker = Blocker(self, [])
+        thread = threading.Thread(target=module["run"], args=(context, lambda: blocker.write()))
+        thread.start()
+        self.addCleanup(thread.join)
+        self.addCleanup(blocker.release)
+        await blocker.begun()
+        self.assertTrue(threads.look())

@@ -1,0 +1,40 @@
+"""Breaking a response off by dropping its connection in uvicorn."""
+
+from types import SimpleNamespace
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.integrations.asgi.fakes import http_scope
+from uring.integrations.asgi.servers import Uvicorn, break_quietly
+
+
+class DroppingTests(SynchronousTestCase):
+    def setUp(self):
+        self.aborted = []
+        self.connections = [SimpleNamespace(cycle=None)]
+        state = SimpleNamespace(connections=self.connections)
+        self.uvicorn = Uvicorn(SimpleNamespace(server_state=state))
+
+    def connect(self, name, **fields):
+        scope = http_scope(asgi={"version": "3.0"}, **fields)
+        transport = SimpleNamespace(abort=lambda: self.aborted.append(name))
+        cycle = SimpleNamespace(scope=scope, transport=transport)
+        self.connections.append(SimpleNamespace(cycle=cycle))
+        return dict(scope)  # as outer middleware may copy it
+
+    def test_only_the_requests_own_connection_is_dropped(self):
+        self.connect("earlier")
+        scope = self.connect("own")
+        self.connect("later")
+        self.assertTrue(break_quietly(self.uvicorn, scope, None))
+        self.assertEqual(self.aborted, ["own"])
+
+    def test_a_request_without_a_connection_drops_no_other(self):
+        self.connect("bystander")
+        self.assertFalse(break_quietly(self.uvicorn, http_scope(asgi={"version": "3.0"}), None))
+        self.assertEqual(self.aborted, [])
+
+    def test_an_http_2_connection_stays_because_other_requests_share_it(self):
+        scope = self.connect("shared", http_version="2")
+        self.assertFalse(break_quietly(self.uvicorn, scope, None))
+        self.assertEqual(self.aborted, [])
