@@ -92,8 +92,6 @@ def _waits_for_work(frame: FrameType, callee: FrameType | None) -> bool:
 
 def _work_of_executor(item: Any) -> Iterator[tuple[object, Context]]:
     future = getattr(item, "future", None)
-    if future is None:
-        return
     # ``to_thread`` submits a partial of ``context.run``.  Since Python 3.14, it is in a tuple.
     function = getattr(item, "fn", None) or getattr(item, "task", (None,))[0]
     context = getattr(getattr(function, "func", None), "__self__", None)
