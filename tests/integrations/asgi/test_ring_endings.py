@@ -2,6 +2,7 @@
 
 import asyncio
 
+from tests.client.routers.scenario import Use
 from tests.integrations.asgi.ring_support import (
     ALSO_MOVING,
     MOVING,
@@ -26,8 +27,10 @@ from tests.integrations.asgi.thread_support import WAYS, Blocker
 from tests.selection import slow
 from tests.support.servers import HOST
 from tests.support.tcp_proxy import TcpProxy
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.named_rings.sender import Transfer
 from uring.client.routers import endings, evictions
+from uring.client.routers.refusal import STOPPING
 from uring.integrations.asgi.exchange import BrokenResponse
 
 
@@ -240,6 +243,16 @@ class StopTests(EndingTestCase):
         self.assertNotExecuted(await entry.request(PATH))
         self.assertEqual(self.events, [f"start {MOVING}", f"end {MOVING}"])
 
+    async def test_a_worker_whose_stop_has_closed_it_starts_no_key_for_an_entry(self):
+        worker = await self.worker()
+        owners = owners_of(worker)
+        change_options(worker, shutdown_timeout=0)
+        worker.signal()
+        await eventually(lambda: owners.stopping.is_closed)
+        deadline = worker.app._context.runtime.seconds() + WAIT_SECONDS
+        self.assertEqual(await owners.acquire(MOVING, Use(), False, deadline), STOPPING)
+        self.assertEqual(self.events, [])
+
     async def test_a_stop_saves_under_a_thread_but_hands_no_vnode_over(self):
         @self.view
         async def write(scope, receive, send):
@@ -270,6 +283,12 @@ class LossTests(EndingTestCase):
             for each in workers:
                 change_options(each, timeout=0.2)
                 self.assertNotExecuted(await each.request(PATH), "the cluster does not respond")
+
+    async def test_a_socket_is_closed_when_its_entry_loses_its_lease(self):
+        entry, _ = await self.pair()
+        socket = await entry.open_socket(PATH)
+        await self.client.revoke(owners_of(entry).identity.lease)
+        self.assertEqual((await socket).sent[-1]["type"], "websocket.close")
 
     async def test_a_lost_key_waits_for_an_abandoned_post_which_is_reported(self):
         self.patch(endings, "LOST_SECONDS", 0)

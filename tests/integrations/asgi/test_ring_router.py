@@ -3,10 +3,12 @@
 import asyncio
 import shutil
 from contextlib import asynccontextmanager
+from unittest.mock import patch
 
 from msgspec.structs import replace
 
 from contrib.cluster import free_ports
+from tests.client.routers.scenario import Use
 from tests.integrations.asgi.ring_support import (
     MOVING,
     PATH,
@@ -29,15 +31,20 @@ from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.asyncio import Client
 from uring.client.named_rings import directory
-from uring.client.named_rings.channel import Channel
-from uring.client.named_rings.errors import StepFailed
+from uring.client.named_rings.channel import Channel, Hello
+from uring.client.named_rings.errors import JoinRefused, SessionEnded, StepFailed
 from uring.client.named_rings.handshake import FORWARDING, connect
+from uring.client.named_rings.membership import Membership
 from uring.client.named_rings.sender import Transfer
 from uring.client.routers import endings, evictions, ring_owners
 from uring.client.routers.links import SILENCE_SECONDS
 from uring.core.recipes.rings import Parties
 from uring.errors import Conflict, Unavailable
 from uring.integrations.asgi.exchange import BrokenResponse
+
+
+def hello_to(name, lease):
+    return Hello(NAME, Parties("c", 1, name, lease), b"", b"", FORWARDING)
 
 
 class ForwardingTests(RingRouterTestCase):
@@ -79,6 +86,50 @@ class ForwardingTests(RingRouterTestCase):
         self.assertNotExecuted(await worker.request("/rooms/y"), "full")
         self.assertIn("max_keys", worker.notices)
         await self.assertEchoes(socket)
+
+    async def test_a_full_worker_waits_for_a_key_that_is_ending(self):
+        @asynccontextmanager
+        async def lifespan(owned):
+            yield
+            self.events.append(f"ending {owned.key}")
+            await release.wait()
+
+        release = asyncio.Event()
+        worker = await self.worker(lifespan=lifespan, max_keys=1, idle=0)
+        await worker.request("/rooms/x")
+        await eventually(lambda: self.events)
+        waiting = worker.request("/rooms/y")
+        await a_moment()
+        release.set()
+        self.assertEqual((await waiting).status, 200)
+
+    async def test_a_request_does_not_retry_a_lifespan_that_fails_to_start(self):
+        @asynccontextmanager
+        async def lifespan(owned):
+            self.events.append("attempt")
+            if len(self.events) == 1:
+                raise OSError("cannot load")
+            yield
+
+        worker = await self.worker(lifespan=lifespan)
+        self.assertNotExecuted(await worker.request(PATH), "failed to start")
+        self.assertEqual(self.events, ["attempt"])
+
+    async def test_a_worker_that_is_offered_a_foreign_key_names_its_owner(self):
+        first, second = await self.pair()
+        deadline = first.app._context.runtime.seconds() + WAIT_SECONDS
+        refusal = await owners_of(first).acquire(MOVING, Use(), False, deadline)
+        self.assertEqual((refusal.code, refusal.owner), ("moved", owners_of(second).identity.lease))
+        self.assertEqual(self.events, [])
+
+    async def test_a_request_is_refused_while_the_state_of_the_ring_is_unknown(self):
+        async def attempt(peer, may_claim):
+            self.fail("the request was offered to a worker")
+
+        owners = owners_of(await self.worker())
+        # The follower forgets its state if the ring is missing, until a worker creates it again.
+        with patch.object(owners._follower, "state", None):
+            self.assertEqual(await owners.route(MOVING, attempt, 0), ring_owners.NOT_JOINED)
 
     async def test_a_lost_lease_ends_the_keys_and_the_worker_serves_them_again(self):
         entry, owner = await self.pair()
@@ -291,6 +342,21 @@ class LeavingTests(RingRouterTestCase):
         await self.assertEchoes(await second.open_socket(PATH))
         self.assertEqual((await second.shut_down()).sent[1]["type"], "lifespan.shutdown.complete")
 
+    async def test_a_worker_that_has_left_refuses_a_handshake_that_names_no_lease(self):
+        _, second = await self.pair()
+        self.assertTrue(await second.app.leave())
+        await eventually(lambda: not owners_of(second).identity.lease)
+        with self.assertRaises(SessionEnded):
+            await owners_of(second).invite(hello_to("b", 0))
+
+    async def test_a_worker_that_has_left_does_not_blame_the_cluster_for_a_stopped_owner(self):
+        first, second = await self.pair()
+        self.assertTrue(await second.app.leave())
+        await first.shut_down()
+        await eventually(lambda: not owners_of(second)._follower.state.processes)
+        change_options(second, timeout=0.2)
+        self.assertNotExecuted(await second.request(PATH), "its worker is not running")
+
     async def test_leave_returns_false_while_a_request_keeps_a_vnode(self):
         release = self.held_view()
         _, second = await self.pair()
@@ -366,6 +432,39 @@ class StartupTests(RingRouterTestCase):
         await second.shut_down()
         shutil.rmtree(self.base / "b")
         self.assertIn("uring ring abandon", await self.failure("b"))
+
+    async def test_the_startup_waits_for_a_slow_join_if_the_cluster_has_responded(self):
+        self.patch(ring_owners, "CONTACT_SECONDS", 0)
+        client = Client(self.endpoint)
+        await client.get("anything")
+        self.assertIn("uring ring size", await self.failure("a", client=client))
+
+    async def test_after_a_join_is_refused_in_the_background_requests_fail_without_waiting(self):
+        async def refuse(membership):
+            await membership._resources.follower.read()  # fails until the cluster is reachable
+            raise JoinRefused("the directory is outdated")
+
+        await self.worker("a")
+        self.patch(Membership, "start", refuse)
+        self.patch(ring_owners, "CONTACT_SECONDS", 0.05)
+        proxy = self.enterContext(TcpProxy(int(self.endpoint.rpartition(":")[2])))
+        with proxy.down():
+            client = Client(f"{HOST}:{proxy.port}", timeout=1)
+            worker = await self.worker("b", client=client, timeout=NEVER)
+        self.assertNotExecuted(await worker.request(PATH), "not joined")
+        self.assertIn("cannot join: the directory is outdated", self.log)
+
+    async def test_a_worker_that_has_not_joined_takes_no_part_in_forwarding(self):
+        self.patch(ring_owners, "CONTACT_SECONDS", 0.05)
+        self.patch(ring_owners, "HANDSHAKE_SECONDS", 0)
+        client = Client(f"{HOST}:{free_ports(1)[0]}")
+        owners = owners_of(await self.serve(self.ring_router("a", client=client)))
+        self.assertIsNone(owners.identity)
+        with self.assertRaises(SessionEnded):
+            await owners.invite(hello_to("a", 1))
+        self.assertEqual(await owners.acquire(MOVING, Use(), False, 0), ring_owners.NOT_JOINED)
+        with self.assertRaisesRegex(Unavailable, "has not joined$"):
+            await owners.leave(0)
 
     async def test_without_a_cluster_only_requests_with_a_key_fail(self):
         self.patch(ring_owners, "CONTACT_SECONDS", 0.05)
