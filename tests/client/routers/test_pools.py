@@ -4,7 +4,7 @@ import asyncio
 import math
 from types import SimpleNamespace
 
-from tests.client.routers.test_links import (
+from tests.client.routers.fake_stream import (
     SimulatedClockTestCase,
     Stream,
     encoded,
