@@ -71,7 +71,7 @@ class RingWorker:
     _options: JoinOptions
     _storage: VnodeStorage
     _on_joined: Callable[[RingFollower, int], None]
-    _hooks: RouterHooks | None = None
+    _router_hooks: RouterHooks | None = None
     _resources: Resources = field(init=False)
     _port: Port | None = field(default=None, init=False)
     _membership: Membership | None = field(default=None, init=False)
@@ -193,12 +193,14 @@ class RingWorker:
             raise RuntimeError("this worker has already been used; call ring.join() again")
         runtime = self._context.runtime
         self._in_loop = runtime.threadsafe()
-        resources = Resources(self._context, self._ring, self._options, self._storage, self._hooks)
+        resources = Resources(
+            self._context, self._ring, self._options, self._storage, self._router_hooks
+        )
         self._resources = resources
         self._port = Port(runtime, resources.network, self._options.port, resources.subject, "ring")
         self._port.services[TRANSFER] = Reception(resources, self._get_session).invite
-        if self._hooks is not None:
-            self._port.services[FORWARDING] = self._hooks.invite
+        if self._router_hooks is not None:
+            self._port.services[FORWARDING] = self._router_hooks.invite
         try:
             await self._join(self._port)
         except GeneratorExit:
@@ -216,8 +218,8 @@ class RingWorker:
         await resources.directory.open(self._options.stop_seconds)
         await self._bind_storage()
         address = await port.open()
-        if self._hooks is not None:
-            self._hooks.note_opened()
+        if self._router_hooks is not None:
+            self._router_hooks.note_opened()
         if self._options.directory is None and (await resources.follower.read()).record.hold:
             raise InvalidValue(
                 f"the ring {self._ring!r} holds the data of exited workers, so it needs a "

@@ -27,9 +27,12 @@ class Claims:
         for live in self._keys:
             live.remove_claimer()
 
+    def keep(self, live: LiveKey) -> None:
+        if self._is_open:
+            self._keys += (live,)
+            live.add_claimer()
+
 
 def keep_for_caller(live: LiveKey) -> None:
-    claims = _current.get()
-    if claims is not None and claims._is_open:
-        claims._keys += (live,)
-        live.add_claimer()
+    if (claims := _current.get()) is not None:
+        claims.keep(live)
