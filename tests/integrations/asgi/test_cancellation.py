@@ -194,8 +194,11 @@ class Cases:
 
     async def test_a_call_is_cancelled_only_once_its_thread_has_returned(self):
         async def view(scope, receive, send):
-            await WAYS["a child task"](blocker.write)
-            await self.hang()
+            try:
+                await WAYS["a child task"](blocker.write)
+                await asyncio.sleep(NEVER)
+            except asyncio.CancelledError:
+                self.events.append("cancelled")
 
         self.end_grace()
         blocker = Blocker(self, self.events)
@@ -205,7 +208,7 @@ class Cases:
         await a_moment()
         blocker.release()
         await self.assertCancelled()
-        self.assertEqual(self.events, ["written", "hangs", "cancelled", "end k"])
+        self.assertEqual(self.events, ["written", "cancelled", "end k"])
 
     async def test_an_endless_series_of_threads_is_cancelled_and_its_last_one_awaited(self):
         def write():
