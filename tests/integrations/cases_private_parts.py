@@ -1,6 +1,9 @@
 """Checks the installed libraries.  It runs in a process of its own, because it sets up Django."""
 
+import asyncio
+import platform
 import sys
+from concurrent import futures
 from importlib.metadata import version
 from importlib.util import find_spec
 from unittest import TestCase, mock
@@ -22,6 +25,7 @@ from uring.integrations import private_parts
 from uring.integrations.private_parts import Marker, Part
 
 PARTS = [each for each in vars(private_parts).values() if isinstance(each, Part)]
+PARTS += [*private_parts.UVICORN_SERVER, *private_parts.UVICORN_REQUEST]
 BEAT = "django-celery-beat"
 HAS_BEAT = find_spec("django_celery_beat") is not None
 
@@ -49,6 +53,8 @@ def owners():
         "Proxy": celery.current_app,
         "Signal": before_task_publish,
         "Producer": kombu.Producer,
+        "concurrent.futures.Future": futures.Future(),
+        "asyncio.Future": asyncio.Future,
     }
     if HAS_BEAT:
         from django_celery_beat import models, schedulers
@@ -57,6 +63,10 @@ def owners():
         found["DatabaseScheduler"] = schedulers.DatabaseScheduler
         found["PeriodicTask"] = models.PeriodicTask
     return found
+
+
+def version_of(library):
+    return platform.python_version() if library == "Python" else version(library)
 
 
 def is_expected(part):
@@ -70,7 +80,7 @@ class PresenceTests(TestCase):
         examples = owners()
         for part in filter(is_expected, PARTS):
             with self.subTest(part.name):
-                self.assertIn(version(part.library), part.describe_absence())
+                self.assertIn(version_of(part.library), part.describe_absence())
                 if isinstance(part, Marker):
                     part.require()
                 else:

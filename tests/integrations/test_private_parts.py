@@ -17,8 +17,8 @@ from uring.integrations.private_parts import Attribute, Marker, Part
 
 LIST = Path(private_parts.__file__)
 PARTS = [each for each in vars(private_parts).values() if isinstance(each, Part)]
-DOCUMENTED = {"_default_manager", "_fields", "_make", "_replace"}
-"""Public names of Django's models and of named tuples."""
+DOCUMENTED = {"_default_manager", "_fields", "_make", "_replace", "_current_frames"}
+"""Public names of Django's models, of named tuples and of ``sys``."""
 FOLDERS = {
     "Django": "django",
     "psycopg-pool": "django",

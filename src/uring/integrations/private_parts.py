@@ -10,7 +10,9 @@ because a missing one already stops the program with an ImportError.
 from __future__ import annotations
 
 import logging
+import platform
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextvars import Context
 from datetime import datetime
 from functools import cache
 from importlib import import_module
@@ -91,10 +93,12 @@ class Marker(Part):
         if not _mentions(self.module, self.name):
             raise RuntimeError(self.describe_absence())
 
-    def check(self) -> None:
-        """Warn if the library no longer sets the marker."""
-        if not _mentions(self.module, self.name):
+    def check(self) -> bool:
+        """Return whether the library still sets the marker, and warn if it does not."""
+        is_present = _mentions(self.module, self.name)
+        if not is_present:
             _warn_once(self)
+        return is_present
 
 
 @cache
@@ -103,6 +107,8 @@ def _warn_once(part: Part) -> None:
 
 
 def _version_of(library: str) -> str:
+    if library == "Python":
+        return platform.python_version()
     try:
         return version(library)
     except PackageNotFoundError:
@@ -261,4 +267,31 @@ HANDLED_BY_SENTRY = Marker(
     "_handled_by_sentry",
     "report an exception object again that a later attempt raises",
     module="sentry_sdk.integrations.dedupe",
+)
+
+# -- uvicorn and threads -------------------------------------------------------------------------
+
+UVICORN_SERVER = tuple(
+    Marker("uvicorn", "Server", name, "notice a stop without a signal", module="uvicorn.server")
+    for name in ("startup", "started", "should_exit", "servers", "server_state", "connections")
+)
+UVICORN_REQUEST = tuple(
+    Marker(
+        "uvicorn",
+        "H11Protocol",
+        name,
+        "break a response off without a traceback",
+        module="uvicorn.protocols.http.h11_impl",
+    )
+    for name in ("cycle", "disconnected", "transport")
+)
+
+_THREADS = "wait for a request's threads"
+
+WORK_FUTURE = Marker("Python", "_WorkItem", "future", _THREADS, module="concurrent.futures.thread")
+DONE_CALLBACKS = Attribute[Sequence[object]](
+    "Python", "concurrent.futures.Future", "_done_callbacks", _THREADS
+)
+FUTURE_CALLBACKS = Attribute[Sequence[tuple[object, Context]] | None](
+    "Python", "asyncio.Future", "_callbacks", _THREADS
 )

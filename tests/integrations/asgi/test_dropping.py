@@ -1,10 +1,15 @@
 """Breaking a response off by dropping its connection in uvicorn."""
 
+from importlib import import_module
 from types import SimpleNamespace
+from unittest.mock import patch
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.integrations.asgi.fakes import http_scope
+from uring.integrations import private_parts
+from uring.integrations.asgi import servers
 from uring.integrations.asgi.servers import Uvicorn, break_quietly
 
 
@@ -33,6 +38,16 @@ class DroppingTests(SynchronousTestCase):
         self.connect("bystander")
         self.assertFalse(break_quietly(self.uvicorn, http_scope(asgi={"version": "3.0"}), None))
         self.assertEqual(self.aborted, [])
+
+    def test_a_uvicorn_with_other_internals_causes_a_warning_and_is_left_alone(self):
+        warning = self.enterContext(patch.object(private_parts.log, "warning"))
+        for name in ("UVICORN_SERVER", "UVICORN_REQUEST"):
+            marker = evolve(getattr(servers, name)[0], name="gone", purpose=self.id() + name)
+            self.patch(servers, name, (marker,))
+        self.assertFalse(break_quietly(self.uvicorn, self.connect("own"), None))
+        import_module("uvicorn.server")
+        self.assertIsNone(Uvicorn.starting({}))
+        self.assertEqual((self.aborted, warning.call_count), ([], 2))
 
     def test_an_http_2_connection_stays_because_other_requests_share_it(self):
         scope = self.connect("shared", http_version="2")

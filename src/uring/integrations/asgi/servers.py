@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -18,6 +19,7 @@ from typing import Any
 
 from uring.client.internal import POLL_SECONDS
 from uring.integrations.asgi.interface import Scope, Send
+from uring.integrations.private_parts import UVICORN_REQUEST, UVICORN_SERVER
 
 _STARTUP = ("uvicorn.server", "startup")
 
@@ -31,6 +33,8 @@ class Uvicorn:
     @classmethod
     def starting(cls, scope: Scope) -> Uvicorn | None:
         """Return the server that is waiting for the startup of the lifespan ``scope``, if any."""
+        if "uvicorn.server" not in sys.modules or not all(it.check() for it in UVICORN_SERVER):
+            return None
         servers = [
             frame.f_locals["self"]
             for task in asyncio.all_tasks()
@@ -48,6 +52,8 @@ class Uvicorn:
     def drop_connection(self, scope: Scope) -> bool:
         """Close the connection of a request.  Return False if it has none of its own."""
         if not scope.get("http_version", "").startswith("1"):
+            return False
+        if not all(each.check() for each in UVICORN_REQUEST):
             return False
         for connection in self._server.server_state.connections:
             cycle = getattr(connection, "cycle", None)

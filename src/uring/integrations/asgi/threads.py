@@ -16,6 +16,7 @@ from types import FrameType
 from typing import Any
 
 from uring.client.internal import POLL_SECONDS
+from uring.integrations.private_parts import DONE_CALLBACKS, FUTURE_CALLBACKS, WORK_FUTURE
 
 CHANGES_MAX = 5
 """A call that keeps starting threads is never seen between two of them.  So it counts as waiting
@@ -92,13 +93,16 @@ def _waits_for_work(frame: FrameType, callee: FrameType | None) -> bool:
 
 def _work_of_executor(item: Any) -> Iterator[tuple[object, Context]]:
     future = getattr(item, "future", None)
+    if future is None:  # Python 3.14 has another method of this name
+        WORK_FUTURE.check()
+        return
     # ``to_thread`` submits a partial of ``context.run``.  Since Python 3.14, it is in a tuple.
     function = getattr(item, "fn", None) or getattr(item, "task", (None,))[0]
     context = getattr(getattr(function, "func", None), "__self__", None)
     if isinstance(context, Context):
         yield future, context
     # ``run_in_executor`` passes no context, but the callbacks of the future that it returns do.
-    for callback in list(getattr(future, "_done_callbacks", ())):
+    for callback in list(DONE_CALLBACKS.find(future) or ()):
         for cell in getattr(callback, "__closure__", None) or ():
             if asyncio.isfuture(awaited := cell.cell_contents):
-                yield from ((future, each) for _, each in getattr(awaited, "_callbacks", ()) or ())
+                yield from ((future, each) for _, each in FUTURE_CALLBACKS.find(awaited) or ())
