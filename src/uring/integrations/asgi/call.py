@@ -84,19 +84,21 @@ class Call(Exchange, Use):
 
     async def _call(self, app: App, live: LiveKey) -> BaseException | None:
         scope = self.scope
+        claims = Claims()
+        claims.adopt_context()  # the call has its own task, so there is nothing to restore
         self._is_running = True
         try:
             # Some test clients pass the same state to every request.
             scope["state"] = {**scope.get("state", {}), "owned": owned_of(live)}
             if self._check_held():
-                with Claims():
-                    await app(scope, self._receive_for_app, self._send_for_app)
+                await app(scope, self._receive_for_app, self._send_for_app)
         except GeneratorExit:
             raise
         except BaseException as error:
             return error
         finally:
             self._is_running = False
+            claims.close()
         return None
 
     def _end(self, error: BaseException | None, key: str) -> None:
@@ -147,11 +149,13 @@ class Call(Exchange, Use):
         return message
 
     async def _send_for_app(self, message: Message) -> None:
+        live = self._live
         is_held = self._check_held()
         (self._unsent or self.progress).note(message)
         try:
             if is_held:
-                self._note_acceptance(message)
+                if live is not None and not live.is_wanted and self._accepts_key(message):
+                    live.is_wanted = True
                 await self._unless_cut(self._send(message))
             else:
                 await self._refuse()
@@ -169,11 +173,6 @@ class Call(Exchange, Use):
         if self._refused % BURST_MESSAGES == 0:
             await asyncio.sleep(0)
         refuse_send(self.scope)
-
-    def _note_acceptance(self, message: Message) -> None:
-        live = self._live
-        if live is not None and not live.is_wanted and self._accepts_key(message):
-            live.is_wanted = True
 
     def _accepts_key(self, message: Message) -> bool:
         """Strangers can name any key, and a CORS preflight succeeds without authentication."""

@@ -15,17 +15,24 @@ class Claims:
     _keys: tuple[LiveKey, ...] = ()
     _is_open = True
 
-    def __enter__(self) -> None:
-        self._outer = _current.get()
+    def adopt_context(self) -> None:
+        """Keep the keys that are claimed from the current context."""
         _current.set(self)
 
-    def __exit__(self, *raised: object) -> None:
+    def close(self) -> None:
         self._is_open = False
+        for live in self._keys:
+            live.remove_claimer()
+
+    def __enter__(self) -> None:
+        self._outer = _current.get()
+        self.adopt_context()
+
+    def __exit__(self, *raised: object) -> None:
         if _current.get() is self:  # the garbage collector closes a call in any context
             _current.set(self._outer)
         self._outer = None
-        for live in self._keys:
-            live.remove_claimer()
+        self.close()
 
     def keep(self, live: LiveKey) -> None:
         if self._is_open:
