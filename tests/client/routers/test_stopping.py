@@ -1,4 +1,4 @@
-"""What a stopping worker admits and interrupts, and when its lifespans exit."""
+"""A stopping worker's admissions, interruptions and lifespan exits."""
 
 from twisted.internet.defer import Deferred
 

@@ -1,4 +1,4 @@
-"""What a call of the application tells its key."""
+"""A call of the application, as its key sees it."""
 
 import asyncio
 

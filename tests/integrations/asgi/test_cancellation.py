@@ -1,4 +1,4 @@
-"""What happens to an interrupted call whose application does not cooperate."""
+"""The cancellation of interrupted calls whose application does not cooperate."""
 
 import asyncio
 import contextlib

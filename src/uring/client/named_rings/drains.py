@@ -26,7 +26,7 @@ REPORTED_SECONDS = 6.0
 
 
 class DrainPolicy(Protocol):
-    """What the handoffs need to know about the blocks of their vnodes."""
+    """Decides when a handoff drains a vnode, and for how long."""
 
     def goes_alone(self, number: int) -> bool:
         """Return whether the vnode would keep the others of a batch closed for too long."""

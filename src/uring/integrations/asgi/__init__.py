@@ -10,7 +10,7 @@ See docs/guides/router.md.  Start with ``router.py`` and ``ring_router.py``, the
 - ``relay.py`` and ``inbound.py`` are the entry's and the owner's ends of a forwarded request.
 - ``exchange.py`` lets all of them interrupt a conversation with a client.
 
-Who owns a key, and how it ends, is decided in :mod:`uring.client.routers`.
+:mod:`uring.client.routers` decides each key's owner, and how the key ends.
 """
 
 from uring.integrations.asgi.folder_storage import FolderStorage

@@ -30,7 +30,7 @@ class Threads:
     """The threads of one call or task, including those of the tasks that it has started."""
 
     _work: tuple[object, ...] = ()
-    """What they were running at the last look: an executor's future, or else the work's context."""
+    """The threads' work at the last look, as an executor's future or else as its context."""
     _changes = 0
 
     def adopt_context(self) -> None:
@@ -85,7 +85,7 @@ def _work_in_threads() -> Iterator[tuple[object, Context]]:
 
 
 def _waits_for_work(frame: FrameType, callee: FrameType | None) -> bool:
-    """An idle thread of anyio before 4.8 still has the context of its last work."""
+    """In older versions of anyio, an idle thread still has the context of its last work."""
     if callee is None or callee.f_globals.get("__name__") != "queue":
         return False
     return callee.f_locals.get("self") is getattr(frame.f_locals.get("self"), "queue", None)
