@@ -116,6 +116,14 @@ class ChannelTests(SynchronousTestCase):
             fail(member)
             self.check_moved_on(writing)
 
+    def test_a_call_to_one_member_survives_the_failover_of_another_call(self):
+        writing, member = self.begin()
+        asking = Deferred.fromCoroutine(self.channel.call_at("a:1", methods.STATUS, m.Empty()))
+        member.answer(None, 14, "etcdserver: no leader")
+        self.check_moved_on(writing)
+        member.answer(m.StatusResponse(HEADER))
+        self.assertEqual(self.successResultOf(asking).header, HEADER)
+
     def test_an_oversized_message_becomes_too_large(self):
         writing, member = self.begin()
         member.answer(None, 8, "grpc: received message larger than max (3 vs. 2)")

@@ -178,7 +178,9 @@ class Channel:
         Raise Refusal if etcd rejects the call, and Unavailable if the member cannot serve it.
         """
         try:
-            return await self._attempt(endpoint, method, encode(request), ATTEMPT_SECONDS, True)
+            return await self._attempt(
+                endpoint, method, encode(request), ATTEMPT_SECONDS, can_move=False
+            )
         except CallFailed as failure:
             kind = Refusal if failure.kind is Kind.REFUSED else Unavailable
             raise kind(str(failure)) from None
