@@ -216,10 +216,9 @@ class Joining:
 
     async def _refuse_unknown_data(self, state: RingState) -> None:
         resources = self._resources
-        number = await resources.storage.find_data(len(state.vnodes))
-        if number is not None:
+        if found := await resources.storage.find_data(range(len(state.vnodes))):
             raise Conflict(
-                f"the storage of {resources.name!r} has data in vnode {number} that its new "
+                f"the storage of {resources.name!r} has data in vnode {found[0]} that its new "
                 "directory does not know, and that joining would delete.  Start the worker with "
                 "the directory that belongs to the data, or move the data away.  Only a ring's "
                 "first worker keeps such data; to start over with it, stop all workers, and run: "

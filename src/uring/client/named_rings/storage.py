@@ -7,6 +7,7 @@ import math
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from functools import partial
+from operator import methodcaller
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from uring.client.errors import InvalidType
@@ -29,7 +30,7 @@ class VnodeStorage(Protocol):
     ``serving`` block of the same vnode.  uring never interrupts a call, and retries if one raises.
 
     Also define ``has_data(vnode)``, which returns whether the storage has any data of a vnode.  It
-    keeps a worker with a new directory from deleting data that uring has never seen.
+    keeps a worker from deleting data that its directory does not know, such as restored files.
     """
 
     def dump(self, vnode: int, /) -> Any:
@@ -117,28 +118,38 @@ class Storage:
     def drop(self, vnode: int, on_end: Callable[[], None]) -> Task[None]:
         return self._start("drop", vnode, partial(self._storage.drop, vnode), on_end)
 
+    @property
+    def can_find_data(self) -> bool:
+        return hasattr(self._storage, "has_data")
+
+    def has_data(self, vnode: int, on_end: Callable[[], None]) -> Task[bool]:
+        return self._start(
+            "has_data", vnode, partial(methodcaller("has_data", vnode), self._storage), on_end
+        )
+
     async def bind(self, binding: Binding) -> None:
         """Let one of uring's own storages refuse the worker."""
         if (bind := binder_of(self._storage)) is not None:
             await self._runtime.to_thread(partial(bind, binding), self._threads.run)
 
-    async def find_data(self, size: int) -> int | None:
-        """Return a vnode for which ``has_data`` is true, if the storage has that method."""
+    async def find_data(self, vnodes: Iterable[int]) -> list[int]:
+        """Return the vnodes for which ``has_data`` is true.  No other call may start meanwhile."""
         has_data = getattr(self._storage, "has_data", None)
         if has_data is None:
-            return None
+            return []
         if self._runtime.has_blocking_work:
-            search = partial(next, filter(has_data, range(size)), None)
-            return await self._runtime.to_thread(search, self._threads.run)
-        for vnode in range(size):
-            found = has_data(vnode)
-            if await found if inspect.isawaitable(found) else found:
-                return vnode
-        return None
+            search = filter(has_data, vnodes)
+            return await self._runtime.to_thread(lambda: list(search), self._threads.run)
+        found = []
+        for vnode in vnodes:
+            result = has_data(vnode)
+            if await result if inspect.isawaitable(result) else result:
+                found.append(vnode)
+        return found
 
     def _start(
         self, name: str, vnode: int, call: Callable[[], Any], on_end: Callable[[], None]
-    ) -> Task[None]:
+    ) -> Task[Any]:
         def ended() -> None:
             del self.busy[vnode]
             self._on_return(vnode)
@@ -147,7 +158,7 @@ class Storage:
         self.busy[vnode] = name
         return self._runtime.start(self._call(name, vnode, call), ended)
 
-    async def _call(self, name: str, vnode: int, call: Callable[[], Any]) -> None:
+    async def _call(self, name: str, vnode: int, call: Callable[[], Any]) -> Any:
         runtime = self._runtime
         try:
             if runtime.has_blocking_work:
@@ -155,6 +166,7 @@ class Storage:
             elif inspect.isawaitable(result := call()):
                 result = await result
             _check_finished(name, result)
+            return result
         except (StepFailed, GeneratorExit):
             raise
         except BaseException as error:
