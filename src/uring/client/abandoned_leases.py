@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from uring.client.errors import RETRY_SECONDS
+from uring.client.errors import RETRY_SECONDS, field
 from uring.client.key_calls import KeyCalls
+from uring.client.transport.commands import Command
 from uring.client.transport.failover import Limits, Transport
 from uring.client.values import Value, value_bytes
-from uring.errors import OutcomeUnknown, Unavailable, UringError
+from uring.errors import BadRequest, OutcomeUnknown, Unavailable, UringError
 from uring.utils.runtime.base import Runtime, Task
 
 LEASES_MAX = 1000
@@ -96,6 +97,15 @@ class LeaseCalls(KeyCalls):
     def __init__(self, transport: Transport, limits: Limits, former: FormerLeases) -> None:
         super().__init__(transport, limits)
         self.former = former
+
+    async def grant_as(self, lease: int, ttl: float) -> int:
+        """Create a lease with this ID, and return the ID.  Nodes before 0.12.0 assign their own."""
+        answer = await self._run_once(
+            Command("Grant", {"ttl": ttl, "id": lease}, self._limits.retry)
+        )
+        if answer.code == BadRequest.status:
+            return await self.grant(ttl)
+        return int(field(answer.expect(200, 201).data, "id"))
 
 
 async def _is_stored(calls: KeyCalls, key: str, value: Value) -> bool:

@@ -74,14 +74,17 @@ class HeldLease:
         left = valid_until - self.runtime.seconds()
         return left if left > 0 else 0.0
 
-    async def begin(self) -> None:
+    async def begin(self, wanted_id: int = 0) -> None:
         """Revoke any abandoned leases, then create this lease and start renewing it.
 
         Raises UringError if a request fails.
         """
         await self.calls.former.revoke(self.calls)
         sent_at = self.runtime.seconds()
-        self.id = await self.calls.grant(self.ttl)
+        if wanted_id:
+            self.id = await self.calls.grant_as(wanted_id, self.ttl)
+        else:
+            self.id = await self.calls.grant(self.ttl)
         self.keep(sent_at)
 
     def keep(self, sent_at: float) -> None:

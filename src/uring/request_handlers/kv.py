@@ -377,13 +377,16 @@ class GrantBody(Arguments, frozen=True):
     """The REST body of a lease grant.  It has no idempotency key, which REST sends as a header."""
 
     ttl: Ttl
+    id: LeaseId = 0
+    """The ID that the lease must have.  By default, the cluster assigns one."""
 
 
 class Grant(Repeatable, LeaseChange, frozen=True):
     ttl: Ttl
+    id: LeaseId = 0
 
     def command(self) -> commands.Grant:
-        return commands.Grant(round(self.ttl * 1000))
+        return commands.Grant(round(self.ttl * 1000), self.id)
 
 
 class KeepAlive(LeaseChange, frozen=True):

@@ -17,7 +17,8 @@ class LeaseAndLockRoutes(Routes):
 
     @app.route("/lease", methods=["POST"])
     async def grant(self, request: Request) -> bytes:
-        return await self.run(request, kv.Grant(body(request, kv.GrantBody).ttl), 201)
+        wanted = body(request, kv.GrantBody)
+        return await self.run(request, kv.Grant(wanted.ttl, wanted.id), 201)
 
     @app.route("/lease", methods=["GET"])
     async def leases(self, request: Request) -> bytes:
