@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any
 
 import click
@@ -12,15 +11,14 @@ import msgspec
 
 from uring.cli import exit_codes
 from uring.cli.commands import ring_recovery
+from uring.cli.commands.ring_abandon import abandon
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show
 from uring.cli.parameter_types import Duration, Parsed, UserFile, name_of
-from uring.cli.progress import warn
 from uring.cli.ring_arguments import parse_node, parse_pair, parse_weight
 from uring.cli.ring_output import (
     describe_remaining,
-    describe_vnodes,
     settled_text,
     show_plan,
     show_ring,
@@ -156,46 +154,6 @@ def remove(client: Client, settings: Settings, name: str, node: str) -> None:
 
 
 @ring.command()
-@click.argument("node")
-@with_ring
-def abandon(client: Client, settings: Settings, node: str, name: str) -> None:
-    """Remove a dead node and reassign its vnodes without their data."""
-    if name == RESERVED_NAME:
-        taken = _abandon_in_default_ring(client, node)
-        text = f"{taken} vnodes have a new owner"
-    else:
-        taken = _abandon_in_named_ring(client, name, node)
-        text = f"{node} is removed, and the data of its {taken} vnodes is given up"
-    show(settings, {"node": node, "vnodes": taken}, text)
-
-
-def _abandon_in_named_ring(client: Client, name: str, worker: str) -> int:
-    named = client.ring(name)
-    kept = named.kept_copies(worker)
-    taken = named.abandon(worker)
-    if kept:
-        warn(
-            f"{worker} has also kept copies of {describe_vnodes(kept)}, which may have writes that "
-            "no other copy has; save them before you delete its data"
-        )
-    return taken
-
-
-def _abandon_in_default_ring(client: Client, node: str) -> int:
-    if client.ring_size() is None and (rings := client.all_rings()):
-        names = ", ".join(each["name"] for each in rings)
-        raise click.UsageError(f"name the ring with --ring; the cluster has: {names}")
-    # Abandon the node before removing it.  If the node is still running, abandon_ring_node() fails,
-    # and the ring is left unchanged.  The removal is for a node that never had a process, and for
-    # servers up to 0.8.0, which do not remove an abandoned worker themselves.
-    taken = client.abandon_ring_node(node)
-    with suppress(NotFound):  # The node may already be removed, or have no vnodes left.
-        client.remove_ring_node(node)
-        taken += client.abandon_ring_node(node)
-    return taken
-
-
-@ring.command()
 @click.argument("key")
 @with_named_ring
 def owner(client: Client, settings: Settings, name: str, key: str) -> None:
@@ -217,7 +175,7 @@ def owner(client: Client, settings: Settings, name: str, key: str) -> None:
     show(settings, {**result, "worker": found.name, "value": found.value}, text)
 
 
-for _command in ring_recovery.COMMANDS:
+for _command in (abandon, *ring_recovery.COMMANDS):
     ring.add_command(_command)
 
 
