@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 from types import SimpleNamespace
 from typing import Any
@@ -11,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
 from tests.testing.test_rings import EmptyStorage
-from uring.cli import ring_wait
+from uring.cli import exit_codes, ring_wait
 from uring.cli.main import main
 from uring.client import RingNode
 from uring.client.base import BaseClient
@@ -20,6 +21,11 @@ from uring.core.recipes.problems import ProcessProblems, Report, ring_worker_sub
 from uring.core.recipes.rings import ID_BYTES
 from uring.errors import Unavailable
 from uring.testing import fresh_node
+
+
+class Terminal(io.BytesIO):
+    def isatty(self) -> bool:
+        return True
 
 
 def uring_ring(*words: str) -> Result:
@@ -239,6 +245,34 @@ class RecoveryTests(SynchronousTestCase):
         self.assertNotIn("copies", self.uring("abandon", "a"))
         self.answer("kept_copies", {4: "x", 5: "y"})
         self.assertRegex(self.uring("abandon", "a"), "copies of vnodes 4-5.*save them")
+
+    def stop_worker(self, vnodes: int, suspended: int) -> None:
+        summary = summary_with(format=2, suspended=suspended)
+        summary["workers"][0] |= {"alive": False, "vnodes": vnodes}
+        self.patch(Client, "all_rings", lambda client: [summary])
+        self.patch(Ring, "kept_copies", lambda ring, worker: {})
+        self.answer("abandon", vnodes)
+
+    def test_abandon_asks_on_a_terminal_and_says_what_is_lost(self) -> None:
+        self.stop_worker(vnodes=3, suspended=0)
+        words = ["-e", "127.0.0.1:1", "ring", "abandon", "a", "--ring", "users"]
+        declined = CliRunner().invoke(main, words, input=Terminal(b"n\n"))
+        self.assertRegex(declined.output, "(?s)backup.*give up the data of its 3 vnodes")
+        self.assertEqual((declined.exit_code, self.calls), (exit_codes.FAILED, []))
+        CliRunner().invoke(main, words, input=Terminal(b"y\n"))
+        CliRunner().invoke(main, [*words, "--yes"], input=Terminal(b""))
+        self.assertNotIn("recover", self.uring("abandon", "a"))
+        self.assertEqual(self.calls, [("abandon", "a")] * 3)
+
+    def test_abandon_in_a_suspended_ring_names_an_unknown_loss_and_the_next_command(self) -> None:
+        self.stop_worker(vnodes=0, suspended=4)
+        output = self.uring("abandon", "a")
+        self.assertRegex(output, "data of an unknown number.*recover --ring users --force")
+
+    def test_show_does_not_claim_to_know_who_holds_suspended_vnodes(self) -> None:
+        for vnodes, suspended, holds in (0, 4, "unknown"), (1, 3, "at least 1"), (4, 0, "4"):
+            self.stop_worker(vnodes, suspended)
+            self.assertRegex(self.uring("show"), f"down +1 +{holds} ")
 
     def test_prefer_needs_force(self) -> None:
         self.answer("recover", True)

@@ -22,12 +22,13 @@ from uring.client.sync import Client
 from uring.core.diagnosis.named_rings import ring_notices
 from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.recipes.partitions import count_in, ranges
-from uring.core.recipes.rings import RESERVED_NAME, DoubtfulVnode, FoundCopy, ring_command
+from uring.core.recipes.rings import RESERVED_NAME, DoubtfulVnode, ReportedCopy, ring_command
 
 _COPY_KINDS = {
     "held": "served",
     "sent": "served and then sent to another worker",
     "received": "received but never served",
+    "found": "data of unknown age, found in its storage",
     None: "not reported",
 }
 
@@ -84,7 +85,7 @@ def _show_named(settings: Settings, summary: Mapping[str, Any]) -> None:
             each["name"],
             _worker_state(each, status),
             each["weight"],
-            each["vnodes"],
+            _holding(each, summary),
             each["target"],
             each["value"] or None,
             as_text(each["ranges"]) or None,
@@ -101,6 +102,14 @@ def _show_named(settings: Settings, summary: Mapping[str, Any]) -> None:
     for notice in ring_notices(summary):
         for line in finding_lines(notice):
             show_text(line)
+
+
+def _holding(worker: Mapping[str, Any], ring: Mapping[str, Any]) -> int | str:
+    """Return how many vnodes a worker holds.  Any worker may have those that are suspended."""
+    count: int = worker["vnodes"]
+    if not ring["suspended"]:
+        return count
+    return f"at least {count}" if count else "unknown"
 
 
 def _worker_state(worker: Mapping[str, Any], status: RingStatus) -> str:
@@ -219,7 +228,7 @@ def _outcome(vnode: DoubtfulVnode) -> str:
     return "undecided until the workers report their copies; all of them should be running"
 
 
-def _describe_copy(copy: FoundCopy) -> str:
+def _describe_copy(copy: ReportedCopy) -> str:
     facts = [_COPY_KINDS.get(copy["kind"], str(copy["kind"]))]
     if copy["generation"] is not None:
         facts.append(f"generation {copy['generation']}")

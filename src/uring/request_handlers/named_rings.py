@@ -152,13 +152,15 @@ class RecoverRing(AdminChange, frozen=True):
     prefer: WorkerName | None = None
     dry_run: bool = False
     survey: bool | None = None
-    """If given, only start or stop collecting the workers' reports for a dry run."""
+    """If given, only start or stop collecting the workers' reports, for a dry run or ``force``."""
 
     def apply(self, draft: Draft) -> dict[str, Any]:
         if self.survey is None:
             recovery.recover(draft, self.force, self.prefer)
+        elif self.survey:
+            recovery.start_survey(draft, keeps_found=self.force)
         else:
-            recovery.survey(draft, self.survey)
+            recovery.end_survey(draft)
         return {"suspended": len(draft.suspended())}
 
     def preview(self, draft: Draft) -> dict[str, Any]:
@@ -174,7 +176,7 @@ class RecoverRing(AdminChange, frozen=True):
 
 
 class AcceptDirectory(AdminChange, frozen=True):
-    """Let an outdated copy of a worker's directory join once."""
+    """Let an outdated or new directory of a worker join once."""
 
     worker: WorkerName
     id: Annotated[str, Meta(pattern=rf"^[0-9a-f]{{{2 * ID_BYTES}}}\Z")]
@@ -313,15 +315,17 @@ class UpdateCopies(NamedRingChange, frozen=True):
     lease: Id
     held: Annotated[list[tuple[Number, Revision, ShortId]], Meta(max_length=SIZE_MAX)] = []
     gone: Copies = []
+    found: Copies = []
     disputed: Annotated[list[tuple[Number, Revision]], Meta(max_length=SIZE_MAX)] = []
 
     def apply(self, draft: Draft) -> None:
-        for listed in (self.held, self.gone, self.disputed):
+        for listed in (self.held, self.gone, self.found, self.disputed):
             draft.check_numbers(each[0] for each in listed)
         if draft.is_running(self.worker, self.lease):
             slot = draft.members[self.worker].slot
             copies.confirm(draft, slot, self.held)
             copies.forget(draft, slot, self.gone)
+            copies.keep_found(draft, slot, self.found)
             copies.dispute(draft, self.worker, self.disputed)
 
 

@@ -1,84 +1,23 @@
 """Real workers keep every copy that may be the last, and refuse outdated directories."""
 
-import json
-import re
-
 from twisted.internet.defer import Deferred
 
-from tests.client.named_rings.scenario import SIZE, Scenario, enter
+from tests.client.named_rings.copy_scenario import CopyScenario
+from tests.client.named_rings.scenario import SIZE, enter
 from tests.long.sim.rings.machine import TTL
-from uring.client.named_rings import joining, state_file
+from uring.client.named_rings import joining
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.custodian import Custodian
 from uring.client.named_rings.directory import Directory
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.storage import Storage
 from uring.core.recipes.rings import Mark
-from uring.errors import Conflict, NotFound, PreconditionFailed, Unavailable
+from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed, Unavailable
 from uring.raft_node.engine import NodeEngine
+from uring.request_handlers import kv
 from uring.request_handlers import named_rings as requests
 
 ALL = set(range(SIZE))
 LAST = SIZE - 1
-
-
-class CopyScenario(Scenario):
-    """The tests enter their workers themselves, and put data on the disks directly."""
-
-    def enter(self, machine, **options):
-        worker = self.result(self.joining(machine, **options).__aenter__())
-        machine.process.worker = worker
-        return worker
-
-    def exit(self, machine):
-        self.result(machine.process.worker.__aexit__(None, None, None))
-        machine.process.crash(loses_power=False)
-
-    def fill(self, machine, write):
-        for vnode in machine.vnodes:
-            machine.disk.data[vnode] += (write,)
-            machine.disk.sync(vnode)
-
-    def stored(self, machine):
-        return {vnode: data for vnode, data in machine.disk.data.items() if data}
-
-    def back_up(self, machine):
-        return self.world.copy_disk(machine.disk, machine.host)
-
-    def restore(self, machine, backup):
-        machine.install(self.world.copy_disk(backup, machine.host))
-
-    def refusal(self, machine, **options):
-        return str(self.assertRaises(Conflict, self.enter, machine, **options))
-
-    def accept_refused(self, machine):
-        command = re.search(r"uring ring accept --ring \S+ (\S+) (\S+)", self.refusal(machine))
-        self.result(self.ring.accept(*command.groups()))
-
-    def directory(self, machine):
-        return json.loads(machine.disk.volume.names[f"{machine.directory}/{state_file.NAME}"].data)
-
-    def hand_over_until_received(self, sender, receiver):
-        """Kill a new worker after the sender has dropped its copies.  Return the received ones."""
-        never_serves = self.patch(Custodian, "_serve", lambda *_: Deferred())
-        self.enter(receiver, parallel=SIZE)
-        self.until(lambda: len(self.stored(sender)) == SIZE // 2)
-        self.run_for(0.5)
-        receiver.process.crash(loses_power=False)
-        never_serves.restore()
-        self.assertEqual(len(self.stored(receiver)), SIZE // 2)
-        return self.stored(receiver)
-
-    def start_rivals(self):
-        """Let "a" return with its data to a ring that "b" has served since it was created again."""
-        self.enter(self.a)
-        self.fill(self.a, 1)
-        self.exit(self.a)
-        self.replace_cluster()
-        self.result(self.ring.create(SIZE))
-        self.enter(self.b)
-        self.fill(self.b, 2)
-        self.enter(self.a)
 
 
 class HandoffTests(CopyScenario):
@@ -316,6 +255,26 @@ class DirectoryTests(CopyScenario):
         self.assertEqual((self.enter(self.b).vnodes, self.stored(self.a).keys()), (ALL, ALL))
 
 
+class LeaseTests(CopyScenario):
+    def test_a_cluster_that_starts_over_does_not_grant_a_workers_lease_id_again(self):
+        self.enter(self.a)
+        lease = self.state().processes["a"].lease
+        self.exit(self.a)
+        self.replace_cluster()
+        self.assertNotIn(lease, [self.result(self.operator.client.grant(5)) for _ in range(5)])
+
+    def test_a_worker_joins_if_an_older_node_rejects_its_lease_id(self):
+        command = kv.Grant.command
+
+        def reject_id(grant):
+            if grant.id:
+                raise BadRequest("unknown field id")
+            return command(grant)
+
+        self.patch(kv.Grant, "command", reject_id)
+        self.assertEqual(self.enter(self.a).vnodes, ALL)
+
+
 class UnknownDataTests(CopyScenario):
     def test_only_the_first_worker_can_bring_data(self):
         self.a.disk.data[LAST] = (1,)
@@ -418,6 +377,21 @@ class UpgradeTests(CopyScenario):
         self.exit(self.a)
         self.old_nodes.patch()
         self.assertIn("0.11.0", str(self.assertRaises(PreconditionFailed, self.enter, self.a)))
+
+    def test_a_directory_of_format_1_joins_a_ring_that_was_created_after_its_read(self):
+        self.enter(self.a)
+        self.exit(self.a)
+        self.old_nodes.restore()
+        self.replace_cluster()
+        self.result(self.ring.create(SIZE))
+        self.enter(self.b)
+
+        async def read_too_early(joining):
+            too_early.restore()
+
+        too_early = self.patch(joining.Joining, "_read", read_too_early)
+        self.enter(self.a)
+        self.assertIn("a", self.state().processes)
 
     def test_a_worker_that_races_with_the_creation_does_not_give_the_ring_the_old_format(self):
         self.old_nodes.restore()

@@ -40,6 +40,8 @@ class ServingTests(Scenario):
         self.assertTrue(self.result(worker.leave()))
         self.stop(self.b)
         self.result(self.ring.abandon("b"))
+        self.result(self.ring.delete())
+        self.result(self.ring.create(SIZE))
         self.run_for(0.1)
         self.assert_fails(Unavailable, "has no owner", enter(worker, 0))
 

@@ -46,11 +46,6 @@ class RefusalTests(Refusals):
     def test_a_second_process_cannot_join_under_one_name(self):
         self.assert_refused(Conflict, "another process", self.join, "a")
 
-    def test_a_join_with_the_lease_of_another_worker_is_refused(self):
-        fields = {"instance": "disk c", "ttl": 5, "weight": 1, "address": "h:1"}
-        fields |= {"worker": "c", "lease": self.leases["a"]}
-        self.assert_refused(Conflict, "lease of 'a'", self.send, requests.JoinRing, **fields)
-
     def test_a_directory_of_a_ring_with_other_settings_is_refused(self):
         for memory in (replace(self.memory, size=3), replace(self.memory, hold=False)):
             self.assert_refused(Conflict, "another ring", self.join, "c", memory=memory)

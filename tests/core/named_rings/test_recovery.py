@@ -36,6 +36,28 @@ def likely_owner(marks, ring_id, vnode=SUSPENDED, prefer=None):
     return recovery.likely_owner(vnode, by_member(marks), ring_id, prefer).name
 
 
+class FoundChoiceTests(SynchronousTestCase):
+    FOUND = Mark(found="1")
+
+    def test_found_data_loses_to_every_marked_copy_unless_it_is_preferred(self):
+        for kind in ("held", "sent", "received"):
+            marks = {"a": self.FOUND, "b": Mark(kind, FIRST)}
+            loser = Copy(1, "kept", marks["b"].copy_id, has_lost=True)
+            vnode = Vnode(FIRST, "suspended", copies=(loser,), last_owner=0)
+            self.assertEqual(likely_owner(marks, 1, vnode), "b")
+            self.assertEqual(likely_owner(marks, 1, vnode, prefer="a"), "a")
+
+    def test_a_worker_that_has_dropped_the_vnode_loses_unless_it_was_the_last_owner(self):
+        marks = {"a": Mark("dropped", FIRST, found="2"), "b": self.FOUND}
+        self.assertEqual(likely_owner(marks, 1), "b")
+        self.assertEqual(likely_owner(marks, 1, Vnode(FIRST, "suspended", last_owner=0)), "a")
+
+    def test_found_data_is_never_certain_and_casts_doubt_only_on_a_copy_sent_there(self):
+        self.assertIsNone(certain_owner({"a": self.FOUND}))
+        self.assertEqual(certain_owner({"a": self.FOUND, "b": Mark("held", FIRST)}), "b")
+        self.assertIsNone(certain_owner({"a": self.FOUND, "b": Mark("sent", FIRST, "a")}))
+
+
 class ChoiceTests(SynchronousTestCase):
     def test_a_held_copy_wins_over_the_one_from_which_it_came(self):
         marks = {"a": Mark("sent", FIRST, "b", "1"), "b": Mark("held", FIRST + 1, "a", "1")}

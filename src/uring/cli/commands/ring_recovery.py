@@ -91,10 +91,10 @@ def _parse_id(text: str) -> str:
 @click.argument("directory_id", type=Parsed("id", _parse_id), metavar="ID")
 @with_named_ring
 def accept(client: Client, settings: Settings, name: str, worker: str, directory_id: str) -> None:
-    """Let WORKER join once with an outdated disk, such as a restored backup.
+    """Let WORKER join once with a restored backup, and an outdated or new directory.
 
     This gives up the writes that the disk lacks.  Take the ID from the error with which the worker
-    was refused.
+    was refused.  With a new directory, its vnodes then wait for `uring ring recover --force`.
     """
     client.ring(name).accept(worker, directory_id)
     if any(it["alive"] and it["name"] == worker for it in read_summary(client, name)["workers"]):

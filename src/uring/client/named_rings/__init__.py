@@ -5,6 +5,7 @@ protocol.
 
 - ``rules.py`` decides what a worker does with a vnode, and whether it may delete a copy.
   ``custodian.py`` carries that out, and ``listing.py`` tells the cluster about the copies.
+  ``data_search.py`` finds the data that has no mark, such as restored files.
 - ``handoffs.py`` schedules transfers, and ``drains.py`` their waits for open blocks.  ``sender.py``
   and ``receiver.py`` are a transfer's two ends, which talk through ``channel.py``.
 - ``port.py`` accepts other workers, once they have passed ``handshake.py``.  Routers use both, too.

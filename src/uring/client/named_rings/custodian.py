@@ -10,6 +10,7 @@ from typing import Literal
 
 from uring.client.named_rings import rules
 from uring.client.named_rings.chores import Chores
+from uring.client.named_rings.data_search import DataSearch
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.handoffs import Handoffs
 from uring.client.named_rings.listing import Listing
@@ -41,6 +42,7 @@ class Custodian:
         self._retries = Retries(resources.runtime, resources.problems(FAILING_STEP, "stuck"))
         self._listing = Listing(resources)
         self._handoffs = Handoffs(resources)
+        self._search = DataSearch(resources)
         self.chores = Chores(resources.claims, self._retries)
         self._opening = 0
         """The number of tasks that are opening vnodes."""
@@ -65,7 +67,9 @@ class Custodian:
             if not state.is_owner(resources.name, number, before.vnodes[number].generation):
                 resources.gates.revoke(number)
         session.update(state)
-        is_upgraded = state.lists_copies != before.lists_copies
+        is_upgraded = (
+            state.lists_copies != before.lists_copies or state.knows_found != before.knows_found
+        )
         resources.changes.touch(range(len(state.vnodes)) if is_upgraded else changed)
 
     def review(self, session: Session) -> float:
@@ -79,7 +83,7 @@ class Custodian:
             if number not in resources.claims and (action := self._review_vnode(session, number)):
                 due[action].append(number)
         if numbers:
-            self.unusable.report(session.state.lists_copies)
+            self.unusable.report(session.state)
         for action, group in due.items():
             self._opening += action is not Action.DROP
             resources.claims.start(group, partial(self._act, session, action, group))
@@ -104,7 +108,7 @@ class Custodian:
         action = rules.decide(situation)
         is_served = action is Action.SERVE and resources.gates.is_open(number)
         self.unusable.consider(number, situation, action)
-        self._listing.consider(number, situation, action, is_served)
+        self._listing.consider(session.state, number, situation, action, is_served)
         is_due_to_move = action is Action.SERVE and vnode.target != session.slot
         self._handoffs.consider(number, is_due_to_move and rules.may_hand_over(vnode))
         if is_served or action in (Action.NOTHING, Action.MISSING, Action.DISPUTE):
@@ -152,7 +156,10 @@ class Custodian:
     async def _begin(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
         resources = self._resources
         stale = {it: each for it, each in vnodes.items() if rules.must_drop_to_begin(each)}
-        failed = stale.keys() - await self._drop(session, stale)
+        # After an abandoned worker or a forced recovery, somebody may have restored files here.
+        found = await self._search.keep_data(session, stale)
+        unwanted = {it: each for it, each in stale.items() if it not in found}
+        failed = stale.keys() - await self._drop(session, unwanted)
         empty = {it: each for it, each in vnodes.items() if it not in failed}
         await resources.directory.mark({it: rules.held_mark(each) for it, each in empty.items()})
         generations = [(number, each.vnode.generation) for number, each in empty.items()]
@@ -167,7 +174,7 @@ class Custodian:
         marks = {number: each.mark for number, each in vnodes.items()}
         await resources.give_up(
             session,
-            {it: _trace("dropping", mark) if mark.is_copy else mark for it, mark in marks.items()},
+            {it: _trace("dropping", mark) if mark.has_data else mark for it, mark in marks.items()},
         )
         dropped = [number for number in marks if await self._drop_data(session, number)]
         await resources.directory.mark({it: _trace("dropped", marks[it]) for it in dropped})
@@ -230,7 +237,7 @@ class Custodian:
 
     async def _report_marks(self, session: Session, epoch: int) -> None:
         resources = self._resources
-        marks = compress(resources.directory.marks)
+        marks = compress(await self._search.marks_to_report(session))
         await resources.directory.sync()
         await resources.calls.step(
             "ReportMarks", worker=resources.name, lease=session.lease.id, epoch=epoch, marks=marks

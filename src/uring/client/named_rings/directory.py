@@ -21,11 +21,12 @@ if TYPE_CHECKING:
 LOCK_SECONDS = 30.0
 """How long to wait for a previous process that is still exiting, as during gunicorn's reload."""
 _POLL_SECONDS = 0.1
-_MARK_BYTES = 90
+_MARK_BYTES = 93
 """The most that a vnode's mark adds to the file."""
 _GROWTH_BYTES = 16 << 10
 """The room that is reserved for further members and attempts to join."""
 _INSTANCE_BYTES = 12
+_FORMAT_WITH_FOUND = 3
 
 
 class _Content(msgspec.Struct, frozen=True):
@@ -113,13 +114,14 @@ class Directory:
 
     def _load(self, encoded: bytes) -> None:
         damaged = f"the directory {self._path} is damaged, or was written by a newer uring"
-        advice = "restore it with its data, or delete both and abandon the worker"
+        advice = "restore it with its data, or set it aside, and start the worker with a new one"
         try:
             content = msgspec.json.decode(encoded, type=_Content)
         except (msgspec.DecodeError, UnicodeError) as error:
             raise Conflict(f"{damaged} ({error}); {advice}") from None
         size = 0 if content.memory is None else content.memory.size
-        if content.format not in (1, FORMAT) or sum(length for length, _ in content.marks) != size:
+        is_known = content.format in (1, FORMAT, _FORMAT_WITH_FOUND)
+        if not is_known or sum(length for length, _ in content.marks) != size:
             raise Conflict(f"{damaged}; {advice}")
         if (content.ring, content.worker) != (self._ring, self._worker):
             raise Conflict(
@@ -148,11 +150,14 @@ class Directory:
 
     async def mark(self, marks: Mapping[int, Mark]) -> None:
         """Change the marks of some vnodes, and return once all marks are durable."""
+        self.set_marks(marks)
+        await self.sync()
+
+    def set_marks(self, marks: Mapping[int, Mark]) -> None:
         for number, mark in marks.items():
             if self.marks[number] != mark:
                 self.marks[number] = mark
                 self._changes += 1
-        await self.sync()
 
     async def sync(self) -> None:
         """Return once all changes so far are durable.  Concurrent callers share one write."""
@@ -184,6 +189,8 @@ class Directory:
         # Earlier releases must refuse the file once it has a join, which they would erase.
         file_format = FORMAT if self.joins.count else 1
         marks = compress(self.marks)
+        if any(mark.found for _, mark in marks):  # 0.11.0 would delete that data
+            file_format = _FORMAT_WITH_FOUND
         content = _Content(
             file_format, self._ring, self._worker, self.instance, self.memory, marks, self.joins
         )

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from uring.client.errors import field
 from uring.client.lease_renewal import HeldLease
+from uring.client.named_rings.data_search import DataSearch
 from uring.client.named_rings.errors import JoinRefused, StepFailed
 from uring.client.named_rings.join_ids import JoinIds
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.session import Session
+from uring.core.recipes.locks import new_lease_id
 from uring.core.recipes.rings import (
     FORMAT,
     FORMAT_NEEDED,
     ID_BYTES,
+    Mark,
     RingState,
     compress,
     has_had_owner,
@@ -35,6 +38,7 @@ class Joining:
         self._runtime = resources.runtime
         self._directory = resources.directory
         self._address = address
+        self._search = DataSearch(resources)
         self._attempted: HeldLease | None = None
         """The lease for which this process has drawn the directory's last ID."""
 
@@ -58,23 +62,40 @@ class Joining:
 
     async def join(self, weight: int, on_lost: Callable[[str], None]) -> Session:
         """Return a new session.  No task may be running, because the request has the marks."""
-        resources = self._resources
-        ttl = resources.options.ttl
         # Only a used directory can create the ring again.  A new one must see it before it joins,
         # or it would not know which format the nodes support.
         is_new = self._directory.memory is None
-        before = await (resources.follower.read() if is_new else self._read())
+        before = await (self._resources.follower.read() if is_new else self._read())
+        try:
+            return await self._join(weight, on_lost, before)
+        except Conflict:
+            # Without a ring, a directory of format 1 joins as an earlier release would.  A ring
+            # that another worker has created meanwhile may refuse that.
+            if before is not None or (created := await self._read()) is None:
+                raise
+        return await self._join(weight, on_lost, created)
+
+    async def _join(
+        self, weight: int, on_lost: Callable[[str], None], before: RingState | None
+    ) -> Session:
+        resources = self._resources
+        ttl = resources.options.ttl
         may_adopt = before is None or self._may_adopt_data(before)
+        first_marks: Sequence[Mark] = ()
         if before is not None and not may_adopt:
-            await self._refuse_unknown_data(before)
+            first_marks = await self._search_with_new_directory(before)
+        elif before is not None and self._is_outdated(before):
+            self._directory.set_marks(await self._search.before_join(self._directory.marks))
         lease = HeldLease(resources.context.lease_calls(ttl), self._runtime, ttl, on_lost)
         try:
-            await lease.begin()
-            secret = await self._send(lease, weight, before)
+            # A cluster that has gone back in time assigns its IDs again.  A late join on such an ID
+            # would look alive for as long as the lease's new holder runs.
+            await lease.begin(new_lease_id(self._runtime.random_bytes))
+            secret = await self._send(lease, weight, before, first_marks)
             state = self._require_lease(lease, await resources.follower.read())
             if may_adopt and not self._may_adopt_data(state):  # another worker was faster
                 await self._leave_if_data_is_unknown(lease, state)
-            await self._remember(lease, state)
+            await self._remember(lease, state, first_marks)
             state = self._require_lease(lease, resources.follower.state)
             if not self.is_current(lease, state):
                 raise Unavailable("the cluster has gone back in time while the worker was joining")
@@ -109,13 +130,20 @@ class Joining:
             return await self._resources.follower.read()
         return None
 
-    async def _send(self, lease: HeldLease, weight: int, state: RingState | None) -> bytes:
+    async def _send(
+        self,
+        lease: HeldLease,
+        weight: int,
+        state: RingState | None,
+        first_marks: Sequence[Mark] = (),
+    ) -> bytes:
         resources = self._resources
         directory = self._directory
         fields: dict[str, object] = {}
         if self._sends_ids(state):
             await self._draw_id(lease)
-            fields = {"attempt": directory.joins.current, "marks": compress(directory.marks)}
+            marks = compress(first_marks or directory.marks)
+            fields = {"attempt": directory.joins.current, "marks": marks}
         reply = await resources.calls.change(
             "JoinRing",
             worker=resources.name,
@@ -181,10 +209,13 @@ class Joining:
             raise Unavailable("the worker has lost its lease while it was joining")
         return state
 
-    async def _remember(self, lease: HeldLease, state: RingState) -> None:
+    async def _remember(
+        self, lease: HeldLease, state: RingState, first_marks: Sequence[Mark] = ()
+    ) -> None:
         """Store the ring's origin and this join before any mark, so that others are recognized."""
         directory = self._directory
         directory.remember(state)
+        directory.set_marks(dict(enumerate(first_marks)))
         last = state.members[self._resources.name].last_join
         if self._attempted is lease:
             attempts = directory.joins.attempts[-1:]
@@ -214,22 +245,46 @@ class Joining:
             return not (state.members or any(has_had_owner(it.generation) for it in vnodes))
         return all(it.owner == own.slot and is_first(it.generation) for it in vnodes)
 
-    async def _refuse_unknown_data(self, state: RingState) -> None:
-        resources = self._resources
-        if found := await resources.storage.find_data(range(len(state.vnodes))):
+    def _is_outdated(self, state: RingState) -> bool:
+        """Return whether the worker has joined with another directory, or another copy of it."""
+        directory = self._directory
+        member = state.members.get(self._resources.name)
+        if member is None or not state.lists_copies:
+            return False
+        return member.is_other_directory(directory.instance, directory.joins.current)
+
+    async def _search_with_new_directory(self, state: RingState) -> Sequence[Mark]:
+        """Return the directory's first marks.  Raises Conflict if its data is unexpected."""
+        blank = [Mark()] * len(state.vnodes)
+        found = await self._search.before_join(blank)
+        if not found:
+            return ()
+        name = self._resources.name
+        unexpected = [number for number in found if not state.vnodes[number].is_disputed]
+        if name not in state.members and unexpected:
+            raise self._unknown_data(unexpected[0])
+        if not (state.knows_found and state.lists_copies):
             raise Conflict(
-                f"the storage of {resources.name!r} has data in vnode {found[0]} that its new "
-                "directory does not know, and that joining would delete.  Start the worker with "
-                "the directory that belongs to the data, or move the data away.  Only a ring's "
-                "first worker keeps such data; to start over with it, stop all workers, and run: "
-                f"{ring_command('delete', resources.ring)}"
+                f"the storage of {name!r} has data in vnode {min(found)} that its new directory "
+                "does not know.  To return from such files, it needs an upgraded ring, and uring "
+                "0.12.0 on all nodes.  Otherwise, start it with its own directory, or an old copy"
             )
+        return [found.get(number, mark) for number, mark in enumerate(blank)]
 
     async def _leave_if_data_is_unknown(self, lease: HeldLease, state: RingState) -> None:
         resources = self._resources
-        try:
-            await self._refuse_unknown_data(state)
-        except Conflict:
+        if found := await resources.storage.find_data(range(len(state.vnodes))):
             with suppress(UringError):
                 await resources.calls.leave(resources.name, self._directory.instance, lease.id)
-            raise
+            raise self._unknown_data(found[0])
+
+    def _unknown_data(self, number: int) -> Conflict:
+        resources = self._resources
+        return Conflict(
+            f"the storage of {resources.name!r} has data in vnode {number} that its new directory "
+            "does not know, and that joining would delete.  If it is a lost worker's backup, use "
+            "that worker's name.  Otherwise, start the worker with the directory that belongs to "
+            "the data, or move the data away.  Only a ring's first worker adopts such data; to "
+            "start over with it, stop all workers, and run: "
+            f"{ring_command('delete', resources.ring)}"
+        )

@@ -21,6 +21,7 @@ class Listing:
         self._resources = resources
         self._held: dict[int, tuple[int, int, str]] = {}
         self._gone: dict[int, tuple[int, str]] = {}
+        self._found: dict[int, tuple[int, str]] = {}
         self._disputed: dict[int, tuple[int, int]] = {}
         self._since = math.inf
         self._is_disputing = False
@@ -31,7 +32,7 @@ class Listing:
 
     def due_at(self, state: RingState, now: float) -> float:
         """Return when the next request is due, or infinity if none is needed."""
-        if not (self._held or self._gone or self._disputed):
+        if not (self._held or self._gone or self._found or self._disputed):
             self._since = math.inf
             return math.inf
         self._since = min(self._since, now)
@@ -41,10 +42,12 @@ class Listing:
         expects_more = state.pending or self._resources.claims
         return now if is_urgent or not expects_more else self._since + GATHER_SECONDS
 
-    def consider(self, number: int, situation: Situation, action: Action, is_served: bool) -> None:
+    def consider(
+        self, state: RingState, number: int, situation: Situation, action: Action, is_served: bool
+    ) -> None:
         """Note what the cluster must be told about an unclaimed vnode."""
         vnode = situation.vnode
-        for changes in (self._held, self._gone, self._disputed):
+        for changes in (self._held, self._gone, self._found, self._disputed):
             changes.pop(number, None)
         if action is Action.DISPUTE:
             self._disputed[number] = number, vnode.token
@@ -53,17 +56,23 @@ class Listing:
         listed = vnode.copy_of(situation.slot)
         if listed is not None and situation.status is None:
             self._gone[number] = number, listed.id
+        is_unlisted = situation.status is None and not situation.is_usable
+        if situation.mark.found and is_unlisted and state.knows_found:
+            self._found[number] = number, situation.mark.found
 
     async def send(self, session: Session) -> None:
         resources = self._resources
         held = self._held
         gone = self._gone
+        found = self._found
         disputed = self._disputed
         self._held = {}
         self._gone = {}
+        self._found = {}
         self._disputed = {}
         self._since = math.inf
         self._is_disputing = bool(disputed)
+        fields = {"found": list(found.values())} if found else {}  # older nodes reject the field
         try:
             # After a power cut, the disk must not contradict what the cluster has been told.
             await resources.directory.sync()
@@ -74,8 +83,9 @@ class Listing:
                 held=list(held.values()),
                 gone=list(gone.values()),
                 disputed=list(disputed.values()),
+                **fields,
             )
             await session.read()
         finally:
             self._is_disputing = False
-            resources.changes.touch([*held, *gone, *disputed])
+            resources.changes.touch([*held, *gone, *found, *disputed])

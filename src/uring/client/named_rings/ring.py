@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 from os import PathLike
 from typing import TYPE_CHECKING
@@ -32,7 +33,7 @@ from uring.core.recipes.rings import (
     RingState,
     name_problem,
 )
-from uring.errors import NotFound, PreconditionFailed
+from uring.errors import Forbidden, NotFound, PreconditionFailed
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -234,6 +235,9 @@ class Ring:
 
         Returns the number of those vnodes.  The worker's directory can never join again.  Raises
         Conflict if the worker's lease is still valid, and NotFound if there is no such worker.
+
+        The vnodes wait for ``recover(force=True)`` if no worker is running, or if another worker
+        has a copy of them.
         """
         return await self._calls.abandon(check_worker_name(worker))
 
@@ -254,8 +258,12 @@ class Ring:
                 raise InvalidValue("prefer applies only to a forced recovery; also pass force=True")
             fields["prefer"] = check_worker_name(prefer)
             await self._require_format()
-            await self._calls.change("RecoverRing", **fields)  # suspends its kept copies' vnodes
         seconds = self._context.runtime.seconds
+        if force and (await self._read_by(seconds() + RETURN_SECONDS)).knows_found:
+            async with self._survey(force=True):  # makes the workers keep the data that they find
+                await self._wait_for_reports()
+        if prefer is not None:
+            await self._calls.change("RecoverRing", **fields)  # suspends its kept copies' vnodes
         deadline = seconds() + RETURN_SECONDS
         follower = self._follower
         while True:
@@ -283,24 +291,36 @@ class Ring:
         fields = {} if prefer is None else {"prefer": check_worker_name(prefer)}
         state = await self._require_format()
         has_doubts = prefer is not None or any(map(state.missing, state.processes))
-        needs_survey = has_doubts and not state.suspended
-        if needs_survey:
-            await self._calls.step("RecoverRing", survey=True)
-        try:
-            await self._follower.until(
-                lambda it: not (it.needs_reports and it.unreported), RETURN_SECONDS
-            )
+        async with AsyncExitStack() as stack:
+            if state.suspended:
+                with suppress(Forbidden):  # without an admin's token, the earlier reports must do
+                    await stack.enter_async_context(self._survey())
+            elif has_doubts:
+                await stack.enter_async_context(self._survey())
+            await self._wait_for_reports()
             reply = await self._calls.step("RecoverRing", dry_run=True, **fields)
-        finally:
-            if needs_survey:
-                await self._calls.step("RecoverRing", survey=False)
         with parsing(reply, "the plan of a recovery"):
             return list(reply["doubtful"])
 
-    async def accept(self, worker: str, directory_id: str) -> None:
-        """Let an outdated copy of a worker's directory join once, **giving up its later writes**.
+    @asynccontextmanager
+    async def _survey(self, force: bool = False) -> AsyncIterator[None]:
+        """Ask the running workers what their storages have now."""
+        await self._calls.step("RecoverRing", survey=True, force=force)
+        try:
+            yield
+        finally:
+            await self._calls.step("RecoverRing", survey=False)
 
-        ``directory_id`` is in the error with which the ring has refused that copy.
+    async def _wait_for_reports(self) -> None:
+        await self._follower.until(
+            lambda it: not (it.needs_reports and it.unreported), RETURN_SECONDS
+        )
+
+    async def accept(self, worker: str, directory_id: str) -> None:
+        """Let a worker join once with a restored backup, **giving up its later writes**.
+
+        ``directory_id`` is in the error with which the ring has refused its outdated or new
+        directory.  With a new one, its vnodes then wait for ``recover(force=True)``.
         """
         fields = {"worker": check_worker_name(worker), "id": check_text("the ID", directory_id)}
         await self._require_format()

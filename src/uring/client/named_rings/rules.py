@@ -49,7 +49,7 @@ class Situation(NamedTuple):
 
     @property
     def status(self) -> CopyStatus | None:
-        """The status of a served copy that is not the owner's, or None if it is not listed."""
+        """The status of a copy that is not the owner's, or None if it is not listed."""
         if self.lists_copies:
             return self.vnode.status_of(self.slot, self.mark)
         # Until the ring is upgraded, a commit counts as the confirmation.
@@ -59,7 +59,7 @@ class Situation(NamedTuple):
     @property
     def is_kept(self) -> bool:
         """Whether the worker has a copy that it neither serves nor deletes without an operator."""
-        if not self.mark.is_copy or self.vnode.phase == "suspended" or self.is_usable:
+        if not self.mark.has_data or self.vnode.phase == "suspended" or self.is_usable:
             return False
         return not may_delete(self) and self.status == "kept"
 
@@ -72,10 +72,10 @@ def may_delete(situation: Situation) -> bool:
     mark = situation.mark
     if situation.vnode.phase == "suspended" or situation.is_usable:
         return False
-    if not (situation.hold and mark.is_copy):
+    if not (situation.hold and mark.has_data):
         return True
     is_listed = situation.lists_copies and situation.status is not None
-    if mark.was_served or is_listed:
+    if mark.was_served or mark.found or is_listed:
         return situation.status == "spare"
     # Nobody has served a received copy.  But if it arrived before the ring's upgrade, its sender
     # may have dropped its own in a history that the cluster lacks.
@@ -98,7 +98,8 @@ def _is_contradicted(situation: Situation) -> bool:
         return False
     if situation.is_owner and vnode.phase == "new":
         return mark.was_served or (situation.is_related and mark.generation >= vnode.generation)
-    return situation.status is None and not may_delete(situation)
+    # Found data proves nothing about the history, so it is only listed.
+    return mark.is_copy and situation.status is None and not may_delete(situation)
 
 
 def _as_owner(situation: Situation) -> Action:
@@ -116,7 +117,7 @@ def _as_owner(situation: Situation) -> Action:
 
 def _as_other(situation: Situation) -> Action:
     mark = situation.mark
-    if mark.kind in ("none", "dropped") or not may_delete(situation):
+    if (mark.is_blank and not mark.found) or not may_delete(situation):
         return Action.NOTHING
     is_current = mark.generation == situation.vnode.generation
     if mark.kind == "received" and is_current and situation.may_be_committed:

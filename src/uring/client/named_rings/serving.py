@@ -104,8 +104,8 @@ class Admission:
             return Unavailable(f"vnode {vnode} has no owner")
         command = ring_command("abandon", resources.ring, name)
         return Unavailable(
-            f"vnode {vnode} belongs to {name!r}, which is not running; start it again, or give up "
-            f"its data with: {command}"
+            f"vnode {vnode} belongs to {name!r}, which is not running; start it again, from a "
+            f"backup if its disk is lost, or give up its data with: {command}"
         )
 
     def _may_be_outdated(self, vnode: int, refusal: UringError) -> bool:

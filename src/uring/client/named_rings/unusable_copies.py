@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.rules import Action, Situation
-from uring.core.recipes.rings import ring_command
+from uring.core.recipes.rings import RingState, ring_command
 
 
 class UnusableCopies:
@@ -27,21 +27,22 @@ class UnusableCopies:
         elif situation.is_kept:
             self.rivals[number] = situation.mark.copy_id
 
-    def report(self, lists_copies: bool) -> None:
+    def report(self, state: RingState) -> None:
         """Report all vnodes at once.  Thousands of separate reports would block the event loop."""
         ring = self._resources.ring
         if self.missing:
+            condition = "" if state.knows_found else " (restored files need nodes of uring 0.12.0)"
             self._missing_problem.report(
                 None,
                 f"it owns {_describe(self.missing)}, but its directory has no current copy; start "
-                "it with its current disk, or accept a loss with: "
+                f"it with its current disk, or restore a backup{condition} and accept a loss with: "
                 f"{ring_command('recover', ring, '--force')}",
             )
         else:
             self._missing_problem.resolve(None)
         if self.rivals:
             command = ring_command("discard", ring, self._resources.name)
-            if not lists_copies:
+            if not state.lists_copies:
                 command = f"{ring_command('upgrade', ring)}; {command}"
             text = f"another worker owns {_describe(self.rivals)}; save what you need, and run"
             self._rival_problem.report(None, f"{text}: {command}")

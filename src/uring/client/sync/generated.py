@@ -833,6 +833,9 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
 
         Returns the number of those vnodes.  The worker's directory can never join again.  Raises
         Conflict if the worker's lease is still valid, and NotFound if there is no such worker.
+
+        The vnodes wait for ``recover(force=True)`` if no worker is running, or if another worker
+        has a copy of them.
         """
         return self._wait(self._core.abandon, worker)
 
@@ -859,9 +862,10 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
         return self._wait(self._core.plan_recovery, prefer)
 
     def accept(self, worker: str, directory_id: str) -> None:
-        """Let an outdated copy of a worker's directory join once, **giving up its later writes**.
+        """Let a worker join once with a restored backup, **giving up its later writes**.
 
-        ``directory_id`` is in the error with which the ring has refused that copy.
+        ``directory_id`` is in the error with which the ring has refused its outdated or new
+        directory.  With a new one, its vnodes then wait for ``recover(force=True)``.
         """
         self._wait(self._core.accept, worker, directory_id)
 

@@ -12,6 +12,7 @@ from uring.core.recipes.problems import ring_worker_subject
 from uring.core.recipes.rings import FORMAT, ring_command
 
 RANGES_MAX = 20
+_RESTORE = "if its disk is lost, restore its data from a backup, and start it under the same name"
 
 
 def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
@@ -52,15 +53,20 @@ def ring_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
 def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
     for worker in ring["workers"]:
         subject = f"worker {worker['name']!r} of the ring {ring['name']!r}"
-        restart = ["start it again", f"{_abandon(ring, worker)}  # only if its data is lost"]
+        restart = [
+            "start it again",
+            _RESTORE,
+            f"{_abandon(ring, worker)}  # only if its data is lost, and has no backup",
+        ]
         if worker["missing"]:
             yield Finding(
                 Kind.UNSERVED,
                 subject,
-                f"{worker['missing']} of its vnodes are not served: its disk is an old copy, and "
-                "lacks their data",
+                f"{worker['missing']} of its vnodes are not served: its directory knows no "
+                "current copy of their data, as on an old disk",
                 next=[
                     "start it with its current disk",
+                    "if that disk is lost, restore the newest backup of its data",
                     f"{_force(ring)}  # only if that disk is lost",
                 ],
             )
@@ -139,7 +145,7 @@ def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
         start = f"start the worker {each['name']!r}"
         # A forced recovery chooses among the copies of the running workers.
         step = f"{start} first" if disputed else f"if that leaves vnodes suspended, {start}"
-        yield f"{step}, or give up its data: {_abandon(ring, each)}"
+        yield f"{step}, from a backup if necessary, or give up its data: {_abandon(ring, each)}"
     if disputed:
         yield dry_run
         yield f"{_force(ring)}  # keeps the losing copies; add --prefer WORKER to choose"

@@ -15,6 +15,7 @@ from uring.core.named_rings import recovery
 from uring.core.named_rings.draft import Draft
 from uring.core.recipes.rings import (
     FORMAT,
+    NOBODY,
     Copy,
     LastJoin,
     Parties,
@@ -129,11 +130,18 @@ def abandon(draft: Draft, name: str) -> int:
     for number in draft.copies_of(member):
         draft.unlist_copy(number, member.slot)
     owned = draft.owned_by(member)
-    draft.release(number for number in owned if not draft.vnodes[number].copies)
-    draft.dispute(
-        [number for number in owned if draft.vnodes[number].copies],
-        f"the worker {name!r} was abandoned, and other workers have earlier copies of its vnodes",
-    )
+    if draft.hold and not draft.processes:  # the others may be about to return from their backups
+        draft.dispute(owned, f"the worker {name!r} was abandoned while no worker was running")
+    else:
+        draft.release(number for number in owned if not draft.vnodes[number].copies)
+        draft.dispute(
+            [number for number in owned if draft.vnodes[number].copies],
+            f"the worker {name!r} was abandoned, and other workers have earlier copies of its "
+            "vnodes",
+        )
+    for number, vnode in enumerate(draft.vnodes):
+        if vnode.last_owner == member.slot:  # the next new worker gets this slot
+            draft.vnodes[number] = replace(vnode, last_owner=NOBODY)
     draft.reports.pop(name, None)
     if draft.hold:
         draft.abandoned = (*draft.abandoned, member.instance)[-ABANDONED_MAX:]

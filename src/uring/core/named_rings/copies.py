@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from uring.core.named_rings.draft import Draft
+from uring.core.recipes.rings import Copy
 
 
 def confirm(draft: Draft, slot: int, held: Iterable[tuple[int, int, str]]) -> None:
@@ -33,6 +34,18 @@ def forget(draft: Draft, slot: int, gone: Iterable[tuple[int, str]]) -> None:
         listed = draft.vnodes[number].copy_of(slot)
         if listed is not None and listed.id == copy_id:
             draft.unlist_copy(number, slot)
+
+
+def keep_found(draft: Draft, slot: int, found: Iterable[tuple[int, str]]) -> None:
+    """List the copies that a worker has found, given as (number, ID).
+
+    A late duplicate can list a copy that is gone, until its worker removes it again.
+    """
+    for number, copy_id in found:
+        vnode = draft.vnodes[number]
+        is_served = (vnode.owner, vnode.chosen) == (slot, copy_id)
+        if vnode.copy_of(slot) is None and not is_served:
+            draft.list_copy(number, Copy(slot, "kept", copy_id))
 
 
 def dispute(draft: Draft, name: str, vnodes: Iterable[tuple[int, int]]) -> None:

@@ -47,6 +47,7 @@ class Draft:
         self.format = record.format
         self.cause = record.cause
         self.is_surveyed = record.is_surveyed
+        self.keeps_found = record.keeps_found
         self.deleted = deleted
         """The creations of deleted rings of this name, whose directories must not join."""
         self.is_deleted = False
@@ -71,6 +72,7 @@ class Draft:
             self.format,
             self.cause if self.cause and self.suspended() else "",
             self.is_surveyed,
+            self.keeps_found,
         )
 
     @property
@@ -128,7 +130,7 @@ class Draft:
         if not all(0 <= number < size for number in numbers):
             raise BadRequest(f"the ring has only the vnodes 0 to {size - 1}")
 
-    def give(self, number: int, slot: int, previous: int, has_data: bool) -> None:
+    def give(self, number: int, slot: int, previous: int, has_data: bool, chosen: str = "") -> None:
         """Make ``slot`` the owner of a vnode, in the generation after ``previous``."""
         self.vnodes[number] = replace(
             self.vnodes[number],
@@ -136,6 +138,8 @@ class Draft:
             phase="begun" if has_data else "new",
             owner=slot,
             is_disputed=False,
+            last_owner=NOBODY,
+            chosen=chosen,
             # Every earlier token is at most the revision that was read, and this one is at most the
             # revision of the commit.
             token=self.state.read_at + 1,
@@ -202,7 +206,10 @@ class Draft:
         """Take these vnodes from their owners, until a recovery finds out who has their data."""
         affected = [number for number in numbers if self.vnodes[number].phase != "suspended"]
         for number in affected:
-            self.vnodes[number] = replace(self.vnodes[number], phase="suspended", owner=NOBODY)
+            vnode = self.vnodes[number]
+            self.vnodes[number] = replace(
+                vnode, phase="suspended", owner=NOBODY, last_owner=vnode.owner
+            )
         if affected:
             self.cause = cause
             self.discard_reports()
@@ -217,6 +224,7 @@ class Draft:
     def discard_reports(self) -> None:
         self.epoch += 1
         self.is_surveyed = False
+        self.keeps_found = False
         self.reports = {}
 
     def wait_for_unknown_leases(self) -> None:

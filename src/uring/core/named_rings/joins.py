@@ -45,7 +45,7 @@ class Applicant:
     attempt: JoinAttempt | None = None
     """None if the worker or a node is older than 0.11.0, or the ring has no ``hold``."""
     marks: Sequence[Mark] = ()
-    """All of its marks, if it has sent an ``attempt`` and its directory is not new."""
+    """All of its marks, if it has sent an ``attempt``.  A new directory may have none."""
 
 
 def join(draft: Draft, applicant: Applicant) -> None:
@@ -55,10 +55,11 @@ def join(draft: Draft, applicant: Applicant) -> None:
     is_running = draft.state.has_lease(name, applicant.process.lease)
     if is_running and not _is_unrecorded(draft, applicant):
         return
-    _check_lease(draft, applicant)
     _check_directory(draft, applicant)
     _choose_format(draft, applicant)
-    is_accepted = _check_last_join(draft, applicant)
+    is_accepted = _is_accepted(draft, applicant)
+    if not is_accepted:
+        _check_last_join(draft, applicant)
     if name in draft.processes and not is_running:
         raise Conflict(f"another process has joined as {name!r}; stop it, or use another name")
     is_foreign = memory is not None and not memory.leads_to(draft.state)
@@ -68,20 +69,21 @@ def join(draft: Draft, applicant: Applicant) -> None:
     if is_running:
         draft.relies_on.append(name)
     else:
-        _admit(draft, applicant, is_foreign)
+        _admit(draft, applicant, is_foreign, is_accepted)
         if _has_missed_upgrade(draft, applicant):
             # Their senders may have dropped their own.  Served copies lead to a dispute instead.
             _keep_unusable_copies(draft, applicant, lambda mark: mark.kind == "received")
     _record_join(draft, applicant)
     if is_accepted:
-        _keep_unusable_copies(draft, applicant, lambda mark: mark.may_be_last)
+        # Restored files can be newer than their marks, so even a received copy may be the last.
+        _keep_unusable_copies(draft, applicant, lambda mark: mark.has_data)
     # The recovery places the vnodes once it knows where they are, so that none moves needlessly.
     if not (is_running or (is_foreign and draft.suspended())):
         draft.place()
 
 
 def accept(draft: Draft, name: str, directory_id: str) -> None:
-    """Let one outdated copy of a worker's directory join, unless another copy joins first."""
+    """Let one outdated or new directory of a worker join, unless another one joins first."""
     member = draft.members.get(name)
     if member is None:
         raise NotFound(
@@ -90,19 +92,6 @@ def accept(draft: Draft, name: str, directory_id: str) -> None:
         )
     last_join = replace(member.last_join or LastJoin(), accepted=directory_id)
     draft.members[name] = replace(member, last_join=last_join)
-
-
-def _check_lease(draft: Draft, applicant: Applicant) -> None:
-    """A cluster that has gone back in time grants the IDs of its forgotten leases again.
-
-    A late join on such an ID would look alive for as long as the lease's new holder runs.
-    """
-    for name, process in draft.processes.items():
-        if name != applicant.name and process.lease == applicant.process.lease:
-            raise Conflict(
-                f"{applicant.name!r} has the lease of {name!r}, so the cluster has gone back in "
-                "time; join again"
-            )
 
 
 def _check_directory(draft: Draft, applicant: Applicant) -> None:
@@ -114,6 +103,8 @@ def _check_directory(draft: Draft, applicant: Applicant) -> None:
             f"Save what you need of it; {afresh}"
         )
     if memory is None:
+        if applicant.marks:
+            _check_marks(draft, applicant)
         return
     if creation(memory.origin) in draft.deleted:
         raise Refused(
@@ -122,8 +113,13 @@ def _check_directory(draft: Draft, applicant: Applicant) -> None:
         )
     check_definition(draft, memory.size, memory.hold, "this directory belongs to another ring")
     draft.check_numbers(applicant.held)
-    if applicant.attempt is not None and len(applicant.marks) != memory.size:
-        raise BadRequest(f"a join must have a mark for each of the {memory.size} vnodes")
+    if applicant.attempt is not None:
+        _check_marks(draft, applicant)
+
+
+def _check_marks(draft: Draft, applicant: Applicant) -> None:
+    if len(applicant.marks) != len(draft.vnodes):
+        raise BadRequest(f"a join must have a mark for each of the {len(draft.vnodes)} vnodes")
 
 
 def _choose_format(draft: Draft, applicant: Applicant) -> None:
@@ -156,14 +152,21 @@ def _is_unrecorded(draft: Draft, applicant: Applicant) -> bool:
     return last is not None and applicant.attempt is not None and applicant.attempt.id != last.id
 
 
-def _check_last_join(draft: Draft, applicant: Applicant) -> bool:
-    """Refuse a directory that another copy has superseded.  Return True if it was accepted."""
+def _is_accepted(draft: Draft, applicant: Applicant) -> bool:
+    member = draft.members.get(applicant.name)
+    attempt = applicant.attempt
+    if member is None or member.last_join is None or attempt is None:
+        return False
+    is_needed = member.is_other_directory(applicant.instance, attempt)
+    return is_needed and member.last_join.accepted == attempt.directory_id
+
+
+def _check_last_join(draft: Draft, applicant: Applicant) -> None:
+    """Refuse a directory that another copy has superseded."""
     last = _last_join(draft, applicant)
     attempt = applicant.attempt
-    if last is None or attempt is None or last.id in attempt.ids or attempt.count > last.count:
-        return False
-    if last.accepted == attempt.directory_id:
-        return True
+    if last is None or attempt is None or not attempt.is_superseded_by(last):
+        return
     command = ring_command("accept", draft.state.name, applicant.name, attempt.directory_id)
     mistake = f"  The ID {last.accepted} was accepted instead." if last.accepted else ""
     raise Refused(
@@ -235,7 +238,7 @@ def _distrust(draft: Draft, memory: Memory, applicant: Applicant) -> None:
 # -- members ---------------------------------------------------------------------------------------
 
 
-def _admit(draft: Draft, applicant: Applicant, is_foreign: bool) -> None:
+def _admit(draft: Draft, applicant: Applicant, is_foreign: bool, is_accepted: bool) -> None:
     name = applicant.name
     previous = draft.members.get(name)
     slot = draft.free_slot() if previous is None else previous.slot
@@ -245,7 +248,9 @@ def _admit(draft: Draft, applicant: Applicant, is_foreign: bool) -> None:
         if not draft.hold and (is_other or is_foreign):
             draft.release(draft.owned_by(previous))
         if is_other:
-            _replace_directory(draft, previous, is_foreign)
+            if not is_accepted:
+                _check_replacement(draft, previous, applicant, is_foreign)
+            _replace_directory(draft, previous)
         else:
             member = _resume(member, previous)
             _await_new_confirmations(draft, member)
@@ -254,24 +259,48 @@ def _admit(draft: Draft, applicant: Applicant, is_foreign: bool) -> None:
     draft.processes[name] = applicant.process
 
 
-def _replace_directory(draft: Draft, previous: Member, is_foreign: bool) -> None:
-    """Raise Conflict if the name's previous directory may have data that the ring needs."""
-    listed = draft.copies_of(previous)
+def _check_replacement(
+    draft: Draft, previous: Member, applicant: Applicant, is_foreign: bool
+) -> None:
+    """Raise Conflict unless another directory can take a worker's name without an operator."""
     if owned := draft.owned_by(previous):
         problem = f"owns {len(owned)} vnodes, whose data is not in this directory"
     elif draft.suspended():
         # A ring that has gone back in time can have an outdated directory under this name.
         problem = "" if is_foreign else "has another directory, which the recovery may need"
+    elif listed := draft.copies_of(previous):
+        problem = f"has copies of {len(listed)} vnodes in another directory"
     else:
-        problem = f"has copies of {len(listed)} vnodes in another directory" if listed else ""
+        has_found = any(mark.found for mark in applicant.marks)
+        problem = "has data that this directory does not know" if has_found else ""
     if problem:
-        command = ring_command("abandon", draft.state.name, previous.name)
         raise Conflict(
             f"the worker {previous.name!r} {problem}; start it with its own data and directory.  "
-            f"If they are lost, give the data up, and start the worker again: {command}"
+            f"If they are lost, {_advice_after_loss(draft, applicant)}"
         )
-    for number in listed:
+
+
+def _advice_after_loss(draft: Draft, applicant: Applicant) -> str:
+    ring = draft.state.name
+    attempt = applicant.attempt
+    count = sum(mark.has_data for mark in applicant.marks)
+    if count and attempt is not None and draft.lists_copies:
+        return (
+            f"and this storage, which has data of {count} vnodes, is the complete backup, accept "
+            "it.  Then start the worker again, and force a recovery.  To accept it, run: "
+            f"{ring_command('accept', ring, applicant.name, attempt.directory_id)}"
+        )
+    return (
+        "restore a backup.  If there is none, give the data up, and start the worker again: "
+        f"{ring_command('abandon', ring, applicant.name)}"
+    )
+
+
+def _replace_directory(draft: Draft, previous: Member) -> None:
+    for number in draft.copies_of(previous):
         draft.unlist_copy(number, previous.slot)
+    cause = f"the worker {previous.name!r} has returned with another directory"
+    draft.dispute(draft.owned_by(previous), cause)
 
 
 def _await_new_confirmations(draft: Draft, member: Member) -> None:

@@ -8,14 +8,17 @@ from typing import TypeAlias
 import msgspec
 from msgspec.structs import replace
 
+from uring.core.named_rings.copies import keep_found
 from uring.core.named_rings.draft import Draft
 from uring.core.recipes.rings import (
     NOBODY,
+    PROVISIONAL,
     Copy,
+    CopyStatus,
     DoubtfulVnode,
-    FoundCopy,
     Mark,
     Member,
+    ReportedCopy,
     Vnode,
     base_generation,
     expand,
@@ -39,6 +42,12 @@ def report(
         raise BadRequest(f"a report must have a mark for each of the {len(draft.vnodes)} vnodes")
     if epoch == draft.epoch and draft.is_running(name, lease):
         draft.reports[name] = msgspec.msgpack.encode(marks)
+        kept = [(number, it) for number, it in _found_ids(expand(marks)) if it != PROVISIONAL]
+        keep_found(draft, draft.members[name].slot, kept)
+
+
+def _found_ids(marks: Sequence[Mark]) -> list[tuple[int, str]]:
+    return [(number, mark.found) for number, mark in enumerate(marks) if mark.found]
 
 
 def may_need(draft: Draft, name: str) -> bool:
@@ -47,14 +56,14 @@ def may_need(draft: Draft, name: str) -> bool:
     if name not in draft.reports:
         return bool(suspended)
     marks = expand(_REPORT.decode(draft.reports[name]))
-    return any(marks[number].is_copy for number in suspended)
+    return any(marks[number].has_data for number in suspended)
 
 
 def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
     """Give each suspended vnode to the worker that certainly has its data.
 
     With ``force``, also decide the doubtful vnodes, and those whose owners lack their data.  The
-    worker ``prefer`` then wins wherever it has a served copy, even one that has lost before.
+    worker ``prefer`` then wins wherever it has a served or found copy, even one that has lost.
     Nothing is decided until all previous leases have ended, and all running workers have reported.
     """
     if force:
@@ -64,36 +73,48 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
     if not suspended or draft.state.is_waiting or not has_all_reports:
         return
     reports = _decode_reports(draft)
+    has_provisional = False
     for number in suspended:
         marks = {member: each[number] for member, each in reports.items()}
         if winner := certain_owner(draft.vnodes[number], marks, draft.lists_copies):
-            _resume(draft, number, winner, marks[winner])
+            _resume(draft, number, winner, marks)
             _list_sender(draft, number, marks[winner], marks)
+        elif force and any(mark.found == PROVISIONAL for mark in marks.values()):
+            has_provisional = True
         elif force and _can_force(draft, marks):
-            winner = likely_owner(draft.vnodes[number], marks, draft.id, prefer)
-            _keep_all(draft, number, marks)
-            if winner is None:
-                _start_empty(draft, number, marks)
-            else:
-                _resume(draft, number, winner, marks[winner])
+            _force(draft, number, marks, prefer)
     draft.place()
+    if has_provisional and not draft.keeps_found:
+        start_survey(draft, keeps_found=True)
     if not draft.suspended():
         draft.discard_reports()
         draft.forget_departed()
 
 
-def survey(draft: Draft, is_wanted: bool) -> None:
-    """Start or stop collecting reports, which only a suspended ring has otherwise."""
+def start_survey(draft: Draft, keeps_found: bool) -> None:
+    """Ask the running workers for new reports, because files may have been restored meanwhile."""
+    of_absent = {it: each for it, each in draft.reports.items() if it not in draft.processes}
+    draft.discard_reports()
+    draft.keeps_found = keeps_found
+    if draft.suspended():
+        draft.reports = of_absent
+    else:
+        draft.is_surveyed = True
+
+
+def end_survey(draft: Draft) -> None:
+    draft.keeps_found = False
     if not draft.suspended():
         draft.discard_reports()
-        draft.is_surveyed = is_wanted
 
 
 def preview(draft: Draft, prefer: str | None) -> list[DoubtfulVnode]:
     """Return what a forced recovery would do with each vnode that a plain one cannot resume."""
     reports = _decode_reports(draft)
+    for member, reported in reports.items():  # the recovery's own survey would list them
+        keep_found(draft, member.slot, _found_ids(reported))
     _reopen_doubts(draft, prefer)
-    found: list[DoubtfulVnode] = []
+    doubtful: list[DoubtfulVnode] = []
     for number in draft.suspended():
         vnode = draft.vnodes[number]
         marks = {it: each[number] for it, each in reports.items()}
@@ -101,20 +122,20 @@ def preview(draft: Draft, prefer: str | None) -> list[DoubtfulVnode]:
             continue
         can_force = _can_force(draft, marks)
         winner = likely_owner(vnode, marks, draft.id, prefer) if can_force else None
-        found.append(
+        doubtful.append(
             {
                 "vnode": number,
-                "copies": _found_copies(draft, vnode, marks),
+                "copies": _describe_copies(draft, vnode, marks),
                 "outcome": "copy" if winner else "empty" if can_force else "unknown",
                 "choice": None if winner is None else winner.name,
             }
         )
-    return found
+    return doubtful
 
 
-def _found_copies(draft: Draft, vnode: Vnode, marks: Marks) -> list[FoundCopy]:
+def _describe_copies(draft: Draft, vnode: Vnode, marks: Marks) -> list[ReportedCopy]:
     lineages = {lineage(mark.generation) for mark in marks.values() if mark.is_copy}
-    found: list[FoundCopy] = [
+    copies: list[ReportedCopy] = [
         {
             "worker": member.name,
             "kind": mark.kind,
@@ -125,18 +146,24 @@ def _found_copies(draft: Draft, vnode: Vnode, marks: Marks) -> list[FoundCopy]:
         for member, mark in marks.items()
         if mark.is_copy
     ]
+    for member, mark in marks.items():
+        if mark.found:
+            status = None if mark.found == PROVISIONAL else vnode.status_of(member.slot, mark)
+            copies.append(_of_unknown_age(member, "found", status))
     for member in draft.members.values() if vnode.copies else ():
         if member not in marks and (listed := vnode.copy_of(member.slot)):
-            found.append(
-                {
-                    "worker": member.name,
-                    "kind": None,
-                    "generation": None,
-                    "is_from_original_ring": None,
-                    "status": listed.status,
-                }
-            )
-    return found
+            copies.append(_of_unknown_age(member, None, listed.status))
+    return copies
+
+
+def _of_unknown_age(member: Member, kind: str | None, status: CopyStatus | None) -> ReportedCopy:
+    return {
+        "worker": member.name,
+        "kind": kind,
+        "generation": None,
+        "is_from_original_ring": None,
+        "status": status,
+    }
 
 
 def _decode_reports(draft: Draft) -> dict[Member, list[Mark]]:
@@ -176,7 +203,7 @@ def certain_owner(vnode: Vnode, marks: Marks, lists_copies: bool) -> Member | No
 def _is_rival(mark: Mark, best: Mark, lists_copies: bool) -> bool:
     if mark.was_served:
         return not _was_sent_to(mark, best, lists_copies)
-    return mark.may_be_last and not mark.is_covered_by(best.generation)
+    return mark.is_copy and mark.may_be_last and not mark.is_covered_by(best.generation)
 
 
 def _is_set_aside(vnode: Vnode, member: Member, mark: Mark) -> bool:
@@ -200,7 +227,7 @@ def _is_confirmed(member: Member, marks: Marks) -> bool:
     if not mark.is_copy:
         return False
     other = next((marks[each] for each in marks if each.instance == mark.counterpart), None)
-    if other is None:
+    if other is None or other.found:  # found data may come from after its worker's marks
         return False
     if mark.kind == "sent":
         is_related = lineage(other.generation) == lineage(mark.generation)
@@ -224,24 +251,47 @@ def likely_owner(vnode: Vnode, marks: Marks, ring_id: int, prefer: str | None) -
         listed = vnode.copy_of(member.slot)
         return (
             member.name == prefer and mark.may_be_last,
+            mark.is_copy,
             listed is None or listed.id != mark.copy_id or not listed.has_lost,
-            # A copy from an earlier creation of the ring wins, because its rival started out empty.
-            lineage(mark.generation) != ring_id,
-            mark.generation,
-            _FRESHNESS[mark.kind],
-            # Likewise, a copy that came from another worker beats one that may have begun here.
-            bool(mark.counterpart),
+            *(_rank_found(vnode, member, mark) if mark.found else _rank_marked(mark, ring_id)),
         )
 
-    return max((each for each, mark in marks.items() if mark.is_copy), key=rank, default=None)
+    return max((each for each, mark in marks.items() if mark.has_data), key=rank, default=None)
+
+
+def _rank_marked(mark: Mark, ring_id: int) -> tuple[int, ...]:
+    return (
+        # A copy from an earlier creation of the ring wins, because its rival started out empty.
+        lineage(mark.generation) != ring_id,
+        mark.generation,
+        _FRESHNESS[mark.kind],
+        # Likewise, a copy that came from another worker beats one that may have begun here.
+        bool(mark.counterpart),
+    )
+
+
+def _rank_found(vnode: Vnode, member: Member, mark: Mark) -> tuple[int, ...]:
+    """An earlier owner probably has only leftovers, or a backup from before the vnode moved."""
+    return member.slot == vnode.last_owner, mark.kind != "dropped"
 
 
 # -- resuming a vnode ------------------------------------------------------------------------------
 
 
-def _resume(draft: Draft, number: int, winner: Member, mark: Mark) -> None:
+def _force(draft: Draft, number: int, marks: Marks, prefer: str | None) -> None:
+    winner = likely_owner(draft.vnodes[number], marks, draft.id, prefer)
+    _keep_all(draft, number, marks, winner)
+    if winner is None:
+        draft.give(number, NOBODY, _last_generation(draft, number, marks), has_data=False)
+    else:
+        _resume(draft, number, winner, marks)
+
+
+def _resume(draft: Draft, number: int, winner: Member, marks: Marks) -> None:
+    mark = marks[winner]
+    previous = _last_generation(draft, number, marks) if mark.found else mark.generation
     draft.unlist_copy(number, winner.slot)
-    draft.give(number, winner.slot, mark.generation, has_data=True)
+    draft.give(number, winner.slot, previous, has_data=True, chosen=mark.found)
     draft.vnodes[number] = replace(draft.vnodes[number], target=winner.slot)
 
 
@@ -259,19 +309,23 @@ def _list_sender(draft: Draft, number: int, winner: Mark, marks: Marks) -> None:
         draft.list_copy(number, Copy(sender.slot, "pending", winner.transfer))
 
 
-def _keep_all(draft: Draft, number: int, marks: Marks) -> None:
+def _keep_all(draft: Draft, number: int, marks: Marks, winner: Member | None) -> None:
     """List every copy that may be the last as kept, even if its worker has not reported."""
-    for copy in draft.vnodes[number].copies:
+    vnode = draft.vnodes[number]
+    for copy in vnode.copies:
         draft.list_copy(number, replace(copy, status="kept", has_lost=True))
+    is_age_unknown = winner is not None and marks[winner].found
     for member, mark in marks.items():
-        if mark.may_be_last:
+        # A received copy can be newer than found data, and restored files newer than their mark.
+        may_be_restored = member.slot == vnode.last_owner or vnode.status_of(member.slot, mark)
+        if mark.may_be_last or (mark.is_copy and (is_age_unknown or may_be_restored)):
             draft.list_copy(number, Copy(member.slot, "kept", mark.copy_id, has_lost=True))
         else:
             draft.unlist_copy(number, member.slot)
 
 
-def _start_empty(draft: Draft, number: int, marks: Marks) -> None:
-    """Resume a vnode without data, in a generation that no mark has."""
+def _last_generation(draft: Draft, number: int, marks: Marks) -> int:
+    """Return the highest generation in use, so that the next one matches no mark."""
     own = draft.vnodes[number].generation
     used = [each.generation for each in marks.values() if lineage(each.generation) == lineage(own)]
-    draft.give(number, NOBODY, max([own, *used]), has_data=False)
+    return max([own, *used])

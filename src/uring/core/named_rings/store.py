@@ -115,7 +115,8 @@ class NamedRing:
         stored = _load(self.name, found.revision, found.items, self.engine.position())
         if stored is None:
             raise self._not_found()
-        return replace(stored.current(self.cluster), format_supported=self.format_supported)
+        state = stored.current(self.cluster)
+        return replace(state, format_supported=self.format_supported, knows_found=True)
 
     async def secret(self) -> str:
         (found,) = await read(self.engine, Range(self._secret_key))

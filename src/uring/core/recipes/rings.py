@@ -30,6 +30,8 @@ FORMAT_VERSION = 6
 FORMAT_NEEDED = "this needs uring 0.11.0 on all nodes; upgrade them first"
 ID_BYTES = 8
 """The size of the IDs of transfers, copies and joins."""
+PROVISIONAL = "?"
+"""In a report, the ID of found data that its worker has not yet promised to keep."""
 NOBODY = 0xFFFF
 """The slot of a vnode's owner or target, if it has none.  ``core.placement`` uses the same one."""
 _COUNTER_BITS = 32
@@ -109,6 +111,21 @@ class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """The ID of the transfer that has sent or brought the copy."""
     is_kept_by_sender: bool = False
     """Whether a received copy has arrived in an upgraded ring, whose senders keep their own."""
+    found: ShortId = ""
+    """The ID of data that the storage has, although ``kind`` says that it has none.
+
+    It is a copy of unknown age, such as a restored backup, or only another program's leftovers.
+    """
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether uring has left nothing in the storage, so that any data there counts as found."""
+        return self.kind in ("none", "dropped")
+
+    @property
+    def has_data(self) -> bool:
+        """Whether the worker has something that a forced recovery could choose."""
+        return self.is_copy or bool(self.found)
 
     @property
     def is_copy(self) -> bool:
@@ -122,7 +139,7 @@ class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     @property
     def may_be_last(self) -> bool:
         """Whether the copy may have writes that are nowhere else."""
-        return self.is_copy and not self.is_kept_by_sender
+        return self.has_data and not self.is_kept_by_sender
 
     def is_covered_by(self, generation: int) -> bool:
         """Return whether ``generation`` is the mark's own, or a later one of the same lineage."""
@@ -131,6 +148,8 @@ class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     @property
     def copy_id(self) -> str:
         """A name that differs whenever the mark does.  A sent copy has that of its transfer."""
+        if self.found:
+            return self.found
         if self.kind == "sent" and self.transfer:
             return self.transfer
         text = f"{self.kind}/{self.generation}/{self.counterpart}/{self.transfer}"
@@ -141,7 +160,7 @@ CopyStatus: TypeAlias = Literal["pending", "spare", "kept", "discarded", "unconf
 
 
 class Copy(Struct, frozen=True, array_like=True, gc=False):
-    """A copy that a worker has served, and that is not the owner's current one.
+    """A copy that a worker has served or found, and that is not the owner's current one.
 
     A "pending" copy was sent, a "discarded" one was given up by an operator, and an "unconfirmed"
     one was spare before its worker joined again.  Each becomes "spare", and may be deleted, when
@@ -171,6 +190,10 @@ class Vnode(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     copies: tuple[Copy, ...] = ()
     is_disputed: bool = False
     """Whether the vnode is suspended until an operator forces its recovery."""
+    last_owner: int = NOBODY
+    """The worker from which the vnode was taken when it was suspended."""
+    chosen: str = ""
+    """The ID of the found copy that a forced recovery has told the owner to serve."""
 
     def copy_of(self, slot: int) -> Copy | None:
         return next((each for each in self.copies if each.slot == slot), None)
@@ -184,6 +207,8 @@ class Vnode(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
         """Return whether a worker owns the vnode, and has the copy that it must serve."""
         if self.owner != slot:
             return False
+        if mark.found:
+            return mark.found == self.chosen
         is_current = mark.generation == self.generation
         if self.phase == "new":
             return mark.kind == "held" and is_current
@@ -220,6 +245,10 @@ class JoinAttempt(Struct, frozen=True):
         """A name for this copy of the directory, which stays the same while it is refused."""
         return self.ids[1]
 
+    def is_superseded_by(self, last: LastJoin) -> bool:
+        """Return whether another copy of the directory has joined since this one."""
+        return last.id not in self.ids and self.count <= last.count
+
 
 class Override(Struct, frozen=True):
     """An operator's ``weight``, which applies while the worker joins with the weight ``own``."""
@@ -242,6 +271,10 @@ class Member(Struct, frozen=True, omit_defaults=True):
     """Nodes of 0.9.0 erase this field, and the worker's next join then restores its own weight."""
     last_join: LastJoin | None = None
     """None unless the worker has joined the upgraded ring, or was running during the upgrade."""
+
+    def is_other_directory(self, instance: str, attempt: JoinAttempt) -> bool:
+        """Return whether a directory is not the one with which this worker has joined last."""
+        return instance != self.instance or attempt.is_superseded_by(self.last_join or LastJoin())
 
 
 class Process(Struct, frozen=True):
@@ -279,7 +312,9 @@ class Record(Struct, frozen=True):
     cause: str = ""
     """Why the ring has suspended vnodes."""
     is_surveyed: bool = False
-    """Whether the workers must report their marks for the preview of a recovery."""
+    """Whether the workers must report their marks although nothing is suspended."""
+    keeps_found: bool = False
+    """Whether the reports are for a forced recovery, so workers must keep the data they find."""
 
 
 class RingState(Struct, frozen=True, dict=True):
@@ -298,6 +333,8 @@ class RingState(Struct, frozen=True, dict=True):
     """Whether a lease from a previous cluster may still be valid."""
     format_supported: int = 1
     """The newest format that all nodes know.  Older nodes reject the arguments that it needs."""
+    knows_found: bool = False
+    """Whether the node that has answered knows found copies.  Those before 0.12.0 ignore them."""
 
     @property
     def lists_copies(self) -> bool:
@@ -306,7 +343,7 @@ class RingState(Struct, frozen=True, dict=True):
     @property
     def version(self) -> Hashable:
         """A value that differs whenever anything but ``read_at`` differs."""
-        of_nodes = self.term, self.format_supported
+        of_nodes = self.term, self.format_supported, self.knows_found
         return self.origin, self.revision, of_nodes, self.is_waiting, tuple(self.processes)
 
     @property
@@ -469,7 +506,7 @@ class Memory(Struct, frozen=True):
         return state.origin == self.origin and state.revision >= self.revision
 
 
-class FoundCopy(TypedDict):
+class ReportedCopy(TypedDict):
     """A copy of a doubtful vnode.  If its worker has not reported, only the status is known."""
 
     worker: str
@@ -485,7 +522,7 @@ class DoubtfulVnode(TypedDict):
     """What a forced recovery would do with a vnode."""
 
     vnode: int
-    copies: list[FoundCopy]
+    copies: list[ReportedCopy]
     outcome: Literal["copy", "empty", "unknown"]
     """It is "unknown" until enough workers have reported."""
     choice: str | None

@@ -67,7 +67,7 @@ function workerTable(ring, palette) {
     return keyed(worker.name, element("tr", null,
       element("td", null, element("div", "ring-worker", swatch, clipped(null, worker.name), condition(worker, ring, stuck))),
       element("td", null, clipped("muted", rangesText(worker.ranges))),
-      element("td", "number", whole(worker.vnodes)),
+      element("td", "number", ring.suspended && !worker.vnodes ? "unknown" : whole(worker.vnodes)),
       element("td", "number", whole(worker.target))));
   });
   const head = element("tr", null, element("th", null, "Worker"), element("th", null, "Vnodes"), element("th", "number", "Holds"), element("th", "number", "Target"));

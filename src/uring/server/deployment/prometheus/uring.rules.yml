@@ -265,7 +265,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} vnodes of the ring {{ $labels.name }} are not served, because their worker has exited"
-          description: "Start the worker that uring doctor names. Only if its data is lost, run: uring ring abandon --ring '{{ $labels.name }}' WORKER"
+          description: "Start the worker that uring doctor names, from a backup if necessary. Only if its data is lost for good, run: uring ring abandon --ring '{{ $labels.name }}' WORKER"
       - alert: UringRingDataMissing
         expr: max by (job, cluster, name) (uring_ring_vnodes_missing > 0)
         labels: {severity: critical}

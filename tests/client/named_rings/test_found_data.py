@@ -1,0 +1,291 @@
+"""Data without a mark is a copy of unknown age, which only an operator can serve or delete."""
+
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+
+from tests.client.named_rings.copy_scenario import CopyScenario
+from tests.client.named_rings.scenario import SIZE, enter
+from tests.long.sim.rings.storage import Storage
+from uring.client.named_rings.calls import RingCalls
+from uring.client.named_rings.joining import Joining
+from uring.core.named_rings import recovery
+from uring.core.named_rings.store import NamedRing
+from uring.errors import Unavailable
+
+LEFTOVERS = (9,)
+
+
+class FoundScenario(CopyScenario):
+    """The worker "a" has the vnodes 0 and 1, and has handed 2 and 3 over to "b"."""
+
+    def setUp(self):
+        super().setUp()
+        self.enter(self.a)
+        self.fill(self.a, 1)
+        self.enter(self.b)
+        self.settle()
+
+    def put(self, machine, files):
+        for vnode, data in files.items():
+            machine.disk.data[vnode] = data
+            machine.disk.sync(vnode)
+
+    def lose(self, machine):
+        """Replace the machine's disk with an empty one, and return the data that it had."""
+        files = self.stored(machine)
+        self.exit(machine)
+        machine.lose_disk()
+        return files
+
+    def bring_back(self, machine, files):
+        self.put(machine, files)
+        self.accept_refused(machine)
+        self.enter(machine)
+
+    def force(self, **options):
+        self.assertTrue(self.result(self.ring.recover(force=True, **options)))
+        self.run_for(0.5)
+
+    def plan(self, prefer=None):
+        plan = self.result(self.ring.plan_recovery(prefer))
+        return {each["vnode"]: each["choice"] or each["outcome"] for each in plan}
+
+    def kept(self, machine):
+        return self.result(self.ring.kept_copies(machine.name))
+
+    def pretend_old_nodes(self):
+        read = NamedRing.read
+
+        async def read_as_old(ring, stale=False):
+            return replace(await read(ring, stale), knows_found=False)
+
+        return self.patch(NamedRing, "read", read_as_old)
+
+
+class NewDirectoryTests(FoundScenario):
+    def test_restored_files_are_served_only_after_a_forced_recovery(self):
+        files = self.lose(self.b)
+        self.bring_back(self.b, files)
+        self.assertFalse(self.result(self.ring.recover()))
+        self.assert_fails(Unavailable, "suspended", enter(self.b.worker, 2))
+        self.assertEqual((self.a.vnodes, self.kept(self.b).keys()), ({0, 1}, {2, 3}))
+        self.force()
+        self.settle()
+        self.assertEqual((self.b.vnodes, self.stored(self.b)), ({2, 3}, files))
+        self.assertEqual(self.kept(self.b), {})
+
+    def test_an_empty_disk_is_advised_to_restore_a_backup_before_abandoning(self):
+        self.lose(self.b)
+        self.assertRegex(self.refusal(self.b), "restore a backup.*ring abandon")
+
+    def test_the_dry_run_names_the_vnodes_that_would_start_empty(self):
+        self.bring_back(self.b, {2: self.lose(self.b)[2]})
+        self.assertEqual(self.plan(), {2: "b", 3: "empty"})
+
+    def test_files_that_are_restored_or_removed_after_a_dry_run_count(self):
+        files = self.lose(self.b)
+        self.bring_back(self.b, {2: files[2]})
+        self.plan()
+        self.put(self.b, {2: (), 3: files[3]})
+        self.assertEqual(self.plan(), {2: "empty", 3: "b"})
+        self.put(self.b, files)
+        self.force()
+        self.assertEqual(self.stored(self.b), files)
+
+    def test_two_lost_workers_each_get_their_own_vnodes_despite_older_backups(self):
+        older = dict.fromkeys(range(SIZE), LEFTOVERS)
+        backups = {each: older | self.lose(each) for each in (self.a, self.b)}
+        for machine, files in backups.items():
+            self.bring_back(machine, files)
+        self.force()
+        self.assertEqual((self.a.vnodes, self.b.vnodes), ({0, 1}, {2, 3}))
+        self.assertEqual({each: self.stored(each) for each in backups}, backups)
+
+    def test_a_kill_during_the_accepted_join_needs_no_second_acceptance(self):
+        files = self.lose(self.b)
+        self.put(self.b, files)
+        self.accept_refused(self.b)
+        hanging = self.patch(Joining, "_remember", lambda *_: Deferred())
+        self.begin(self.joining(self.b).__aenter__())
+        self.until(lambda: self.state().suspended)
+        self.b.process.crash(loses_power=True)
+        hanging.restore()
+        self.enter(self.b)
+        self.force()
+        self.assertEqual((self.b.vnodes, self.stored(self.b)), ({2, 3}, files))
+
+    def test_the_original_disk_can_be_accepted_in_turn(self):
+        original = self.b.disk
+        self.lose(self.b)
+        self.bring_back(self.b, {2: LEFTOVERS})
+        self.force()
+        self.exit(self.b)
+        self.b.install(original)
+        self.bring_back(self.b, {})
+        self.force()
+        self.assertEqual((self.b.vnodes, self.stored(self.b)), ({2, 3}, {2: (1,), 3: (1,)}))
+
+    def test_older_nodes_are_named_as_the_obstacle(self):
+        self.put(self.b, self.lose(self.b))
+        self.pretend_old_nodes()
+        self.assertIn("0.12.0 on all nodes", self.refusal(self.b))
+
+    def test_earlier_releases_refuse_the_directory_only_while_it_has_found_data(self):
+        self.bring_back(self.b, self.lose(self.b))
+        self.assertEqual(self.directory(self.b)["format"], 3)
+        self.exit(self.b)
+        self.enter(self.b)
+        self.force()
+        self.assertEqual(self.directory(self.b)["format"], 2)
+
+
+class OldDirectoryTests(FoundScenario):
+    def test_current_files_are_served_although_the_directory_predates_their_move(self):
+        backup = self.back_up(self.b)
+        self.assertTrue(self.result(self.a.worker.leave()))
+        files = self.lose(self.b)
+        self.restore(self.b, backup)
+        self.put(self.b, files)
+        self.enter(self.b)
+        self.until(lambda: self.state().missing("b"))
+        self.assertEqual(self.plan(), {0: "b", 1: "b"})
+        self.force()
+        self.assertEqual((len(self.b.vnodes), self.stored(self.b)), (SIZE, files))
+
+    def test_an_accepted_directory_keeps_the_files_of_other_workers_vnodes(self):
+        self.exit(self.b)
+        backup = self.back_up(self.b)
+        self.enter(self.b)
+        self.exit(self.b)
+        self.restore(self.b, backup)
+        self.bring_back(self.b, {0: LEFTOVERS})
+        self.assertEqual(self.kept(self.b).keys(), {0})
+        self.assertFalse(self.result(self.a.worker.leave(2)))
+        self.assertEqual((self.a.vnodes, self.stored(self.b)[0]), ({0}, LEFTOVERS))
+
+
+class LeftoverTests(FoundScenario):
+    def setUp(self):
+        super().setUp()
+        self.put(self.a, {2: LEFTOVERS})
+
+    def assert_overwritten_by_a_handoff(self):
+        self.assertEqual(self.kept(self.a), {})
+        self.assertTrue(self.result(self.b.worker.leave(10)))
+        self.assertEqual(self.stored(self.a), dict.fromkeys(range(SIZE), (1,)))
+
+    def test_a_restart_does_not_keep_them(self):
+        self.exit(self.a)
+        self.enter(self.a)
+        self.assert_overwritten_by_a_handoff()
+
+    def test_a_plain_recovery_does_not_keep_them(self):
+        self.replace_cluster()
+        self.until(lambda: not self.a.vnodes)
+        self.assertTrue(self.result(self.ring.recover()))
+        self.assert_overwritten_by_a_handoff()
+
+    def test_a_dry_run_shows_both_copies_but_does_not_keep_them(self):
+        (doubtful,) = self.result(self.ring.plan_recovery("a"))
+        copies = {each["worker"]: each["kind"] for each in doubtful["copies"]}
+        self.assertEqual((doubtful["choice"], copies), ("a", {"a": "found", "b": "held"}))
+        self.assert_overwritten_by_a_handoff()
+
+    def test_a_forced_recovery_keeps_them_until_they_are_discarded(self):
+        self.force()
+        self.assertEqual((self.b.vnodes, self.stored(self.a)[2]), ({2, 3}, LEFTOVERS))
+        self.assertEqual(self.result(self.ring.discard("a", self.kept(self.a))), [])
+        self.until(lambda: 2 not in self.stored(self.a))
+        self.settle()
+        self.assert_overwritten_by_a_handoff()
+
+    def test_an_operator_can_prefer_them_which_keeps_the_served_copy(self):
+        self.force(prefer="a")
+        self.assertIn(2, self.a.vnodes)
+        self.assertEqual((self.stored(self.a)[2], self.stored(self.b)[2]), (LEFTOVERS, (1,)))
+        self.assertEqual(self.kept(self.b).keys(), {2})
+
+    def test_they_stay_kept_in_an_empty_cluster(self):
+        self.force()
+        kept = self.kept(self.a)
+        self.patch(recovery, "keep_found", lambda *_: None)  # as if the reports were forgotten, too
+        self.replace_cluster()
+        self.until(lambda: not self.a.vnodes)
+        self.assertTrue(self.result(self.ring.recover()))
+        self.until(lambda: self.kept(self.a) == kept)
+        self.assertEqual(self.stored(self.a)[2], LEFTOVERS)
+
+    def test_a_new_owner_does_not_delete_them_to_start_empty(self):
+        self.lose(self.b)
+        self.result(self.ring.abandon("b"))
+        self.until(lambda: self.state().missing("a") == [2])
+        self.force()
+        self.assertEqual((len(self.a.vnodes), self.stored(self.a)[2]), (SIZE, LEFTOVERS))
+
+    def test_they_are_kept_beside_older_nodes_and_listed_after_their_upgrade(self):
+        old_nodes = self.pretend_old_nodes()
+        self.lose(self.b)
+        self.result(self.ring.abandon("b"))
+        self.run_for(2.0)
+        self.assertEqual((self.kept(self.a), self.stored(self.a)[2]), ({}, LEFTOVERS))
+        old_nodes.restore()
+        self.result(self.a.worker._resources.follower.read())
+        self.until(lambda: self.kept(self.a))
+
+    def test_requests_without_a_survey_make_the_worker_keep_them_before_they_are_chosen(self):
+        self.lose(self.b)
+        self.replace_cluster()
+        self.until(lambda: not self.a.vnodes)
+        self.assertFalse(self.result(self.ring.recover()))
+        self.result(self.ring.abandon("b"))
+        calls = RingCalls(self.ring._context, self.ring.name)
+        self.assertEqual(self.result(calls.change("RecoverRing", force=True)), {"suspended": 1})
+        self.until(lambda: self.state().reported)
+        self.result(calls.change("RecoverRing", force=True))
+        self.until(lambda: 2 in self.a.vnodes)
+        self.assertEqual(self.stored(self.a)[2], LEFTOVERS)
+
+
+class AbandonTests(FoundScenario):
+    def test_the_vnodes_wait_for_restored_files_if_no_worker_was_running(self):
+        files = self.lose(self.a) | self.lose(self.b)
+        self.assertEqual([self.result(self.ring.abandon(name)) for name in "ab"], [2, 2])
+        self.put(self.c, files)
+        self.assertEqual(self.enter(self.c).vnodes, set())
+        self.assertFalse(self.result(self.ring.recover()))
+        self.force()
+        self.assertEqual((len(self.c.vnodes), self.stored(self.c)), (SIZE, files))
+
+    def test_a_storage_without_has_data_starts_them_empty(self):
+        self.patch(Storage, "has_data", property())
+        self.put(self.a, {2: LEFTOVERS})
+        self.lose(self.b)
+        self.result(self.ring.abandon("b"))
+        self.settle()
+        self.assertEqual(self.stored(self.a).keys(), {0, 1})
+
+
+class DisposableDataTests(FoundScenario):
+    hold = False
+
+    def test_a_new_owner_drops_whatever_it_finds(self):
+        self.put(self.a, {2: LEFTOVERS})
+        self.lose(self.b)
+        self.until(lambda: len(self.a.vnodes) == SIZE)
+        self.assertEqual(self.stored(self.a).keys(), {0, 1})
+
+
+class FailingSearchTests(FoundScenario):
+    def test_nothing_is_forced_while_has_data_raises(self):
+        files = self.lose(self.b)
+        self.a.process.storage.has_data = lambda vnode: self.a.process.storage.fail()
+        self.bring_back(self.b, files)
+        self.assertFalse(self.result(self.ring.recover(force=True)))
+        self.assertTrue(self.logged("has_data has raised"))
+
+    def test_a_hanging_has_data_is_reported_and_not_called_again(self):
+        calls = self.hold_up(self.a, "has_data")
+        self.bring_back(self.b, self.lose(self.b))
+        self.until(lambda: self.logged("has_data of vnode 2 has not returned in"))
+        self.run_for(2.0)
+        self.assertEqual((len(calls), self.state().unreported), (1, ["a"]))
