@@ -88,7 +88,7 @@ if TYPE_CHECKING:
     from uring.client.local_cluster import Access, LocalCluster, announced, lock_ports, running
     from uring.client.locks.queue import check_name
     from uring.client.named_rings.channel import Channel
-    from uring.client.named_rings.folder_storage import FolderStorage
+    from uring.client.named_rings.folders.storage import FolderStorage
     from uring.client.named_rings.options import check_worker_options
     from uring.client.named_rings.storage import binder_of, check_storage
     from uring.client.partitions import operator_actions, partition_count
@@ -169,7 +169,7 @@ _MODULES = {
     "local_cluster": ("Access", "LocalCluster", "announced", "lock_ports", "running"),
     "locks.queue": ("check_name",),
     "named_rings.channel": ("Channel",),
-    "named_rings.folder_storage": ("FolderStorage",),
+    "named_rings.folders.storage": ("FolderStorage",),
     "named_rings.options": ("check_worker_options",),
     "named_rings.storage": ("binder_of", "check_storage"),
     "partitions": ("operator_actions", "partition_count"),

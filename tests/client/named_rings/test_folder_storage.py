@@ -10,9 +10,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.disk import directory_in_memory
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.named_rings import folder_pieces, state_file
-from uring.client.named_rings.folder_pieces import PARTS_MAX, PIECE_BYTES, UnsupportedFile
+from uring.client.named_rings import state_file
+from uring.client.named_rings.folders import writing
+from uring.client.named_rings.folders.pieces import PARTS_MAX, PIECE_BYTES
+from uring.client.named_rings.folders.tree import UnsupportedFile
 from uring.client.named_rings.storage import Binding
+from uring.client.named_rings.storage_links import StorageLink
 from uring.client.sync import Client, FolderStorage
 from uring.errors import Conflict
 from uring.testing import fresh_node
@@ -182,7 +185,7 @@ class SyncTests(FolderTestCase):
         self.check_durable(self.base / "target")
 
     def test_a_large_file_is_synced_in_steps(self):
-        self.patch(folder_pieces, "SYNC_BYTES", 2 * PIECE_BYTES)
+        self.patch(writing, "SYNC_BYTES", 2 * PIECE_BYTES)
         self.move({"large": bytes(5 * PIECE_BYTES)})
         self.assertEqual(self.sizes, [each * PIECE_BYTES for each in (2, 4, 5)])
 
@@ -192,7 +195,7 @@ class SyncTests(FolderTestCase):
         self.check_durable(self.base / "target")
 
     def test_the_record_of_the_worker_is_synced(self):
-        self.target._bind_to_ring_worker(Binding("ring", "a", None, False))
+        self.target._bind_to_ring_worker(Binding("ring", "a", None, False, StorageLink({}, True)))
         self.check_durable(self.base / "target")
 
     def test_a_folder_whose_sync_has_failed_is_synced_before_it_is_used(self):

@@ -8,13 +8,14 @@ protocol.
   ``data_search.py`` finds the data that has no mark, such as restored files.
 - ``handoffs.py`` schedules transfers, and ``drains.py`` their waits for open blocks.  ``sender.py``
   and ``receiver.py`` are a transfer's two ends, which talk through ``channel.py``.
+  ``restarts.py`` limits their waits for files that are in use.
 - ``port.py`` accepts other workers, once they have passed ``handshake.py``.  Routers use both, too.
 - ``gates.py`` counts the open ``serving`` blocks, and ``serving.py`` admits or refuses new ones.
 - ``joining.py`` and ``membership.py`` keep the worker in the ring, and ``follower.py`` watches the
   ring's state.
 - ``router_hooks.py`` is how ``RingRouter`` plugs in.
 - ``directory.py`` has the worker's marks, and ``storage.py`` calls the program's storage.
-  ``folder_storage.py`` is a ready-made one.
+  ``folders`` has a ready-made one, which finds its worker through ``storage_links.py``.
 
 ``RingMember``, the worker of the ring "mring", is in :mod:`uring.client.mring`.
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from uring.errors import Conflict
@@ -34,3 +35,17 @@ class StepFailed(Exception):
 
 class SessionEnded(Exception):
     """The lease under which a task began has ended, so the task must not continue."""
+
+
+class StorageRefused(OSError):
+    """``FolderStorage`` refuses a call.  The message says why, so no traceback is logged."""
+
+
+class FilesInUse(StorageRefused):
+    """A dump could be torn, because something still writes to the vnode's files."""
+
+    is_quiet: Callable[[], bool] | None = None
+    """A blocking function that returns whether the files were left alone since its last call."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), self.args

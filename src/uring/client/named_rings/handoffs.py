@@ -8,13 +8,15 @@ eventually.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 
 from uring.client.named_rings.channel import BATCH_MAX
 from uring.client.named_rings.drains import DrainPolicy, Drains
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.restarts import QUIET_SECONDS, SERVED_FACTOR, Restarts
 from uring.client.named_rings.retries import Retries
 from uring.client.named_rings.sender import Transfer
 from uring.client.named_rings.session import Session
@@ -33,7 +35,7 @@ STALL_SECONDS = 8.0
 BATCH_STALL_SECONDS = 2.0
 """A batch gives up sooner, so that one vnode does not keep the others closed."""
 SLOT_SECONDS = 1.0
-"""How long a transfer that waits for open blocks counts towards ``parallel``."""
+"""How long a transfer that waits for open blocks or for quiet files counts towards ``parallel``."""
 
 
 def _create_drain_policy(resources: Resources) -> DrainPolicy:
@@ -55,6 +57,7 @@ class Handoffs:
         self._problems = resources.problems(STUCK_HANDOFF, "stuck")
         self._retries = Retries(resources.runtime, self._problems)
         self._drains = _create_drain_policy(resources)
+        self._restarts = Restarts()
         self._outgoing: dict[int, None] = {}
         self._transfers: dict[Transfer, str] = {}
         """The target of each running transfer."""
@@ -73,6 +76,7 @@ class Handoffs:
             self._outgoing.pop(number, None)
             self._retries.forget(number)
             self._drains.forget(number)
+            self._restarts.forget(number)
             if not self._outgoing:
                 self._retries.clear()
 
@@ -166,11 +170,13 @@ class Handoffs:
         if len(batch) == 1:
             patience = self._retries.patience(batch[0], STALL_SECONDS)
         drain_seconds = min(map(self._drains.patience, batch))
+        pause = 0.0
 
         def fail(number: int, reason: str) -> None:
             # In a batch, most vnodes fail only because of one, which its own attempt will report.
             text = f"vnode {number} cannot be sent to {target!r}: {reason}"
-            self._retries.fail(number, text, is_certain=seconds() - began >= STALL_SECONDS)
+            is_certain = seconds() - began >= STALL_SECONDS
+            self._retries.fail(number, text, is_certain, pause)
             self._put_last(number)
 
         self._attempts += 1
@@ -178,7 +184,12 @@ class Handoffs:
         try:
             await transfer.offer(self._attempts, patience, drain_seconds)
             await self._drain(transfer, drain_seconds)
+            closed_at = seconds()
             sent = await transfer.send(OVERRUN_MAX * self._wanted_seconds)
+            # In a batch, waiting would keep the others closed.  The vnode's retry goes alone.
+            if len(batch) == 1 and transfer.quiet_checks:
+                sent = await self._send_when_quiet(transfer, batch[0], closed_at, patience)
+                pause = SERVED_FACTOR * (seconds() - closed_at) if transfer.quiet_checks else 0.0
             sent_at = seconds()
             for number, reason in transfer.failed.items():
                 fail(number, reason)
@@ -190,6 +201,41 @@ class Handoffs:
             for number in batch:
                 fail(number, transfer.failed.get(number) or str(error))
             raise
+
+    async def _send_when_quiet(
+        self, transfer: Transfer, number: int, closed_at: float, patience: float
+    ) -> list[int]:
+        """Keep a vnode closed, and send it again whenever its files are no longer in use."""
+        deadline = self._restarts.begin(number, closed_at)
+        sent: list[int] = []
+        while is_quiet := transfer.quiet_checks.get(number):
+            transfer.close()  # the target would take the wait for a stall
+            if not await self._wait_until_quiet(transfer, is_quiet, deadline):
+                break
+            await transfer.reconnect()
+            self._attempts += 1
+            await transfer.offer(self._attempts, patience, drain_seconds=0.0)
+            sent = await transfer.send(math.inf)
+        return sent
+
+    async def _wait_until_quiet(
+        self, transfer: Transfer, is_quiet: Callable[[], bool], deadline: float
+    ) -> bool:
+        """Return whether to send again.  During a long wait, let another transfer run instead."""
+        resources = self._resources
+        seconds = resources.runtime.seconds
+        began = seconds()
+        with suppress(OSError):  # the next dump will report it
+            await resources.storage.in_thread(is_quiet)  # begins the first interval
+            while seconds() < deadline and not transfer.is_pointless:
+                await resources.runtime.sleep(QUIET_SECONDS)
+                if await resources.storage.in_thread(is_quiet):
+                    left = max(0.0, deadline - seconds())
+                    return transfer in self._active or await self._become_active(transfer, left)
+                if seconds() >= began + SLOT_SECONDS:
+                    self._active.discard(transfer)
+                    resources.changes.notify()
+        return False
 
     async def _drain(self, transfer: Transfer, seconds: float) -> None:
         """Wait for the open blocks.  During a long wait, let another transfer run instead."""
@@ -207,14 +253,17 @@ class Handoffs:
             for number in transfer.undrained:
                 self._put_last(number)
 
-    async def _become_active(self, transfer: Transfer) -> None:
+    async def _become_active(self, transfer: Transfer, timeout: float | None = None) -> bool:
         resources = self._resources
+        parallel = resources.options.parallel
         self._drained += 1
         try:
-            await resources.changes.until(lambda: len(self._active) < resources.options.parallel)
+            has_slot = await resources.changes.until(lambda: len(self._active) < parallel, timeout)
         finally:
             self._drained -= 1
-        self._active.add(transfer)
+        if has_slot:
+            self._active.add(transfer)
+        return has_slot
 
     def _put_last(self, number: int) -> None:
         """Let the other retries go first."""

@@ -133,6 +133,7 @@ class Arrival:
             await self._call(number, partial(resources.storage.drop, number))
         channel.send(Accepted(self._failed))
         end = await self._load_pieces()
+        await self._finish_loading(end.complete)
         complete = self._intact(end.complete)
         self._session.note_received(complete, self._parties)
         is_kept_by_sender = self._session.state.lists_copies
@@ -174,6 +175,13 @@ class Arrival:
         if not isinstance(frame, End):
             raise StepFailed(f"the sender has sent {type(frame).__name__} instead of a piece")
         return frame
+
+    async def _finish_loading(self, numbers: Sequence[int]) -> None:
+        storage = self._resources.storage
+        for number in self._intact(numbers):
+            if number in storage.link.last_steps:
+                await self._call(number, partial(storage.finish_loading, number))
+                self._channel.send(Loaded(0))  # the sender would take silence for a stall
 
     def _intact(self, numbers: Sequence[int]) -> Mapping[int, int]:
         """Return the generations of those vnodes that were accepted, and have not failed."""

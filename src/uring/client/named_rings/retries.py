@@ -51,8 +51,9 @@ class Retries:
         times = (each.retry_at for each in self._failures.values() if each.retry_at > after)
         return min(times, default=math.inf)
 
-    def fail(self, work: Hashable, text: str, is_certain: bool = False) -> None:
-        delay = min(self.patience(work, BACKOFF_SECONDS), BACKOFF_SECONDS_MAX)
+    def fail(self, work: Hashable, text: str, is_certain: bool = False, pause: float = 0.0) -> None:
+        """Note a failure.  ``pause`` is added to the usual delay."""
+        delay = pause + min(self.patience(work, BACKOFF_SECONDS), BACKOFF_SECONDS_MAX)
         failures = self._failures.setdefault(work, _Failures())
         failures.count += 1
         failures.retry_at = self._runtime.seconds() + delay

@@ -12,6 +12,7 @@ from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.handshake import TRANSFER, connect
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.session import Session
+from uring.client.named_rings.storage import quiet_check_of
 from uring.core.recipes.rings import ID_BYTES, Mark, Parties
 from uring.errors import UringError
 
@@ -29,6 +30,8 @@ class Transfer:
         state = session.state
         self.failed: dict[int, str] = {}
         """Why each vnode that was left out of the transfer could not be sent."""
+        self.quiet_checks: dict[int, Callable[[], bool]] = {}
+        """For each vnode that has failed because its files were in use, whether that is over."""
         self._resources = resources
         self._session = session
         self.address = state.processes[target].address
@@ -41,11 +44,15 @@ class Transfer:
         self._id = resources.runtime.random_bytes(ID_BYTES).hex()
         self._closed: set[int] = set()
 
-    def abort_if_pointless(self) -> None:
-        """End the connection if a lease has ended, or a vnode was suspended."""
+    @property
+    def is_pointless(self) -> bool:
+        """Whether a lease has ended, or a vnode was suspended."""
         generations = self._generations.items()
         may_commit = partial(self._parties.may_commit, self._session.state)
-        if not (self._session.is_active and all(may_commit(*each) for each in generations)):
+        return not (self._session.is_active and all(may_commit(*each) for each in generations))
+
+    def abort_if_pointless(self) -> None:
+        if self.is_pointless:
             loser = "the target" if self._session.is_active else "this worker"
             self._channel.abort(f"{loser} has lost its lease, or the ring was suspended")
 
@@ -67,6 +74,14 @@ class Transfer:
             parties=self._parties,
             purpose=TRANSFER,
         )
+
+    async def reconnect(self) -> None:
+        """Begin again after :meth:`close`.  Only a new offer makes the target drop what it has."""
+        self._channel = Channel(self._resources.runtime)
+        self.failed.clear()
+        self.quiet_checks.clear()
+        self.abort_if_pointless()
+        await self.connect()
 
     async def offer(self, attempt: int, patience: float, drain_seconds: float) -> None:
         channel = self._channel
@@ -141,6 +156,8 @@ class Transfer:
         )
         if dumping.error is not None:
             self.failed[number] = str(dumping.error)
+            if is_quiet := quiet_check_of(dumping.error):
+                self.quiet_checks[number] = is_quiet
 
     async def commit(self, numbers: Sequence[int], on_error: Callable[[str], None]) -> None:
         """Make the target the owner.  Return once the commit can no longer change anything.

@@ -8,10 +8,11 @@ from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from functools import partial
 from operator import methodcaller
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from uring.client.errors import InvalidType
-from uring.client.named_rings.errors import StepFailed
+from uring.client.named_rings.errors import FilesInUse, StepFailed, StorageRefused
+from uring.client.named_rings.storage_links import StorageLink
 from uring.client.problems import LOG_SECONDS
 from uring.utils.runtime.base import Runtime, Task
 from uring.utils.runtime.thread_pool import ReusedThreads
@@ -19,6 +20,7 @@ from uring.utils.runtime.thread_pool import ReusedThreads
 PIECE_BYTES_MAX = 16 << 20
 REASON_LENGTH = 300
 
+T = TypeVar("T")
 Emit: TypeAlias = Callable[[bytes], Awaitable[None]]
 
 
@@ -65,6 +67,7 @@ class Binding(NamedTuple):
     directory: str | None
     has_copies: bool
     """Whether the directory says that the storage has vnodes which must not be lost."""
+    link: StorageLink
 
 
 def check_storage(runtime: Runtime, storage: object) -> None:
@@ -101,6 +104,7 @@ class Storage:
     ) -> None:
         self.busy: dict[int, str] = {}
         """The name of the running method, for each vnode that has one."""
+        self.link = StorageLink(self.busy, is_direct=binder_of(storage) is not None)
         self._runtime = runtime
         self._storage = storage
         self._on_return = on_return
@@ -115,7 +119,19 @@ class Storage:
     def load(self, vnode: int, piece: bytes, on_end: Callable[[], None]) -> Task[None]:
         return self._start("load", vnode, partial(self._storage.load, vnode, piece), on_end)
 
+    def finish_loading(self, vnode: int, on_end: Callable[[], None]) -> Task[None]:
+        """Run the steps that the storage has left for after the vnode's last piece."""
+        steps = self.link.last_steps.pop(vnode)
+
+        def finish() -> None:
+            for step in steps.values():
+                step()
+
+        call = finish if self._runtime.has_blocking_work else partial(self.in_thread, finish)
+        return self._start("load", vnode, call, on_end)
+
     def drop(self, vnode: int, on_end: Callable[[], None]) -> Task[None]:
+        self.link.last_steps.pop(vnode, None)
         return self._start("drop", vnode, partial(self._storage.drop, vnode), on_end)
 
     @property
@@ -130,7 +146,10 @@ class Storage:
     async def bind(self, binding: Binding) -> None:
         """Let one of uring's own storages refuse the worker."""
         if (bind := binder_of(self._storage)) is not None:
-            await self._runtime.to_thread(partial(bind, binding), self._threads.run)
+            await self.in_thread(partial(bind, binding))
+
+    async def in_thread(self, function: Callable[[], T]) -> T:
+        return await self._runtime.to_thread(function, self._threads.run)
 
     async def find_data(self, vnodes: Iterable[int]) -> list[int]:
         """Return the vnodes for which ``has_data`` is true.  No other call may start meanwhile."""
@@ -169,6 +188,8 @@ class Storage:
             return result
         except (StepFailed, GeneratorExit):
             raise
+        except StorageRefused as error:
+            raise StepFailed(str(error)[:REASON_LENGTH]) from error
         except BaseException as error:
             if runtime.is_cancelling():
                 raise
@@ -204,6 +225,17 @@ class Storage:
 
 def binder_of(storage: object) -> Callable[[Binding], None] | None:
     return getattr(storage, "_bind_to_ring_worker", None)
+
+
+def quiet_check_of(error: BaseException | None) -> Callable[[], bool] | None:
+    """Return :attr:`FilesInUse.is_quiet` if that is the cause, even behind a wrapper's error."""
+    seen = set()
+    while error is not None and id(error) not in seen:
+        if isinstance(error, FilesInUse):
+            return error.is_quiet
+        seen.add(id(error))
+        error = error.__cause__ or error.__context__
+    return None
 
 
 def _check_finished(name: str, result: object) -> None:

@@ -31,7 +31,9 @@ from uring.client.named_rings.router_hooks import RouterHooks
 from uring.client.named_rings.serving import Admission, AsyncBlock, BlockingBlock
 from uring.client.named_rings.session import Session
 from uring.client.named_rings.storage import Binding, VnodeStorage
+from uring.client.problems import Problem
 from uring.core.recipes.partitions import partition_number
+from uring.core.recipes.problems import FAILING_STEP
 from uring.errors import Unavailable, UringError
 from uring.utils.runtime.base import Task
 
@@ -40,6 +42,7 @@ if TYPE_CHECKING:
 
 BLOCKS_SECONDS = 1.0
 """How long an exiting worker lets its open blocks finish, and then its storage's calls."""
+STORAGE_CHECK_SECONDS = 2.0
 
 
 def vnode_of(key: str | None, vnode: int | None, size: int) -> int:
@@ -77,6 +80,7 @@ class RingWorker:
     _membership: Membership | None = field(default=None, init=False)
     _admission: Admission | None = field(default=None, init=False)
     _running: Task[None] | None = field(default=None, init=False)
+    _watching: Task[None] | None = field(default=None, init=False)
     _exiting: Task[None] | None = field(default=None, init=False)
     _error: BaseException | None = field(default=None, init=False)
     _in_loop: InLoop = field(init=False)
@@ -238,9 +242,28 @@ class RingWorker:
     async def _bind_storage(self) -> None:
         directory = self._resources.directory
         holds = directory.memory is not None and directory.memory.hold
-        has_copies = holds and any(mark.kind == "held" for mark in directory.marks)
-        binding = Binding(self._ring, self.name, self._options.directory, has_copies)
-        await self._resources.storage.bind(binding)
+        has_copies = holds and any(mark.is_copy for mark in directory.marks)
+        storage = self._resources.storage
+        binding = Binding(self._ring, self.name, self._options.directory, has_copies, storage.link)
+        storage.link.open()
+        await storage.bind(binding)
+        if storage.link.check is not None:
+            self._watching = self._resources.runtime.start(self._watch_storage(storage.link.check))
+
+    async def _watch_storage(self, check: Callable[[], None]) -> None:
+        """Report a lost root, even if no vnode is due to move."""
+        resources = self._resources
+        problem = Problem(self._context, resources.subject, fails_health=False)
+        try:
+            while self._exiting is None:
+                await resources.runtime.sleep(STORAGE_CHECK_SECONDS)
+                try:
+                    await resources.storage.in_thread(check)
+                    problem.resolve()
+                except OSError as error:
+                    problem.report(f"{FAILING_STEP}: {error}")
+        finally:
+            problem.withdraw()
 
     def _check_running(self) -> None:
         running = self._running
@@ -292,8 +315,8 @@ class RingWorker:
         resources = self._resources
         if self._admission is not None:
             self._admission.close(self._error)
-        if self._running is not None:
-            self._running.cancel()
+        for task in filter(None, (self._running, self._watching)):
+            task.cancel()
         if self._port is not None:
             self._port.close()
         if self._membership is not None:
@@ -332,4 +355,5 @@ class RingWorker:
         )
         if self._membership is not None:
             self._membership.withdraw_problems()
+        resources.storage.link.close()
         resources.directory.close()

@@ -46,7 +46,7 @@ class FolderStorage:
             pieces.close()
 
     async def load(self, vnode: int, piece: bytes) -> None:
-        """Store a piece.  A file is durable once its last piece is stored."""
+        """Store a piece.  The files appear, and are durable, once the last piece is stored."""
         await self._run(partial(self._blocking.load, vnode, piece))
 
     async def drop(self, vnode: int) -> None:

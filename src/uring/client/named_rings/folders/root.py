@@ -1,0 +1,125 @@
+"""The folder that contains the vnodes' folders, and its record of the worker that owns it."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from pathlib import Path
+
+from uring.client.argument_checks import check_number
+from uring.client.errors import InvalidValue
+from uring.client.named_rings.errors import StorageRefused
+from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, shown
+from uring.client.named_rings.state_file import create_directory, sync, sync_directory
+from uring.client.named_rings.storage import Binding
+from uring.client.named_rings.storage_links import StorageLink, open_links
+from uring.core.recipes.rings import SIZE_MAX
+from uring.core.recipes.stored_json import Stored
+from uring.errors import Conflict
+
+_RECORD = "worker.json"
+
+
+class _Record(Stored, frozen=True):
+    ring: str
+    worker: str
+
+
+class Root:
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self._record = os.path.join(path, _RECORD)
+        self._link: StorageLink | None = None
+        self._possible_links: list[StorageLink] = []
+        """The workers that were running when the root last existed, and may use a wrapper."""
+
+    def folder(self, vnode: int) -> str:
+        return os.path.join(self.path, str(check_number("vnode", vnode, 0, SIZE_MAX - 1)))
+
+    def create(self) -> None:
+        """Create the root, unless it was lost."""
+        self.check()
+        if not os.path.isdir(self.path):
+            create_directory(self.path)
+            self.check()  # notes that it has existed
+
+    def check(self) -> None:
+        """Raise StorageRefused if the root was lost under a running worker."""
+        if self._link is None:
+            self._check_without_record()
+        elif not os.access(self._record, os.F_OK) and self._link.is_open:
+            raise self._lost(f"has lost its {_RECORD}")
+
+    def _check_without_record(self) -> None:
+        if os.access(self.path, os.F_OK):
+            self._possible_links = [link for link in open_links() if not link.is_direct]
+        elif self._possible_links and all(link.is_open for link in self._possible_links):
+            raise self._lost("is missing")
+
+    def _lost(self, state: str) -> StorageRefused:
+        return StorageRefused(
+            f"the storage's root {shown(self.path)} {state}; check its volume.  If the data is "
+            "lost, stop the worker and restore a backup"
+        )
+
+    def bind(self, binding: Binding) -> None:
+        """Make sure that this is the worker's root.  Raises Conflict or InvalidValue."""
+        root = self.path
+        directory = binding.directory
+        if directory is not None and Path(os.path.realpath(directory)).is_relative_to(root):
+            raise InvalidValue(
+                f"the storage's root {root} contains the directory {directory}; put them side by "
+                'side, as in FolderStorage("data/vnodes") and directory="data/ring"'
+            )
+        if binding.has_copies and not self._is_used():
+            raise Conflict(
+                f"the storage's root {root} is missing or empty, but the directory {directory} "
+                "has vnodes; check the path and its volume.  If the data is lost, restore a "
+                "backup.  Only if there is none, delete the root and the directory, and abandon "
+                "the worker"
+            )
+        own = _Record(binding.ring, binding.worker)
+        path = Path(self._record)
+        if not path.exists():
+            self._create_record(path, own)
+        found = _Record.decode(path.read_bytes())
+        if found != own:
+            owner = "another worker"
+            if found is not None:
+                owner = f"the worker {found.worker!r} of the ring {found.ring!r}"
+            raise Conflict(
+                f"the storage's root {root} belongs to {owner}; give each worker its own root.  To "
+                f"pass this one on, delete {path}"
+            )
+        self._link = binding.link
+        binding.link.check = self.check
+
+    def _is_used(self) -> bool:
+        """A new volume is not used, although it has entries such as lost+found."""
+        names = os.listdir(self.path) if os.path.isdir(self.path) else ()
+        return _RECORD in names or any(_is_vnode_folder(Path(self.path, name)) for name in names)
+
+    def _create_record(self, path: Path, record: _Record) -> None:
+        create_directory(self.path)
+        descriptor, temporary = tempfile.mkstemp(dir=self.path)
+        try:
+            with open(descriptor, "w", encoding="utf-8") as file:
+                file.write(record.encode())
+                file.flush()
+                sync(descriptor)
+            try:
+                os.link(temporary, path)  # unlike a rename, this lets only one worker win
+            except OSError:
+                if not path.exists():  # the file system has no hard links
+                    os.rename(temporary, path)
+        finally:
+            Path(temporary).unlink(missing_ok=True)
+        sync_directory(self.path)
+
+
+def _is_vnode_folder(path: Path) -> bool:
+    """Ignore a folder with only Litestream's metadata, which Litestream recreates after a loss."""
+    if not path.name.isdecimal():
+        return False
+    names = os.listdir(path) if path.is_dir() else []
+    return not names or not all(name.endswith(LITESTREAM_SUFFIX) for name in names)

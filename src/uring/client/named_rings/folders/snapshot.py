@@ -1,0 +1,84 @@
+"""Notices whether anything writes to a folder while it is being read."""
+
+from __future__ import annotations
+
+import os
+import stat
+import time
+
+from uring.client.named_rings.errors import FilesInUse
+from uring.client.named_rings.folders.open_files import find_open_file
+from uring.client.named_rings.folders.tree import shown, walk
+
+TICK_SECONDS = 0.02
+"""Two changes within this time can get the same timestamp."""
+_SECOND_NS = 10**9
+
+
+def _version(status: os.stat_result) -> tuple[int, ...]:
+    # A program can restore a file's mtime, but not its ctime.
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+class Snapshot:
+    """The status of everything in a folder.  The checks raise FilesInUse."""
+
+    def __init__(self, folder: str) -> None:
+        self.folder = folder
+        self.entries = dict(walk(folder))
+
+    def wait_for_next_tick(self) -> None:
+        """Return once any further change is sure to alter a timestamp."""
+        newest_ns = max((status.st_ctime_ns for status in self.entries.values()), default=0)
+        has_fractions = newest_ns % _SECOND_NS != 0
+        tick = TICK_SECONDS if has_fractions else 1 + TICK_SECONDS
+        left = newest_ns / _SECOND_NS + tick - time.time()
+        if left > 0:
+            time.sleep(min(left, tick))
+
+    def find_open_file(self) -> str | None:
+        entries = self.entries.items()
+        return find_open_file({path: it for path, it in entries if stat.S_ISREG(it.st_mode)})
+
+    def check_closed(self) -> None:
+        if path := self.find_open_file():
+            raise self._error(
+                f"this process has {shown(path)} open for writing; close it before its request, "
+                "its key's lifespan or its serving block ends"
+            )
+
+    def check_unchanged(self) -> None:
+        if change := self.find_change(Snapshot(self.folder)):
+            raise self.changed(*change)
+
+    def find_change(self, later: Snapshot) -> tuple[str, str] | None:
+        """Return a path and what has happened to it.  A file takes precedence over its folder."""
+        if appeared := later.entries.keys() - self.entries.keys():
+            return max(appeared), "appeared"
+        for path, status in reversed(self.entries.items()):
+            if path not in later.entries:
+                return path, "vanished"
+            if _version(status) != _version(later.entries[path]):
+                return path, "changed"
+        return None
+
+    def changed(self, path: str, event: str) -> FilesInUse:
+        return self._error(
+            f"{shown(path)} has {event} while the vnode was being copied; stop the thread or the "
+            "program that writes there"
+        )
+
+    def _error(self, text: str) -> FilesInUse:
+        error = FilesInUse(text)
+        error.is_quiet = _Watch(self).is_quiet
+        return error
+
+
+class _Watch:
+    def __init__(self, snapshot: Snapshot) -> None:
+        self._latest = snapshot
+
+    def is_quiet(self) -> bool:
+        previous = self._latest
+        self._latest = Snapshot(previous.folder)
+        return not (previous.find_change(self._latest) or self._latest.find_open_file())

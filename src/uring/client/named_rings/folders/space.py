@@ -1,0 +1,75 @@
+"""Keeps incoming vnodes from filling the disk, which the worker's own vnodes need."""
+
+from __future__ import annotations
+
+import os
+from weakref import WeakValueDictionary
+
+from uring.client.named_rings.errors import StorageRefused
+
+SPARE_DIVISOR = 20
+SPARE_BYTES_MAX = 10**9
+SPARE_INODES_MAX = 10_000
+
+_reservations: WeakValueDictionary[int, Reservation] = WeakValueDictionary()
+"""The reservations of all storages in this process, because they can share a disk."""
+
+
+class NoSpace(StorageRefused):
+    pass
+
+
+class Reservation:
+    """The space and the inodes that an incoming vnode has used, and those that it needs in all."""
+
+    def __init__(self, root: str, is_exact: bool) -> None:
+        self.size = 0
+        self.entries = 0
+        self.used_size = 0
+        self.used_entries = 0
+        self.device = os.stat(root).st_dev
+        self._root = root
+        self._needs = "the vnode needs" if is_exact else "the vnode needs at least"
+        _reservations[id(self)] = self
+
+    def release(self) -> None:
+        _reservations.pop(id(self), None)
+
+    def require(self, size: int, entries: int) -> None:
+        """Raise NoSpace unless a vnode with these totals fits."""
+        # Reserving precedes the check, so that of two threads, at least one sees the other.
+        self.size = max(self.size, size)
+        self.entries = max(self.entries, entries)
+        known = (reference() for reference in _reservations.valuerefs())
+        others = [it for it in known if it and it is not self and it.device == self.device]
+        promised_size = sum(it.size - it.used_size for it in others)
+        promised_entries = sum(it.entries - it.used_entries for it in others)
+        disk = os.statvfs(self._root)
+        # A file system without a fixed limit reports a total of zero.
+        if disk.f_blocks:
+            self._check_size(disk, promised_size)
+        if disk.f_files:
+            self._check_entries(disk, promised_entries)
+
+    def _check_size(self, disk: os.statvfs_result, promised: int) -> None:
+        free = disk.f_bavail * disk.f_frsize + self.used_size
+        spare = min(disk.f_blocks * disk.f_frsize // SPARE_DIVISOR, SPARE_BYTES_MAX)
+        if self.size > free - spare - promised:
+            others = f" and {_megabytes(promised)} is for other incoming vnodes" if promised else ""
+            raise NoSpace(
+                f"{self._needs} {_megabytes(self.size)}, but the disk has {_megabytes(free)} free, "
+                f"of which {_megabytes(spare)} must stay free{others}; add disk space or a worker"
+            )
+
+    def _check_entries(self, disk: os.statvfs_result, promised: int) -> None:
+        free = disk.f_favail + self.used_entries
+        spare = min(disk.f_files // SPARE_DIVISOR, SPARE_INODES_MAX) + promised
+        if self.entries > free - spare:
+            raise NoSpace(
+                f"{self._needs} {self.entries:,} inodes, but the disk has {free:,} free, of which "
+                f"{spare:,} must stay free; add disk space or a worker"
+            )
+
+
+def _megabytes(size: int) -> str:
+    return f"{size / 10**6:,.1f} MB"

@@ -1,0 +1,103 @@
+"""Hides a vnode's incoming files until all of them have arrived.
+
+They wait inside the root, which may be a mount point.  A backup tool watches all of the root, so
+they have meaningless names there.  That rules out renaming a finished folder, and the files move to
+their places one by one.  The worker marks the vnode as received only afterwards, so it drops
+whatever a crash leaves behind.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import stat
+from contextlib import suppress
+from pathlib import Path
+
+from uring.client.named_rings.folders.pieces import path_within
+from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, has_folder, remove_folder
+from uring.client.named_rings.folders.writing import PieceWriter, create_subfolder
+from uring.client.named_rings.state_file import sync_directory
+
+INCOMPLETE = "some of the vnode's pieces are missing; load all pieces of one dump, in their order"
+_PREFIX = ".incoming-"
+_SQLITE_HEADER = b"SQLite format 3\0"
+_SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
+
+
+def remove_leftovers(root: str) -> None:
+    for name in os.listdir(root):
+        if name.startswith(_PREFIX):
+            remove_folder(os.path.join(root, name))
+
+
+class Staging:
+    def __init__(self, root: str, vnode: int) -> None:
+        self._folder = os.path.join(root, f"{_PREFIX}{vnode}")
+        self._index = Path(self._folder, "index")
+        """The mode and the real name of each complete entry, followed by a zero byte."""
+
+    def begin(self) -> None:
+        self.remove()
+        os.mkdir(self._folder)
+
+    def remove(self) -> None:
+        remove_folder(self._folder)
+
+    def add(self, writer: PieceWriter) -> None:
+        if not has_folder(self._folder):
+            raise ValueError(INCOMPLETE)
+        parts = writer.parts
+        with self._index.open("ab") as index:
+            index.writelines(b"%d %b\0" % (part.mode, part.path) for part in parts if part.is_last)
+        writer.write_files([self._path_of(part.path) for part in parts])
+
+    def publish(self, folder: str, entries: int) -> None:
+        """Give all files their real names in ``folder``, and return once that is durable."""
+        modes = self._read_index()
+        if len(modes) != entries:
+            raise ValueError(INCOMPLETE)
+        paths = {name: path_within(folder, name) for name in modes}
+        files = [name for name, mode in modes.items() if not stat.S_ISDIR(mode)]
+        databases = set(filter(self._is_database, files))
+        for name in databases:
+            _remove_database(paths[name])
+        for name, mode in modes.items():
+            if stat.S_ISDIR(mode):
+                create_subfolder(paths[name], mode)
+        # Whoever finds a database must also find its log.  With other engines, or with encryption,
+        # the log can still be recognized by its longer name.
+        for name in sorted(files, key=lambda name: (name in databases, -len(name))):
+            os.rename(self._path_of(name), paths[name])
+        self.remove()
+        for name in modes.keys() - files:
+            with suppress(FileNotFoundError):  # a sidecar may already have reset its metadata
+                sync_directory(paths[name])
+        sync_directory(folder)
+        sync_directory(os.path.dirname(folder))
+
+    def _read_index(self) -> dict[bytes, int]:
+        records = (each.split(b" ", 1) for each in self._index.read_bytes().split(b"\0")[:-1])
+        return {name: int(mode) for mode, name in records}
+
+    def _path_of(self, name: bytes) -> str:
+        return os.path.join(self._folder, hashlib.sha256(name).hexdigest()[:32] + ".part")
+
+    def _is_database(self, name: bytes) -> bool:
+        with open(self._path_of(name), "rb", buffering=0) as file:
+            return file.read(len(_SQLITE_HEADER)) == _SQLITE_HEADER
+
+
+def _remove_database(path: str) -> None:
+    """Remove all files of a database that is about to be replaced.
+
+    A sidecar may have recreated them since the drop, and a stale log would corrupt the new one.
+    """
+    for suffix in ("", *_SQLITE_SUFFIXES):
+        if os.path.isfile(path + suffix):
+            with suppress(FileNotFoundError):
+                os.unlink(path + suffix)
+    parent, name = os.path.split(path)
+    metadata = os.path.join(parent, f".{name}{LITESTREAM_SUFFIX}")
+    if os.path.isdir(metadata):
+        remove_folder(metadata)

@@ -1,0 +1,92 @@
+"""A ring's storage that keeps each vnode's files in a folder."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Generator
+from contextlib import suppress
+from pathlib import Path
+
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.named_rings.folders.dumping import Dumper
+from uring.client.named_rings.folders.loading import Loader
+from uring.client.named_rings.folders.root import Root
+from uring.client.named_rings.folders.staging import remove_leftovers
+from uring.client.named_rings.folders.tree import has_folder, remove_folder, walk
+from uring.client.named_rings.state_file import sync_directory
+from uring.client.named_rings.storage import Binding
+
+
+class FolderStorage:
+    """A :class:`VnodeStorage` that keeps one folder for each vnode, and moves whatever is in it.
+
+    Close a vnode's files before its ``serving`` blocks end.  A vnode stays with its owner while
+    its files change or are open for writing, or if it does not fit on the receiver's disk.  A
+    folder with a symbolic link or a special file is neither moved nor deleted.  If the root is lost
+    under a running worker, all methods raise OSError.
+
+    :param root: The folder that contains the vnodes' folders.  It records its worker, and refuses
+        any other.  It must be on the same volume as ``directory``, but must not contain it.
+    """
+
+    def __init__(self, root: str | os.PathLike[str]) -> None:
+        if not isinstance(root, str | os.PathLike):
+            raise InvalidType(f"root must be a string or a path, not {root!r}")
+        if not os.fspath(root):
+            raise InvalidValue("root must not be empty; name a folder on the data's volume")
+        # The names are mangled, because a program's subclass may have a ``_root`` of its own.
+        self.__root = Root(os.path.realpath(os.path.expanduser(os.fsdecode(root))))
+        self.__dumper = Dumper()
+        self.__loader = Loader(self.__root, self.path)
+        self.__synced: dict[str, Path] = {}
+        """The folders that certainly survive a power cut.  One that merely exists might not."""
+
+    def path(self, vnode: int) -> Path:
+        """Return the folder of ``vnode``, and create it if necessary."""
+        folder = self.__root.folder(vnode)
+        self.__root.check()
+        path = self.__synced.get(folder)
+        # Each thread syncs by itself.  With a lock, one vnode's sync would delay all the others.
+        if not has_folder(folder) or path is None:
+            path = Path(folder)
+            self.__root.create()
+            path.mkdir(exist_ok=True)
+            sync_directory(self.__root.path)
+            self.__synced[folder] = path
+        return path
+
+    def dump(self, vnode: int) -> Generator[bytes, None, None]:
+        """Yield the vnode's files, in pieces of about 1 MiB.
+
+        Raises OSError if a file changes meanwhile, or if this process has one open for writing.
+        """
+        self.__root.check()
+        yield from self.__dumper.dump(self.__root.folder(vnode))
+        self.__root.check()
+
+    def load(self, vnode: int, piece: bytes) -> None:
+        """Store a piece.  The files appear, and are durable, once the last piece is stored.
+
+        Raises OSError unless a twentieth of the disk, or 1 GB if that is less, would stay free.
+        """
+        self.__loader.load(vnode, piece)
+
+    def drop(self, vnode: int) -> None:
+        """Delete the vnode's folder."""
+        folder = self.__root.folder(vnode)
+        self.__root.check()
+        self.__loader.discard(vnode)
+        self.__synced.pop(folder, None)
+        remove_folder(folder)
+        with suppress(FileNotFoundError):  # an earlier call may have failed before this sync
+            sync_directory(self.__root.path)
+
+    def has_data(self, vnode: int) -> bool:
+        """Return whether the vnode has any file.  Empty folders do not count."""
+        self.__root.check()
+        return any(stat.S_ISREG(status.st_mode) for _, status in walk(self.__root.folder(vnode)))
+
+    def _bind_to_ring_worker(self, binding: Binding) -> None:
+        self.__root.bind(binding)
+        remove_leftovers(self.__root.path)

@@ -1,0 +1,46 @@
+"""Lets a ``FolderStorage`` find the worker that calls it.
+
+A program's wrapper may forward only ``dump``, ``load`` and ``drop``, recode the pieces, and use
+threads of its own.  Neither an attribute, a piece nor a context variable gets through that, so the
+process keeps a list of its workers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from weakref import WeakValueDictionary
+
+_links: WeakValueDictionary[int, StorageLink] = WeakValueDictionary()
+
+
+class StorageLink:
+    """What a worker shares with its storage."""
+
+    def __init__(self, busy: Mapping[int, str], is_direct: bool) -> None:
+        self.busy = busy
+        """The name of the running method, for each vnode that has one."""
+        self.is_direct = is_direct
+        """Whether the worker can bind its storage, which a wrapper prevents."""
+        self.last_steps: dict[int, dict[object, Callable[[], None]]] = {}
+        """Blocking functions that must succeed before a loaded vnode counts as received."""
+        self.check: Callable[[], None] | None = None
+        """A blocking function that raises OSError while the storage is unusable."""
+
+    @property
+    def is_open(self) -> bool:
+        return id(self) in _links
+
+    def open(self) -> None:
+        _links[id(self)] = self
+
+    def close(self) -> None:
+        _links.pop(id(self), None)
+
+
+def open_links() -> list[StorageLink]:
+    # Unlike iterating, valuerefs() is safe while another thread adds a link.
+    return [link for reference in _links.valuerefs() if (link := reference()) is not None]
+
+
+def links_loading(vnode: int) -> list[StorageLink]:
+    return [link for link in open_links() if link.busy.get(vnode) == "load"]
