@@ -25,6 +25,7 @@ MOMENT = 0.25
 class TableScenario(SynchronousTestCase):
     lingers = False
     """Whether a key waits for its abandoned uses, as in a ring."""
+    count_descriptors = None
 
     def setUp(self):
         self.clock = Clock()
@@ -32,7 +33,14 @@ class TableScenario(SynchronousTestCase):
         self.runtime = self.client._context.runtime
         self.logged = []
         self.runtime.log = Logger(observer=self.logged.append)
-        options = KeyOptions(self.lifespan, IDLE, TIMEOUT, SHUTDOWN_TIMEOUT, max_keys=5)
+        options = KeyOptions(
+            self.lifespan,
+            IDLE,
+            TIMEOUT,
+            SHUTDOWN_TIMEOUT,
+            max_keys=5,
+            count_descriptors=self.count_descriptors,
+        )
         self.table = KeyTable(self.client._context, "the worker", options, NO_CLUSTER)
         self.lease = SimpleNamespace(seconds_left=10.0)
         self.events = []

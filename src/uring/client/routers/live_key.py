@@ -11,7 +11,9 @@ from uring.client.jobs.error_text import describe_error
 from uring.client.partitions.worker_problems import ProblemGroup
 from uring.client.problems import LOG_SECONDS, LapsingProblem, Problem
 from uring.client.routers import endings
+from uring.client.routers.descriptors import is_exhaustion
 from uring.client.routers.failures import log_failure
+from uring.client.routers.file_budget import FileBudget
 from uring.client.routers.interruptions import Interruptions
 from uring.client.routers.options import KeyOptions, Lifespan
 from uring.client.routers.refusal import Refusal
@@ -23,7 +25,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 Reason: TypeAlias = Literal["stop", "move", "room"]
-"""Why a key is closed.  "room" means that a full worker needs its place for another key."""
+"""Why a key is closed.  "room" means that the worker needs its place or its file descriptors."""
 
 
 class Lease(Protocol):
@@ -50,6 +52,7 @@ class Shared:
         self.options = options
         self.stop = endings.Stop(options)
         self.interruptions = Interruptions(context.runtime, lambda: self.stop)
+        self.files = FileBudget(context.runtime, subject, options.count_descriptors)
         self.failing = LapsingProblem(context, subject, fails_health=False)
         self.full = LapsingProblem(context, subject, fails_health=False)
         self.hanging = ProblemGroup(
@@ -101,6 +104,10 @@ class LiveKey:
     def is_held(self) -> bool:
         lease = self._lease
         return lease is not None and lease.seconds_left > 0
+
+    @property
+    def is_starting(self) -> bool:
+        return self.stage is Stage.STARTING
 
     # -- ending ------------------------------------------------------------------------------------
 
@@ -213,10 +220,33 @@ class LiveKey:
 
     async def serve(self, lease: Lease, token: int) -> None:
         """Own the key under ``lease``, and return once its lifespan has exited."""
-        shared = self._shared
         self._lease = lease
         self.token = token
         self.stage = Stage.STARTING
+        try:
+            if self._shared.options.lifespan is None or await self._wait_for_descriptors():
+                await self._live()
+        finally:
+            self._shared.files.remove(self)
+        self._lease = None
+        if not self.uses:
+            self.state = None
+        self.stage = Stage.RELEASING
+
+    async def _wait_for_descriptors(self) -> bool:
+        """Return False if the ownership has ended during the wait."""
+        files = self._shared.files
+        files.add(self)
+        if not files.is_waiting(self):
+            return True
+        # The budget only estimates, so the lifespan still gets its chance before requests time out.
+        seconds = self._shared.options.timeout / 2
+        await self.changed.until(lambda: self._must_end or not files.is_waiting(self), seconds)
+        files.admit(self)
+        return self.is_held and not self._must_end
+
+    async def _live(self) -> None:
+        shared = self._shared
         lifespan = shared.options.lifespan
         task = None
         try:
@@ -237,10 +267,6 @@ class LiveKey:
         await self._wait_for_uses()
         if task is not None:
             await self._wait_or_report(lambda: task.is_done, shared.options.timeout, "its lifespan")
-        self._lease = None
-        if not self.uses:
-            self.state = None
-        self.stage = Stage.RELEASING
 
     async def linger(self) -> None:
         """After :meth:`serve`, wait for the abandoned uses."""
@@ -306,6 +332,8 @@ class LiveKey:
         except BaseException as error:
             if isinstance(error, runtime.Cancelled) and self.stage is Stage.ENDING:
                 raise
+            if is_exhaustion(error):  # this key needs far more than the average
+                self._shared.files.end_all_idle_keys()
             self.has_failed_to_end = step == "end"
             text = f"the lifespan of the key {{key!r:.100}} has failed to {step}"
             log_failure(runtime, text, error, self.key)

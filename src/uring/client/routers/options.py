@@ -11,6 +11,7 @@ from attrs import frozen
 from uring.client.argument_checks import TTL_SECONDS_MAX, check_number, check_seconds, check_text
 from uring.client.configuration import Configuration
 from uring.client.named_rings.port_options import PortOptions, Terms, check_port_options
+from uring.client.routers.descriptors import DescriptorCounter, Usage
 from uring.core.recipes.routers import KEYS_MAX
 
 Lifespan: TypeAlias = Callable[[Any], AbstractAsyncContextManager[Any]]
@@ -26,6 +27,8 @@ class KeyOptions:
     timeout: float
     shutdown_timeout: float
     max_keys: int
+    count_descriptors: Callable[[], Usage] | None = None
+    """None in the simulator, whose runs must not depend on the real process."""
 
 
 def check_key_options(
@@ -37,6 +40,7 @@ def check_key_options(
         check_seconds("timeout", timeout, TIMEOUT_SECONDS_MIN, TTL_SECONDS_MAX),
         check_seconds("shutdown_timeout", shutdown_timeout, 0, TTL_SECONDS_MAX),
         check_number("max_keys", max_keys, 1, KEYS_MAX),
+        DescriptorCounter(),
     )
 
 

@@ -1,0 +1,167 @@
+"""Ends idle keys while file descriptors are short, because their lifespans keep files open.
+
+The descriptors are counted before a lifespan starts, and periodically, but never for a request of
+a live key.  Nothing says which key has opened a file, so each is assumed to need the average.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sized
+from operator import attrgetter
+from typing import Literal, Protocol
+
+from uring.client.routers.descriptors import PLENTY, Usage
+from uring.utils.runtime.base import Cancellable, Condition, Runtime
+
+RESERVE = 1 / 3
+"""The share of the limit that idle keys must leave free, for connections and for new keys."""
+HARMLESS = 1 / 4
+"""While less than this share is in use, no key ends, whatever the estimate for the new ones."""
+FIRST_ESTIMATE = 3
+"""A key's descriptors until one has started.  A SQLite database in WAL mode has this many."""
+DECAY = 0.9
+"""The least share of the estimate that remains after a review."""
+MARGIN = 2
+"""A key starts once there is room for this many times the average."""
+OPENING_SECONDS = 0.25
+"""How long a new key's first requests are expected to open further files."""
+REVIEW_SECONDS = 0.25
+WAITING_REVIEW_SECONDS = 0.01
+
+
+class Key(Protocol):
+    """The part of ``LiveKey`` that the budget uses."""
+
+    idle_since: float
+    changed: Condition
+
+    @property
+    def uses(self) -> Sized: ...
+
+    @property
+    def is_starting(self) -> bool: ...
+
+    @property
+    def is_idle(self) -> bool: ...
+
+    @property
+    def is_leaving(self) -> bool: ...
+
+    def close(self, reason: Literal["room"]) -> None: ...
+
+
+class FileBudget:
+    """:param count: None turns the budget off."""
+
+    def __init__(self, runtime: Runtime, subject: str, count: Callable[[], Usage] | None) -> None:
+        self._runtime = runtime
+        self._subject = subject
+        self._count = count
+        self._waiting: dict[Key, None] = {}
+        self._keys: dict[Key, None] = {}
+        self._opening: dict[Key, float] = {}
+        """The keys that may not have opened their files yet, and when each was admitted."""
+        self._per_key: float = FIRST_ESTIMATE
+        self._baseline = math.inf
+        """The descriptors that the process uses without any key."""
+        self._timer: Cancellable | None = None
+        self._has_warned = False
+
+    def add(self, key: Key) -> None:
+        """Make room for a key's lifespan.  The key is notified once it no longer has to wait."""
+        if self._count is None:
+            return
+        self._waiting[key] = None
+        if len(self._waiting) == 1:  # otherwise, the next review is near, and serves a whole burst
+            self._review(self._count)
+
+    def is_waiting(self, key: Key) -> bool:
+        return key in self._waiting
+
+    def admit(self, key: Key) -> None:
+        """End a key's wait, whether or not there is room."""
+        if key in self._waiting:
+            del self._waiting[key]
+            self._keys[key] = None
+            self._opening[key] = self._runtime.seconds()
+            key.changed.notify()
+
+    def remove(self, key: Key) -> None:
+        self._waiting.pop(key, None)
+        self._keys.pop(key, None)
+        self._opening.pop(key, None)
+        if not (self._waiting or self._keys):
+            self._cancel_review()
+
+    def end_all_idle_keys(self) -> None:
+        self._end_idle_keys(len(self._keys))
+
+    def _cancel_review(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _review(self, count: Callable[[], Usage]) -> None:
+        def review_again() -> None:
+            self._timer = None
+            self._review(count)
+
+        usage = count()
+        self._baseline = min(self._baseline, usage.used)
+        self._forget_opened_keys()
+        places = len(self._waiting) if usage.free > PLENTY else self._make_room(usage)
+        admitted = list(self._waiting)[:places]
+        delay = WAITING_REVIEW_SECONDS if len(self._waiting) > places else REVIEW_SECONDS
+        self._cancel_review()
+        self._timer = self._runtime.call_later(delay, review_again)
+        for key in admitted:
+            self.admit(key)
+
+    def _make_room(self, usage: Usage) -> int:
+        """End as many idle keys as necessary, and return how many keys can start now."""
+        self._update_estimate(usage)
+        room = math.floor((usage.free - usage.limit * RESERVE) / self._per_key)
+        excess = len(self._opening) + len(self._waiting) - room
+        if excess > 0 and usage.used > usage.limit * HARMLESS:
+            self._end_idle_keys(max(0, excess - self._count_closing()))
+        places = math.floor(usage.free / (self._per_key * MARGIN)) - len(self._opening)
+        if places > 0:
+            return places
+        can_improve = self._opening or self._count_closing()
+        return 0 if can_improve else 1
+
+    def _update_estimate(self, usage: Usage) -> None:
+        started = len(self._keys) - sum(key.is_starting for key in self._opening)
+        if started:
+            # Each new key's request has a connection, which says nothing about the started keys.
+            connections = len(self._waiting) + len(self._opening)
+            average = (usage.used - self._baseline - connections) / started
+            # Keys that are just opening or closing their files lower the average for a moment.
+            self._per_key = max(1, average, self._per_key * DECAY)
+
+    def _forget_opened_keys(self) -> None:
+        recently = self._runtime.seconds() - OPENING_SECONDS
+        self._opening = {
+            key: admitted_at
+            for key, admitted_at in self._opening.items()
+            if key.is_starting or (admitted_at > recently and not key.is_idle)
+        }
+
+    def _count_closing(self) -> int:
+        return sum(key.is_leaving and not key.uses for key in self._keys)
+
+    def _end_idle_keys(self, count: int) -> None:
+        idle = [key for key in self._keys if key.is_idle]
+        for key in sorted(idle, key=attrgetter("idle_since"))[:count]:
+            self._warn_once()
+            key.close("room")
+
+    def _warn_once(self) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            self._runtime.log.warn(
+                "{subject} is ending idle keys early, because the process is near its limit of "
+                "open files; raise the limit (ulimit -n, or systemd's LimitNOFILE)",
+                subject=self._subject,
+            )
