@@ -16,7 +16,7 @@ from uring.client.named_rings.channel import BATCH_MAX
 from uring.client.named_rings.drains import DrainPolicy, Drains
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.restarts import QUIET_SECONDS, SERVED_FACTOR, Restarts
+from uring.client.named_rings.restarts import QUIET_SECONDS, Restarts
 from uring.client.named_rings.retries import Retries
 from uring.client.named_rings.sender import Transfer
 from uring.client.named_rings.session import Session
@@ -189,7 +189,8 @@ class Handoffs:
             # In a batch, waiting would keep the others closed.  The vnode's retry goes alone.
             if len(batch) == 1 and transfer.quiet_checks:
                 sent = await self._send_when_quiet(transfer, batch[0], closed_at, patience)
-                pause = SERVED_FACTOR * (seconds() - closed_at) if transfer.quiet_checks else 0.0
+                if not sent:
+                    pause = self._restarts.fail(batch[0], closed_at, seconds())
             sent_at = seconds()
             for number, reason in transfer.failed.items():
                 fail(number, reason)
@@ -206,7 +207,7 @@ class Handoffs:
         self, transfer: Transfer, number: int, closed_at: float, patience: float
     ) -> list[int]:
         """Keep a vnode closed, and send it again whenever its files are no longer in use."""
-        deadline = self._restarts.begin(number, closed_at)
+        deadline = self._restarts.deadline(number, closed_at)
         sent: list[int] = []
         while is_quiet := transfer.quiet_checks.get(number):
             transfer.close()  # the target would take the wait for a stall

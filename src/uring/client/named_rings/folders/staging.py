@@ -57,14 +57,14 @@ class Staging:
         modes = self._read_index()
         if len(modes) != entries:
             raise ValueError(INCOMPLETE)
-        paths = {name: path_within(folder, name) for name in modes}
+        paths = {name: os.path.join(folder, os.fsdecode(name)) for name in modes}
         files = [name for name, mode in modes.items() if not stat.S_ISDIR(mode)]
         databases = set(filter(self._is_database, files))
         for name in databases:
             _remove_database(paths[name])
         for name, mode in modes.items():
             if stat.S_ISDIR(mode):
-                create_subfolder(paths[name], mode)
+                create_subfolder(path_within(folder, name), mode)
         # Whoever finds a database must also find its log.  With other engines, or with encryption,
         # the log can still be recognized by its longer name.
         for name in sorted(files, key=lambda name: (name in databases, -len(name))):

@@ -3,59 +3,23 @@
 import errno
 import os
 import stat
-from pathlib import Path
+import zlib
 
 import msgspec
-from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.disk import directory_in_memory
+from tests.client.named_rings.folders import release_0_11
+from tests.client.named_rings.folders.support import FolderTestCase, content, fill, piece_of
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.named_rings import state_file
+from uring.client.named_rings import worker as worker_module
 from uring.client.named_rings.folders import writing
 from uring.client.named_rings.folders.pieces import PARTS_MAX, PIECE_BYTES
 from uring.client.named_rings.folders.tree import UnsupportedFile
 from uring.client.named_rings.storage import Binding
-from uring.client.named_rings.storage_links import StorageLink
+from uring.client.named_rings.storage_links import StorageLink, open_links
 from uring.client.sync import Client, FolderStorage
 from uring.errors import Conflict
 from uring.testing import fresh_node
-
-
-def content(folder):
-    """Return the bytes of each file, and None for each subfolder."""
-    return {
-        str(each.relative_to(folder)): each.read_bytes() if each.is_file() else None
-        for each in folder.rglob("*")
-    }
-
-
-def fill(folder, files):
-    for name, data in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        if data is None:
-            (folder / name).mkdir()
-        else:
-            (folder / name).write_bytes(data)
-
-
-def piece_of(*names):
-    return msgspec.msgpack.encode([[name, stat.S_IFREG | 0o644, 0, 0, b"x"] for name in names])
-
-
-class FolderTestCase(SynchronousTestCase):
-    def setUp(self):
-        self.base = Path(self.enterContext(directory_in_memory())).resolve()
-        self.source = FolderStorage(self.base / "source")
-        self.target = FolderStorage(self.base / "target")
-
-    def move(self, files):
-        """Copy a vnode with ``files`` to the target, and return its pieces."""
-        fill(self.source.path(1), files)
-        pieces = list(self.source.dump(1))
-        for piece in pieces:
-            self.target.load(1, piece)
-        self.assertEqual(content(self.target.path(1)), content(self.source.path(1)))
-        return pieces
 
 
 class MovingTests(FolderTestCase):
@@ -100,8 +64,32 @@ class MovingTests(FolderTestCase):
         self.source.drop(1)
         self.assertEqual(content(self.base / "source"), {"10": None, "10/a": None, "10/a/b": b"x"})
 
+    def test_drop_makes_a_folder_writable_and_deletes_a_database_before_its_log(self):
+        folder = self.source.path(1)
+        fill(folder, {".a-litestream/1": b"", "a-wal": b"", "a": b""})
+        folder.chmod(0o500)
+        unlink = os.unlink
+        names = []
+
+        def note(path):
+            self.assertTrue(folder.stat().st_mode & stat.S_IWUSR)
+            names.append(os.path.basename(path))
+            unlink(path)
+
+        self.patch(os, "unlink", note)
+        self.source.drop(1)
+        self.assertEqual(names, ["a", "a-wal", "1"])
+
+    def test_drop_fails_if_a_folder_cannot_be_deleted(self):
+        def refuse(path):
+            raise PermissionError(errno.EACCES, "Permission denied")
+
+        self.source.path(1)
+        self.patch(os, "rmdir", refuse)
+        self.assertRaises(PermissionError, self.source.drop, 1)
+
     def test_invalid_arguments_are_refused(self):
-        self.assertRaises(TypeError, FolderStorage, None)
+        self.assert_fails(TypeError, "a string or a path", FolderStorage, None)
         self.assertRaises(ValueError, FolderStorage, "")
         self.assertRaises(TypeError, self.source.path, "../x")
         self.assertRaises(ValueError, self.source.drop, -1)
@@ -194,6 +182,25 @@ class SyncTests(FolderTestCase):
         self.target.drop(1)
         self.check_durable(self.base / "target")
 
+    def test_a_drop_is_durable_although_a_sidecar_keeps_recreating_its_metadata(self):
+        self.move({"a": b"x"})
+        folder = self.target.path(1)
+        rmdir = os.rmdir
+
+        def recreate_first(path):
+            fill(folder, {".a-litestream/1": b""})
+            rmdir(path)
+
+        self.patch(os, "rmdir", recreate_first)
+        self.target.drop(1)
+        self.assertEqual(self.synced[folder.stat().st_ino], {".a-litestream"})
+
+    def test_pieces_of_0_11_that_a_program_loads_are_synced_in_place(self):
+        fill(self.source.path(1), {"a/b": b"x", "c": bytes(PIECE_BYTES)})
+        self.load(release_0_11.dump(self.source.path(1)))
+        self.assertEqual(content(self.base / "target"), content(self.base / "source"))
+        self.check_durable(self.base / "target")
+
     def test_the_record_of_the_worker_is_synced(self):
         self.target._bind_to_ring_worker(Binding("ring", "a", None, False, StorageLink({}, True)))
         self.check_durable(self.base / "target")
@@ -214,7 +221,8 @@ class JoinTests(FolderTestCase):
     def setUp(self):
         super().setUp()
         node = self.enterContext(fresh_node())
-        self.ring = self.enterContext(Client(node.endpoint, timeout=WAIT_SECONDS)).ring("files")
+        self.client = self.enterContext(Client(node.endpoint, timeout=WAIT_SECONDS))
+        self.ring = self.client.ring("files")
         self.ring.create(2)
 
     def join(self, storage, name, directory=None):
@@ -275,3 +283,32 @@ class JoinTests(FolderTestCase):
         fill(self.source.path(1), {"a": b"x"})
         with self.join(self.target, "a"):
             self.assertIn("has data in vnode 1", self.refusal(Conflict, self.source, "b"))
+
+    def test_files_of_0_11_are_in_place_before_their_first_use_through_a_wrapper(self):
+        files = {"a.db": os.urandom(PIECE_BYTES + 1), "a.db-wal": b"log"}
+        fill(self.source.path(1), files)
+        self.source.dump = lambda vnode: release_0_11.dump(self.source.path(vnode))
+        with self.join(Compressing(self.source), "a"), self.join(Compressing(self.target), "b"):
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assertEqual(content(self.base / "target/1"), files)
+        wait_until(lambda: not open_links(), "the workers' exits")
+
+    def test_a_lost_root_is_reported_until_it_returns(self):
+        self.patch(worker_module, "STORAGE_CHECK_SECONDS", 0.01)
+
+        def is_reported():
+            return "has lost its worker.json" in str(self.client.health().notices)
+
+        with self.join(self.source, "a"):
+            (self.base / "source").rename(self.base / "away")
+            wait_until(is_reported, "the report")
+            (self.base / "away").rename(self.base / "source")
+            wait_until(lambda: not is_reported(), "the report's end")
+        self.flushLoggedErrors()
+
+
+class Compressing:
+    def __init__(self, storage):
+        self.dump = lambda vnode: map(zlib.compress, storage.dump(vnode))
+        self.load = lambda vnode, piece: storage.load(vnode, zlib.decompress(piece))
+        self.drop = storage.drop

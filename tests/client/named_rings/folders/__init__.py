@@ -1,0 +1,1 @@
+"""Tests of ``FolderStorage``, on a real file system."""
