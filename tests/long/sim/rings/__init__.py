@@ -7,7 +7,7 @@ their blocks are long or nested.  Some runs use ``hold=False``.
 - ``faults.py`` lets workers join, leave, restart and change their weight.  It kills, pauses and
   disconnects them, often at a chosen step of a handoff.
 - ``files.py``, ``disk.py`` and ``storage.py`` lose unsynced writes in a power cut.  Storage can
-  also be slow, or raise an exception.
+  also be slow, or raise an exception.  A sidecar interrupts dumps, and leaves files after a drop.
 - ``process.py`` loses, delays and duplicates the messages to nodes, and ``peers.py`` breaks,
   silences and delays the connections between workers.
 
@@ -20,6 +20,8 @@ also suffer their usual faults, except changes of the members.
 - ``creation.py`` creates the ring again, and lets a new worker serve it first.  Sometimes it has
   the previous format then, until an earlier worker returns.
 - ``disk_faults.py`` loses, clones, restores and abandons a worker's disk.
+- ``restored_files.py`` brings a lost disk's current or stale files back: with a new directory, with
+  an old one, or on other workers.
 - ``operator.py`` then abandons, accepts, recovers with or without force, and discards.
 
 The other runs may have one of ``strains.py``: a full disk, a block that stays open, or blocks that
@@ -37,6 +39,10 @@ These properties are checked after every step:
   has discarded it, or if it is a received or spare copy whose twin's disk is gone.
 - ``freshness.py`` ("fresh"): Every block sees each acknowledged write exactly once, unless an
   operator has given it up, or a documented limit applies to its vnode.
+- ``unmarked_data.py`` ("files"): Restored files that an acceptance or a forced recovery could see
+  are deleted only after a discard, and their vnode never starts empty.  Only a forced recovery
+  serves them, and only ``prefer`` lets them beat a served copy.  An incomplete copy is never
+  served.  Leftovers block neither a handoff nor the plain recovery of a held copy.
 - ``admissions.py`` ("join"): A superseded directory is refused, and the true one is not.
 - "tidy": In a run without a rare fault, no vnode is ever suspended, and no operator helps.
 

@@ -20,6 +20,8 @@ class Admissions:
         is_accepted = is_superseded and disk.knows(previous.accepted)
         if is_superseded and not (is_accepted or (self.times_gone_back and is_suspended)):
             violated(world, f"join: a superseded directory of {member.name} is admitted")
+        if is_accepted or member.instance not in self._latest:
+            world.guarantees.unmarked_data.protect(disk)
         latest = self._latest.get(member.instance, disk)
         self._latest[member.instance] = disk
         if latest is not disk:

@@ -1,11 +1,13 @@
-"""A worker's disk: its data and its directory, which are only copied or lost together."""
+"""A worker's disk: its directory, its data, and where the data without a mark has come from."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from contextlib import suppress
+from copy import deepcopy
 
 import msgspec
+from attrs import define
 
 from tests.long.sim.rings.files import Volume
 from uring.client.named_rings import state_file
@@ -21,12 +23,28 @@ class _Content(msgspec.Struct):
     joins: JoinIds = JoinIds()
 
 
+@define
+class RestoredFiles:
+    """A vnode's data that has come from a backup, and has no mark."""
+
+    was_held: bool
+    """Whether this worker held the vnode when it was lost, and no recovery has decided since."""
+    is_protected: bool = False
+    is_chosen: bool = False
+    is_discarded: bool = False
+
+
 class Disk:
     def __init__(self, root, random):
         self.random = random
         self.volume = Volume(root, random)
         self.data = defaultdict(tuple)
         self.synced = defaultdict(tuple)
+        self.restored = {}
+        self.leftovers = set()
+        """The vnodes for which a sidecar has written its own files after a drop."""
+        self.incomplete = set()
+        """The vnodes that are partly loaded or partly dropped."""
         self.instance = None
         """The ID in its directory, or None if that is new."""
         self.marks = defaultdict(Mark)
@@ -37,6 +55,23 @@ class Disk:
 
     def sync(self, vnode):
         self.synced[vnode] = self.data[vnode]
+
+    def is_unmarked(self, vnode):
+        return self.marks[vnode].kind in ("none", "dropped")
+
+    def restore(self, vnode, data, was_held):
+        self.erase(vnode)
+        self.data[vnode] = data
+        self.sync(vnode)
+        if self.is_unmarked(vnode):
+            self.restored[vnode] = RestoredFiles(was_held)
+
+    def erase(self, vnode):
+        self.data[vnode] = ()
+        self.sync(vnode)
+        self.restored.pop(vnode, None)
+        self.leftovers.discard(vnode)
+        self.incomplete.discard(vnode)
 
     def lose_power(self):
         self.volume.lose_power()
@@ -51,6 +86,9 @@ class Disk:
         disk.volume = self.volume.copy(root)
         disk.data.update(self.data)
         disk.synced.update(self.data)
+        disk.restored = deepcopy(self.restored)
+        disk.leftovers = set(self.leftovers)
+        disk.incomplete = set(self.incomplete)
         disk.inherited = self.drawn | self.inherited
         disk.read_directory()
         return disk

@@ -23,9 +23,12 @@ class DiskFault:
             self._hit(machine)
             self.world.operator.recover()
 
-    def _choose(self):
+    def _candidates(self):
         world = self.world
-        joined = [it for it in world.machines if it.worker and not world.twin_of(it)]
+        return [it for it in world.machines if it.worker and not world.twin_of(it)]
+
+    def _choose(self):
+        joined = self._candidates()
         return self.random.choice(joined) if joined else None
 
     def _count(self, machine):
@@ -95,5 +98,8 @@ class OldDisk(DiskFault):
         self._wait(1.0, 2.5)
         if machine in world.machines and machine.disk is self._disk:
             self._count(machine)
-            machine.install(self._backup)
+            self._hit(machine)
             world.operator.recover()
+
+    def _hit(self, machine):
+        machine.install(self._backup)

@@ -71,17 +71,27 @@ class Freshness:
         if has_preference or any(each.has_started and not each.worker for each in machines):
             self._may_have_rivals = True
 
+    @property
+    def may_be_forced(self):
+        return self.world.now <= self._forced_until
+
     def resumed(self, vnode):
         self.decided(vnode)
         self._recreated.discard(vnode)
-        is_forced = self.world.now <= self._forced_until
-        if is_forced and (self._may_have_rivals or vnode in self._orphans):
+        if self.may_be_forced and (self._may_have_rivals or vnode in self._orphans):
             self._consent(vnode)
 
     def disk_lost(self, disk):
         for vnode in range(self.world.ring_size):
             if self._required[vnode].issubset(disk.data[vnode]):
                 self._orphans.add(vnode)
+
+    def directory_replaced(self, disks):
+        """An operator has accepted another directory in place of the one on these disks."""
+        for disk in disks:
+            self.disk_lost(disk)
+        for vnode in range(self.world.ring_size):
+            self.decided(vnode)
 
     def abandoned(self, disks, released):
         """``released`` has the vnodes that start empty without a further decision."""

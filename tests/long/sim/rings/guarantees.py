@@ -14,6 +14,7 @@ from tests.long.sim.rings.freshness import Freshness
 from tests.long.sim.rings.last_copies import LastCopies
 from tests.long.sim.rings.machine import TTL
 from tests.long.sim.rings.ownership import Tenure
+from tests.long.sim.rings.unmarked_data import UnmarkedData
 
 
 @define(eq=False)
@@ -49,6 +50,7 @@ class Guarantees:
         self.freshness = Freshness(world)
         self.last_copies = LastCopies(world)
         self.admissions = Admissions(world)
+        self.unmarked_data = UnmarkedData(world)
         self._server = {}
         """The process that has entered each vnode last."""
         self._turns = defaultdict(int)
@@ -82,6 +84,7 @@ class Guarantees:
             not process.storage.calls[vnode],
             f"one owner: {process.name} enters vnode {vnode} during a storage call",
         )
+        self.unmarked_data.check_serving(process, vnode)
         if self._is_recorded():
             self._check_owner(block)
             self.freshness.check(process, vnode)
@@ -179,6 +182,10 @@ class Guarantees:
         )
 
     # -- storage ---------------------------------------------------------------------------------
+
+    def directory_changed(self, disk):
+        self.last_copies.directory_changed(disk)
+        self.unmarked_data.directory_changed(disk)
 
     def storage_called(self, process, method, vnode):
         self._require(

@@ -51,9 +51,13 @@ class Machine:
         return self.process.worker if self.is_running else None
 
     @property
+    def session(self):
+        """None while its worker tries to join again."""
+        return None if self.worker is None else self.worker._membership.session
+
+    @property
     def has_session(self):
-        """False while its worker tries to join again."""
-        return self.worker is not None and self.worker._membership.session is not None
+        return self.session is not None
 
     @property
     def vnodes(self):

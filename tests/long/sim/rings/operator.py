@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 
 from tests.long.sim.actors import violated
@@ -14,6 +15,8 @@ PATIENCE = 3
 """How many recoveries must fail, with all workers running, before a careful operator forces one."""
 FORCES_MAX = 6
 """With more forced recoveries among all workers, the workers undo the operator's decisions."""
+ACCEPT_COMMAND = re.compile(r"uring ring accept --ring \w+ \w+ (\w+)")
+UNKNOWN_DATA = re.compile(r"has data in vnode (\d+)")
 
 
 class OperatorSocket(UnreliableSocket):
@@ -21,7 +24,10 @@ class OperatorSocket(UnreliableSocket):
 
     def write(self, data):
         if b'"force":true' in data:
-            self.program.world.guarantees.freshness.force_sent(b'"prefer":"' in data)
+            guarantees = self.program.world.guarantees
+            preferred = re.findall(r'"prefer":"(\w+)"', data.decode())
+            guarantees.freshness.force_sent(bool(preferred))
+            guarantees.unmarked_data.force_sent(preferred)
         super().write(data)
 
 
@@ -35,6 +41,7 @@ class RingOperator:
         self.process = OperatorProcess(world, "operator")
         self.ring = self.process.client.ring(world.ring_name)
         self.tasks = []
+        self._checks = world.guarantees.unmarked_data
         self.random = world.random("operator's habits")
         self.is_hasty = self.random.random() < 0.4
         """Whether it forces without waiting for all workers, and sometimes prefers one."""
@@ -109,6 +116,7 @@ class RingOperator:
         machine.down_until = 0.0
 
     async def _abandon(self, machine):
+        self._checks.operator_is_needed()
         count = await self.ring.abandon(machine.name)
         self._did("abandon", f"{machine.name} with {count} vnodes")
 
@@ -128,10 +136,30 @@ class RingOperator:
                 is_shut_out = "another process" in machine.last_error and not machine.has_session
                 if world.is_calm and is_shut_out and twin.has_session:
                     machine.retire()
-            elif world.ownership.has_lost_instance(machine) and (
-                machine.last_error or world.is_calm
-            ):
-                await self._abandon(machine)
+            elif unknown := UNKNOWN_DATA.search(machine.last_error):
+                self._move_away(machine, int(unknown[1]))
+            elif world.ownership.has_lost_instance(machine):
+                await self._settle_loss(machine)
+
+    def _move_away(self, machine, vnode):
+        """Remove files that keep a new worker from joining."""
+        if not machine.is_running:
+            machine.last_error = ""
+            machine.disk.erase(vnode)
+            self._did("move away", f"vnode {vnode} of {machine.name}")
+
+    async def _settle_loss(self, machine):
+        if command := ACCEPT_COMMAND.search(machine.last_error):
+            await self._accept(machine, command[1])
+        elif machine.disk.restored and "ring abandon" not in machine.last_error:
+            machine.turn_on()  # its refusal will say what to do
+        elif machine.last_error or self.world.is_calm:
+            await self._abandon(machine)
+
+    async def _accept(self, machine, directory_id):
+        self._checks.operator_is_needed()
+        await self.ring.accept(machine.name, directory_id)
+        self._did("accept", machine.name)
 
     async def _settle_refusal(self, machine, twin):
         if twin is not None and self.random.random() < 0.7:
@@ -140,8 +168,7 @@ class RingOperator:
         if twin is not None:
             twin.retire()
         with suppress(NotFound):  # the other copy has left the ring, so this one can simply join
-            await self.ring.accept(machine.name, machine.refusal.split()[-1])
-            self._did("accept", machine.name)
+            await self._accept(machine, machine.refusal.split()[-1])
         machine.turn_on()
 
     def _start_afresh(self, machine, twin):
@@ -164,8 +191,12 @@ class RingOperator:
                 continue
             force = failures >= (1 if self.is_hasty else PATIENCE)
             prefer = self._preference() if force else None
+            if force and not self.is_hasty:
+                self._checks.plain_recovery_failed()
             try:
-                is_done = await self.ring.recover(force=force, prefer=prefer)
+                if world.ownership.lists_copies and self.random.random() < 0.2:
+                    self._did("dry run", await self.ring.plan_recovery(prefer))
+                is_done = await (self._force(prefer) if force else self.ring.recover())
             except UringError as error:
                 self.process.note(f"recover fails: {error!r}")
                 continue
@@ -174,6 +205,14 @@ class RingOperator:
             if self._forces > FORCES_MAX:
                 violated(world, f"liveness: {self._forces} forced recoveries have not been enough")
             failures = 0 if is_done else failures + (is_complete or self.is_hasty)
+
+    async def _force(self, prefer):
+        sessions = {each: each.session for each in self.world.machines if each.has_session}
+        is_done = await self.ring.recover(force=True, prefer=prefer)
+        for machine, session in sessions.items():
+            if machine.session is session and session.is_active:
+                self._checks.protect(machine.disk)
+        return is_done
 
     def _preference(self):
         running = [each.name for each in self.world.machines if each.worker]
@@ -192,9 +231,10 @@ class RingOperator:
         if self._preferences_left and self.random.random() < 0.3:
             self._preferences_left -= 1
             self._did("prefer", name)
-            await self.ring.recover(force=True, prefer=name)
+            await self._force(name)
         elif self.discards:
             kept = await self.ring.kept_copies(name)
             await self._pause()  # the copies can change while the operator reads the list
+            self._checks.discarding(name, kept)
             refused = await self.ring.discard(name, kept)
             self._did("discard", f"{sorted(kept)} of {name}, except {refused}")

@@ -77,6 +77,14 @@ class Ownership:
         members = self._members.values()
         return next((each.last_join for each in members if each.instance == instance), None)
 
+    def joined_disks(self):
+        """Return the disks with which the workers have joined last, unless they are lost."""
+        return {
+            machine.name: machine.disk
+            for machine in self.world.machines
+            if (last := self.last_join(machine.instance)) and last.id in machine.disk.drawn
+        }
+
     def has_lost_instance(self, machine):
         """Return whether the ring lists a machine with a disk that it no longer has."""
         listed = [it.instance for it in self._members.values() if it.name == machine.name]
@@ -117,14 +125,27 @@ class Ownership:
         for member in members:
             if member.instance in record.abandoned:
                 self._note_abandoned(member, vnodes)
+            elif self._is_replaced(member):
+                world.guarantees.freshness.directory_replaced(self._disks_of(member))
         self._note_joins({each.instance: each.last_join for each in members})
         for number, vnode in enumerate(self.vnodes):
             self._note_vnode(number, vnodes[number] if vnodes else vnode, vnode)
 
+    def _is_replaced(self, member):
+        is_accepted = member.last_join is not None and member.last_join.accepted
+        return is_accepted and self.last_join(member.instance) is None
+
+    def _disks_of(self, member):
+        return [each for each in self.world.disks if each.instance == member.instance]
+
     def _note_abandoned(self, member, before):
-        disks = [each for each in self.world.disks if each.instance == member.instance]
+        world = self.world
         owned = {number for number, vnode in enumerate(before) if vnode.owner == member.slot}
-        self.world.guarantees.freshness.abandoned(disks, sorted(owned - {*self.suspended()}))
+        released = sorted(owned - {*self.suspended()})
+        is_idle = not (self._processes or world.guarantees.admissions.times_gone_back)
+        if released and is_idle:
+            violated(world, f"files: the vnodes {released} are given up while no worker runs")
+        world.guarantees.freshness.abandoned(self._disks_of(member), released)
 
     def _note_joins(self, before):
         for member in self._members.values():
@@ -138,13 +159,20 @@ class Ownership:
 
     def _note_vnode(self, number, before, vnode):
         guarantees = self.world.guarantees
+        tenure = self.tenure(number)
+        if vnode.is_disputed:
+            guarantees.unmarked_data.operator_is_needed()
         if before.phase == "suspended" != vnode.phase:
             guarantees.freshness.resumed(number)
+            winner = tenure.name if vnode.phase == "begun" else None
+            guarantees.unmarked_data.resumed(number, winner)
         elif before.owner == NOBODY != vnode.owner:
             guarantees.freshness.decided(number)
         for copy in vnode.copies:
             guarantees.last_copies.listed(number, copy)
-        if tenure := self.tenure(number):
+            if copy.status == "kept":
+                guarantees.unmarked_data.kept(self._members[copy.slot].name, number)
+        if tenure:
             guarantees.owner_recorded(number, tenure)
 
     def _describe(self):

@@ -7,6 +7,11 @@ from attrs import frozen
 from tests.long.sim.rings.creation import Creation
 from tests.long.sim.rings.disk_faults import AbandonedDisk, ClonedDisk, EmptyDisk, OldDisk
 from tests.long.sim.rings.replacement import Replacement
+from tests.long.sim.rings.restored_files import (
+    FilesOfAbandonedWorker,
+    FilesWithNewDirectory,
+    FilesWithOldDirectory,
+)
 from tests.long.sim.rings.rollback import Rollback
 from tests.long.sim.rings.routers import ROUTERS
 from tests.long.sim.rings.strains import EndlessBlock, FullDisk, SteadyBlocks
@@ -19,6 +24,9 @@ WEIGHTS = {
     AbandonedDisk: 2,
     ClonedDisk: 2,
     OldDisk: 3,
+    FilesWithOldDirectory: 4,
+    FilesWithNewDirectory: 4,
+    FilesOfAbandonedWorker: 2,
 }
 IN_EVERY_RING = (Replacement, EmptyDisk)
 """The faults that a ring also survives without ``hold``, or in the previous format."""

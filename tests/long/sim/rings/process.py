@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from functools import partial
+from traceback import format_exc
 from types import SimpleNamespace
 
 from twisted.logger import formatEvent
@@ -69,6 +70,18 @@ class WorkerProcess(JobProcess):
         network = WorkerNetwork(self, self.runtime.network(None))
         self.runtime.network = lambda *_: network
         self.runtime.start_thread = self._start_thread
+        self.runtime.drive = partial(self._drive, self.runtime.drive)
+
+    def _drive(self, drive, work, ended):
+        """Twisted would only print an error in a task's callback, at some later time."""
+
+        def end(result, error):
+            try:
+                ended(result, error)
+            except Exception:
+                violated(self.world, f"{self.name}: a task's callback fails\n{format_exc()}")
+
+        return drive(work, end)
 
     def _logged(self, event):
         text = formatEvent(event)
@@ -90,7 +103,7 @@ class WorkerProcess(JobProcess):
             except Exception as error:
                 finish = partial(ended, None, error)
             if self.disk.volume.changes > changes:
-                self.world.guarantees.last_copies.directory_changed(self.disk)
+                self.world.guarantees.directory_changed(self.disk)
                 self.reached("mark")
             self.schedule(self.random.uniform(0.0, 0.005), finish)
 

@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import contextmanager
 
+from uring.client.named_rings.errors import FilesInUse
+
 PIECES_MAX = 3
+MORE = b" ..."
+"""Ends each piece of a vnode but the last."""
 
 
 class StorageFailed(Exception):
@@ -26,7 +30,10 @@ class Storage:
         return Dump(self, vnode)
 
     async def has_data(self, vnode):
-        return bool(self.disk.data[vnode])
+        process = self.process
+        if process.world.worker_faults.strikes("slow search"):
+            await process.sleep(process.random.uniform(0.0, 0.1))
+        return bool(self.disk.data[vnode]) or vnode in self.disk.leftovers
 
     async def load(self, vnode, piece):
         with self.call("load", vnode):
@@ -35,20 +42,28 @@ class Storage:
                 self.disk.volume.allocate()
             except OSError as error:
                 raise StorageFailed(error) from error
-            self.disk.data[vnode] += tuple(map(int, piece.split()))
+            self.disk.data[vnode] += tuple(map(int, piece.removesuffix(MORE).split()))
+            self.disk.incomplete.add(vnode)
             await self.work()
             self.disk.sync(vnode)
+            if not piece.endswith(MORE):
+                self.disk.incomplete.discard(vnode)
 
     async def drop(self, vnode):
         last_copies = self.guarantees.last_copies
         with self.call("drop", vnode):
             await self.work()
             last_copies.dropping(self.disk, vnode)
+            self.guarantees.unmarked_data.deleting(self.disk, vnode)
+            had_data = bool(self.disk.data[vnode])
+            if had_data:
+                self.disk.incomplete.add(vnode)
             self.disk.data[vnode] = self.disk.data[vnode][1::2]
             last_copies.check_data(vnode, f"{self.process.name} drops it")
             await self.work()
-            self.disk.data[vnode] = ()
-            self.disk.sync(vnode)
+            self.disk.erase(vnode)
+            if had_data and self.process.world.worker_faults.strikes("leftovers"):
+                self.disk.leftovers.add(vnode)
             last_copies.check_data(vnode, f"{self.process.name} drops it")
 
     @contextmanager
@@ -93,9 +108,14 @@ class Dump:
         with storage.call("dump", self._vnode):
             await storage.work()
             storage.guarantees.dump_continues(storage.process, self._vnode, self._blocks_entered)
+        if storage.process.world.worker_faults.strikes("files in use"):
+            error = FilesInUse("a sidecar writes to the files")
+            error.is_quiet = lambda: storage.process.random.random() < 0.6
+            raise error
         data = storage.disk.data[self._vnode]
         writes = data[self._position : self._position + len(data) // PIECES_MAX + 1]
         if not writes:
             raise StopAsyncIteration
         self._position += len(writes)
-        return " ".join(map(str, writes)).encode()
+        piece = " ".join(map(str, writes)).encode()
+        return piece if self._position == len(data) else piece + MORE

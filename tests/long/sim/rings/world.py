@@ -260,6 +260,7 @@ class RingWorld(World):
         for machine in self.machines:
             disk = machine.disk
             found = {it for it in range(self.ring_size) if disk.data[it] or disk.marks[it].is_copy}
+            found -= {it for it, files in disk.restored.items() if not files.is_protected}
             unlisted = [it for it in found - machine.vnodes if (machine.name, it) not in listed]
             if unlisted:
                 return f"{machine.host} keeps the data of the vnodes {sorted(unlisted)}"

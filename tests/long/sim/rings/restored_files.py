@@ -1,0 +1,88 @@
+"""Lost disks whose files return from a continuous backup, which has no matching directory."""
+
+from __future__ import annotations
+
+import math
+
+from tests.long.sim.rings.disk_faults import DiskFault, OldDisk
+from tests.long.sim.rings.machine import TTL
+
+STALE_SHARE = 0.3
+
+
+def backed_up_files(disk, random):
+    """Return the data of each complete vnode.  The backup may lag behind."""
+    lag = random.randint(1, 3) if random.random() < STALE_SHARE else 0
+    return {
+        vnode: data[: max(1, len(data) - lag)]
+        for vnode, data in sorted(disk.data.items())
+        if data and vnode not in disk.incomplete
+    }
+
+
+class FilesWithOldDirectory(OldDisk):
+    kind = "files with old directory"
+
+    def _choose(self):
+        """The worker with the fewest vnodes is about to get some that its backup does not know."""
+        return min(self._candidates(), key=lambda each: len(each.vnodes), default=None)
+
+    def _hit(self, machine):
+        lost = machine.disk
+        disk = self._backup
+        machine.install(disk)
+        for vnode, data in backed_up_files(lost, self.random).items():
+            # Under the mark of an unfinished transfer or drop, no files count.
+            if disk.marks[vnode].kind not in ("arriving", "dropping"):
+                disk.restore(vnode, data, was_held=lost.marks[vnode].kind == "held")
+
+
+class FilesWithNewDirectory(DiskFault):
+    kind = "files with new directory"
+
+    def _hit(self, machine):
+        # A backup also keeps the vnodes that have moved away.
+        earlier = backed_up_files(machine.disk, self.random)
+        self.world.worker_faults.cause_handoffs()
+        self._wait(0.0, 1.5)
+        if machine not in self.world.machines:
+            return
+        lost = machine.disk
+        machine.lose_disk()
+        for vnode, data in (earlier | backed_up_files(lost, self.random)).items():
+            machine.disk.restore(vnode, data, was_held=lost.marks[vnode].kind == "held")
+
+
+class FilesOfAbandonedWorker(DiskFault):
+    """All workers stop.  One is abandoned, and its files go to a new worker or to the others."""
+
+    kind = "files of abandoned worker"
+
+    def _choose(self):
+        return max(self._candidates(), key=lambda each: len(each.vnodes), default=None)
+
+    def _hit(self, machine):
+        world = self.world
+        others = [it for it in world.machines if it is not machine and it.has_session]
+        stopped = list(world.machines)
+        for each in stopped:
+            each.down_until = math.inf
+            if each.is_running:
+                each.process.crash(loses_power=True)
+        lost = machine.disk
+        machine.lose_disk()
+        for heir in self.random.choice(([machine], others, others)):
+            self._restore(lost, heir.disk)
+        if self.random.random() < 0.4:
+            for each in others:
+                each.down_until = 0.0
+        self._wait(TTL + 1.0, TTL + 2.0)
+        world.operator.abandon(machine)
+        self._wait(0.2, 1.0)
+        for each in stopped:
+            each.down_until = 0.0
+
+    def _restore(self, lost, disk):
+        for vnode, data in backed_up_files(lost, self.random).items():
+            if lost.marks[vnode].kind == "held" and disk.is_unmarked(vnode):
+                disk.restore(vnode, data, was_held=False)
