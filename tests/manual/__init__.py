@@ -4,6 +4,7 @@ Start with ``test_examples.py``.  The code blocks of a page run in their order, 
 with a node of their own.  Each block is of one of these kinds; any other one fails the test:
 
 - ``python`` whose first line is ``# NAME.py`` is appended to this file, which must then be run.
+- ``yaml`` whose first line is ``# NAME.yml`` is saved as this file.
 - ``pycon`` is a doctest.  The blocks of a page share their variables.
 - ``bash`` has a command in each line, which must succeed.  A function can have indented lines.
 - ``console`` has commands after ``$``, each followed by lines that the terminal must then show.

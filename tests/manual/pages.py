@@ -34,8 +34,8 @@ class Block:
 
     @property
     def file(self) -> str | None:
-        found = re.match(r"# (\S+\.py)\n", self.text)
-        return found[1] if found and self.language == "python" else None
+        found = re.match(r"# (\S+\.(?:py|yml))\n", self.text)
+        return found[1] if found and self.language in ("python", "yaml") else None
 
     @property
     def commands(self) -> list[Command]:
@@ -69,3 +69,7 @@ def blocks(page: str) -> list[Block]:
 
 def guide(name: str) -> list[Block]:
     return blocks((ROOT / "docs/guides" / name).read_text("utf-8"))
+
+
+def guide_file(name: str, file: str) -> str:
+    return "".join(block.text for block in guide(name) if block.file == file)

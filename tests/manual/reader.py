@@ -51,6 +51,8 @@ class Reader:
         if block.test:
             if not any(block.text == each for each in vars(import_module(block.test)).values()):
                 raise WrongPage(f"{block.test} does not have this block:\n{block.text}")
+        elif block.file and block.language == "yaml":
+            (self.folder / block.file).write_text(self.with_ports(block.text), "utf-8")
         elif block.file:
             self._save(block)
         elif block.language == "pycon":

@@ -1,0 +1,81 @@
+"""The script of ``ring-files.md`` restores the newest replicas, and either all or nothing."""
+
+import io
+import shutil
+import sqlite3
+import subprocess
+import sys
+import tempfile
+from contextlib import chdir, closing, redirect_stdout
+from functools import partial
+from pathlib import Path
+from unittest.mock import patch
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.manual.pages import guide_file
+from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
+
+RINGS = [{"name": "tenants", "workers": [{"name": "b", "ranges": [[4, 7]]}]}]
+
+
+@slow
+class RestoreTests(SynchronousTestCase):
+    skip = None if shutil.which("litestream") else "litestream is not installed"
+
+    def setUp(self):
+        self.enterContext(chdir(self.enterContext(tempfile.TemporaryDirectory())))
+
+    def replicate(self, worker, vnode):
+        """Back up a database that contains the name of its worker."""
+        file = f"{worker}-{vnode}"
+        with closing(sqlite3.connect(file)) as db:
+            db.execute(f"CREATE TABLE notes AS SELECT '{worker}'")
+        replica = Path(f"backup/{worker}/{vnode}/1.sqlite3").resolve()
+        command = ["litestream", "replicate", "-once", file, replica.as_uri()]
+        subprocess.run(command, check=True, capture_output=True, timeout=WAIT_SECONDS)
+        return replica
+
+    def restore(self, worker="b"):
+        """Return whose replica each vnode has got."""
+        self.patch(sys, "argv", ["restore.py", "vnodes", worker])
+        with (
+            patch("uring.client.sync.Client") as client,
+            patch("os.sync"),
+            patch("subprocess.run", partial(subprocess.run, capture_output=True)),
+            redirect_stdout(io.StringIO()),
+        ):
+            client().all_rings.return_value = RINGS
+            exec(guide_file("ring-files.md", "restore.py"), {})
+        sources = {}
+        for file in Path("vnodes").glob("*/1.sqlite3"):
+            with closing(sqlite3.connect(file)) as db:
+                sources[int(file.parent.name)] = db.execute("SELECT * FROM notes").fetchone()[0]
+        return sources
+
+    def assert_stops(self, reason, worker="b"):
+        self.assertIn(reason, str(self.assertRaises(SystemExit, self.restore, worker)))
+        self.assertFalse(Path("vnodes").exists())
+
+    def test_each_of_the_workers_vnodes_gets_its_newest_replica(self):
+        for vnode, owners in {3: "b", 4: "ab", 5: "ba", 7: "a"}.items():
+            for worker in owners:
+                self.replicate(worker, vnode)
+        self.assertEqual(self.restore(), {4: "b", 5: "a", 7: "a"})
+        self.assertIn("not empty", str(self.assertRaises(SystemExit, self.restore)))
+
+    def test_a_damaged_replica_stops_the_restore_although_an_older_one_is_intact(self):
+        self.replicate("b", 4)
+        self.replicate("a", 5)
+        for file in self.replicate("b", 5).rglob("*.ltx"):
+            file.write_bytes(b"")
+        self.assert_stops("cannot restore")
+
+    def test_a_missing_backup_stops_the_restore(self):
+        self.assert_stops("missing")
+        self.replicate("a", 4)
+        self.assert_stops("missing")
+
+    def test_an_unknown_worker_stops_the_restore(self):
+        self.assert_stops("no worker c", "c")
