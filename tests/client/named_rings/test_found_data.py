@@ -276,6 +276,18 @@ class DisposableDataTests(FoundScenario):
 
 
 class FailingSearchTests(FoundScenario):
+    def test_a_drop_that_follows_a_slow_search_counts_as_running(self):
+        searches = self.hold_up(self.a, "has_data")
+        drops = self.hold_up(self.a, "drop")
+        self.lose(self.b)
+        self.result(self.ring.abandon("b"))
+        for _ in range(2):
+            self.until(lambda: searches)
+            self.assertEqual(len(self.a.worker._resources.storage.busy), 1)
+            searches.pop().callback(None)
+        self.until(lambda: drops)
+        self.assertEqual(self.a.worker._resources.storage.busy, {2: "drop"})
+
     def test_nothing_is_forced_while_has_data_raises(self):
         files = self.lose(self.b)
         self.a.process.storage.has_data = lambda vnode: self.a.process.storage.fail()

@@ -57,6 +57,10 @@ class FoundChoiceTests(SynchronousTestCase):
         self.assertEqual(certain_owner({"a": self.FOUND, "b": Mark("held", FIRST)}), "b")
         self.assertIsNone(certain_owner({"a": self.FOUND, "b": Mark("sent", FIRST, "a")}))
 
+    def test_a_senders_leftovers_cast_no_doubt_on_the_received_copy(self):
+        marks = {"a": Mark("dropped", FIRST, "b", found="1"), "b": Mark("received", FIRST, "a")}
+        self.assertEqual(certain_owner(marks), "b")
+
 
 class ChoiceTests(SynchronousTestCase):
     def test_a_held_copy_wins_over_the_one_from_which_it_came(self):

@@ -75,8 +75,8 @@ class DataSearch:
         session.check()
         if number in storage.busy:
             raise StepFailed(f"{storage.busy[number]} of vnode {number} has not returned")
-        asking = storage.has_data(number, lambda: None)
-        if not await asking.wait(ANSWER_SECONDS):
+        asking = storage.has_data(number, resources.changes.wake)
+        if not await resources.changes.until(lambda: number not in storage.busy, ANSWER_SECONDS):
             raise StepFailed(f"has_data of vnode {number} has not returned in {ANSWER_SECONDS:g} s")
         return bool(asking.result())
 

@@ -224,7 +224,6 @@ class Draft:
     def discard_reports(self) -> None:
         self.epoch += 1
         self.is_surveyed = False
-        self.keeps_found = False
         self.reports = {}
 
     def wait_for_unknown_leases(self) -> None:

@@ -87,13 +87,19 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
     if has_provisional and not draft.keeps_found:
         start_survey(draft, keeps_found=True)
     if not draft.suspended():
-        draft.discard_reports()
+        end_survey(draft)
         draft.forget_departed()
 
 
 def start_survey(draft: Draft, keeps_found: bool) -> None:
     """Ask the running workers for new reports, because files may have been restored meanwhile."""
-    of_absent = {it: each for it, each in draft.reports.items() if it not in draft.processes}
+    # A worker that is down cannot promise to keep the data that it has found.
+    of_absent = {
+        name: encoded
+        for name, encoded in draft.reports.items()
+        if name not in draft.processes
+        and all(mark.found != PROVISIONAL for _, mark in _REPORT.decode(encoded))
+    }
     draft.discard_reports()
     draft.keeps_found = keeps_found
     if draft.suspended():
@@ -227,9 +233,11 @@ def _is_confirmed(member: Member, marks: Marks) -> bool:
     if not mark.is_copy:
         return False
     other = next((marks[each] for each in marks if each.instance == mark.counterpart), None)
-    if other is None or other.found:  # found data may come from after its worker's marks
+    if other is None:
         return False
     if mark.kind == "sent":
+        if other.found:  # the receiver's files may be newer than its marks
+            return False
         is_related = lineage(other.generation) == lineage(mark.generation)
         return (other.kind == "none" or is_related) and other.generation <= mark.generation
     has_dropped = other.kind in ("dropping", "dropped")
