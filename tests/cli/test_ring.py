@@ -7,9 +7,10 @@ import json
 from types import SimpleNamespace
 from typing import Any
 
-from click.testing import CliRunner, Result
+from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.cli.ring_support import summary_with, uring_ring
 from tests.selection import slow
 from tests.testing.test_rings import EmptyStorage
 from uring.cli import exit_codes, ring_wait
@@ -26,10 +27,6 @@ from uring.testing import fresh_node
 class Terminal(io.BytesIO):
     def isatty(self) -> bool:
         return True
-
-
-def uring_ring(*words: str) -> Result:
-    return CliRunner().invoke(main, ["-e", "127.0.0.1:1", "ring", *words])
 
 
 class PlanTests(SynchronousTestCase):
@@ -183,14 +180,6 @@ class NamedRingTests(SynchronousTestCase):
         self.assertEqual((output.count("are suspended"), output.count("previous copies")), (1, 1))
 
 
-def summary_with(**fields: Any) -> dict[str, Any]:
-    """Return the summary of a ring with one worker, as a node of 0.10 would send it."""
-    counts = {"weight": 1, "missing": 0, "target": 4, "vnodes": 4}
-    worker = {"name": "a", "alive": True, "value": "", "ranges": [[0, 3]], **counts}
-    summary = {"name": "users", "size": 4, "hold": True, "suspended": 0, "pending": 0}
-    return {**summary, "settled": False, "moves": [], "workers": [worker], **fields}
-
-
 class RecoveryTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.calls: list[tuple[Any, ...]] = []
@@ -257,7 +246,7 @@ class RecoveryTests(SynchronousTestCase):
         self.stop_worker(vnodes=3, suspended=0)
         words = ["-e", "127.0.0.1:1", "ring", "abandon", "a", "--ring", "users"]
         declined = CliRunner().invoke(main, words, input=Terminal(b"n\n"))
-        self.assertRegex(declined.output, "(?s)backup.*give up the data of its 3 vnodes")
+        self.assertRegex(declined.output, r"(?s)backup.*give up the data of its 3 vnodes\?")
         self.assertEqual((declined.exit_code, self.calls), (exit_codes.FAILED, []))
         CliRunner().invoke(main, words, input=Terminal(b"y\n"))
         CliRunner().invoke(main, [*words, "--yes"], input=Terminal(b""))

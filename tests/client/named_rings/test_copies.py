@@ -11,7 +11,7 @@ from uring.client.named_rings.directory import Directory
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.storage import Storage
 from uring.core.recipes.rings import Mark
-from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed, Unavailable
+from uring.errors import BadRequest, Conflict, Forbidden, NotFound, PreconditionFailed, Unavailable
 from uring.raft_node.engine import NodeEngine
 from uring.request_handlers import kv
 from uring.request_handlers import named_rings as requests
@@ -253,6 +253,30 @@ class DirectoryTests(CopyScenario):
         self.result(self.ring.create(SIZE))
         self.assertIn("deleted ring", self.refusal(self.a))
         self.assertEqual((self.enter(self.b).vnodes, self.stored(self.a).keys()), (ALL, ALL))
+
+
+class RecoveryTests(CopyScenario):
+    def test_a_recovery_does_not_wait_if_no_worker_is_absent(self):
+        self.start_rivals()
+        self.until(lambda: not self.state().is_waiting)
+        began = self.world.now
+        self.assertFalse(self.result(self.ring.recover()))
+        self.assertLess(self.world.now - began, 1)
+
+    def test_a_dry_run_of_a_suspended_ring_needs_no_admin(self):
+        def forbid(request, engine):
+            raise Forbidden("this needs an admin")
+
+        self.start_rivals()
+        self.patch(requests.AdminChange, "run", forbid)
+        self.assertEqual(len(self.result(self.ring.plan_recovery())), SIZE)
+
+    def test_a_refused_join_is_not_sent_again(self):
+        self.enter(self.a)
+        self.exit(self.a)
+        self.a.lose_disk()
+        self.refusal(self.a)
+        self.assertEqual(len(self.directory(self.a)["joins"]["attempts"]), 1)
 
 
 class LeaseTests(CopyScenario):

@@ -94,3 +94,27 @@ class DeletionTests(SynchronousTestCase):
         ):
             self.assertEqual(decide(situation(mark, lists_copies=False)), Action.NOTHING)
             self.assertEqual(decide(situation(HELD, "new", 0, lists_copies=False)), Action.MISSING)
+
+
+class FoundDataTests(SynchronousTestCase):
+    FOUND = Mark("dropped", GENERATION - 1, found="f")
+
+    def test_it_is_deleted_only_once_it_is_spare(self):
+        for status in (None, "kept", "discarded", "unconfirmed"):
+            found = situation(self.FOUND, status=status)
+            self.assertEqual((may_delete(found), decide(found)), (False, Action.NOTHING), status)
+        self.assertIs(decide(situation(self.FOUND, status="spare")), Action.DROP)
+
+    def test_it_is_kept_in_a_ring_that_lists_no_copies(self):
+        self.assertTrue(situation(self.FOUND, lists_copies=False).is_kept)
+
+    def test_its_owner_serves_it_only_if_a_recovery_has_chosen_this_copy(self):
+        owned = situation(self.FOUND, owner=0)
+        for chosen, action in ("", Action.MISSING), ("g", Action.MISSING), ("f", Action.SERVE):
+            self.assertIs(decide(owned._replace(vnode=replace(owned.vnode, chosen=chosen))), action)
+
+
+class SuspensionTests(SynchronousTestCase):
+    def test_a_suspended_vnodes_copy_is_neither_disputed_nor_reported_as_a_rival(self):
+        self.assertIs(decide(situation(HELD, "suspended", NOBODY)), Action.NOTHING)
+        self.assertFalse(situation(HELD, "suspended", NOBODY, status="kept").is_kept)

@@ -59,7 +59,7 @@ class Situation(NamedTuple):
     @property
     def is_kept(self) -> bool:
         """Whether the worker has a copy that it neither serves nor deletes without an operator."""
-        if not self.mark.has_data or self.vnode.phase == "suspended" or self.is_usable:
+        if self.vnode.phase == "suspended" or self.is_usable:
             return False
         return not may_delete(self) and self.status == "kept"
 
