@@ -11,6 +11,7 @@ from tests.long.sim.rings.restored_files import (
     FilesOfAbandonedWorker,
     FilesWithNewDirectory,
     FilesWithOldDirectory,
+    LostSender,
 )
 from tests.long.sim.rings.rollback import Rollback
 from tests.long.sim.rings.routers import ROUTERS
@@ -25,7 +26,8 @@ WEIGHTS = {
     ClonedDisk: 2,
     OldDisk: 3,
     FilesWithOldDirectory: 4,
-    FilesWithNewDirectory: 4,
+    FilesWithNewDirectory: 3,
+    LostSender: 1,
     FilesOfAbandonedWorker: 2,
 }
 IN_EVERY_RING = (Replacement, EmptyDisk)

@@ -44,13 +44,47 @@ class FilesWithNewDirectory(DiskFault):
         # A backup also keeps the vnodes that have moved away.
         earlier = backed_up_files(machine.disk, self.random)
         self.world.worker_faults.cause_handoffs()
-        self._wait(0.0, 1.5)
+        self._wait(0.0, 3.0)
         if machine not in self.world.machines:
             return
         lost = machine.disk
         machine.lose_disk()
         for vnode, data in (earlier | backed_up_files(lost, self.random)).items():
             machine.disk.restore(vnode, data, was_held=lost.marks[vnode].kind == "held")
+
+
+class LostSender(DiskFault):
+    """A sender is lost during a transfer, and its backup may lack the vnode that was moving."""
+
+    kind = "files of lost sender"
+
+    def _choose(self):
+        world = self.world
+        world.worker_faults.cause_handoffs()
+        deadline = world.now + 3 * TTL
+        while world.now < deadline:
+            world.step()
+            if senders := [each for each in self._candidates() if self._receivers(each)]:
+                return senders[0]
+        return None
+
+    def _receivers(self, sender):
+        return [
+            each
+            for each in self.world.machines
+            for vnode in each.disk.incomplete
+            if each.is_running and sender.disk.marks[vnode].kind == "held"
+        ]
+
+    def _hit(self, machine):
+        receiver = self._receivers(machine)[0]
+        receiver.down_until = self.world.now + 4 * TTL  # or it would drop its part immediately
+        receiver.process.crash(loses_power=False)
+        lost = machine.disk
+        machine.lose_disk()
+        for vnode, data in backed_up_files(lost, self.random).items():
+            if vnode not in receiver.disk.incomplete or self.random.random() < 0.3:
+                machine.disk.restore(vnode, data, was_held=lost.marks[vnode].kind == "held")
 
 
 class FilesOfAbandonedWorker(DiskFault):
