@@ -46,10 +46,10 @@ def store(owned, request_id):
             db.execute("PRAGMA journal_mode = WAL")
         with db:
             db.execute("CREATE TABLE IF NOT EXISTS requests (id)")
-            db.execute("INSERT INTO requests VALUES (?)", (request_id,))
+            row = db.execute("INSERT INTO requests VALUES (?)", (request_id,)).lastrowid
     if owned.state is not None:
         owned.state.put(request_id.encode(), b"", sync=True)
-    return {"id": request_id, "worker": WORKER}
+    return {"id": request_id, "worker": WORKER, "is_first": row == 1}
 
 
 api = FastAPI()

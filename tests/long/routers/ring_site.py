@@ -19,6 +19,11 @@ SERVICE = "tests.long.routers.ring_service:app"
 VNODES = 16
 
 
+def request_ids(file):
+    with closing(sqlite3.connect(file)) as db:
+        return [each for (each,) in db.execute("SELECT id FROM requests")]
+
+
 class RingSite:
     """Except for :meth:`add`, its methods block."""
 
@@ -60,13 +65,16 @@ class RingSite:
         """Stop the workers, and compare their files with the acknowledged requests."""
         await asyncio.to_thread(self.wait_until_balanced)
         await asyncio.to_thread(stop_all, [it for it in self.site.workers if not it.has_exited])
+        return self.check_files(replies)
+
+    def check_files(self, replies):
         acknowledged = {(it.key, it.data["id"]) for it in replies if it.status == 200}
         stored, damaged = Counter(), []
         for file in self.files("*.sqlite3"):
             with closing(sqlite3.connect(file)) as db:
                 if db.execute("PRAGMA integrity_check").fetchall() != [("ok",)]:
                     damaged.append(file)
-                stored.update((file.stem, it) for (it,) in db.execute("SELECT id FROM requests"))
+            stored.update((file.stem, it) for it in request_ids(file))
         checks = [
             none_of(f"lost writes among {len(acknowledged)}", acknowledged - stored.keys()),
             none_of("writes that are stored twice", (it for it in stored if stored[it] > 1)),

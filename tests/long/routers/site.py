@@ -27,13 +27,22 @@ class Site:
         addresses = (each.address for each in self.nodes)
         return self._stack.enter_context(Client(*addresses, timeout=WAIT_SECONDS))
 
+    def start_worker(self, create):
+        """Start and return the program ``create(name, port)`` as the next worker."""
+        number = len(self.workers)
+        worker = create(f"worker-{number}", self._ports[number])
+        self.workers.append(self._stack.enter_context(worker))
+        return worker
+
     async def add(self, count, target, *options, **variables):
         """Start more workers, and wait until they listen."""
         variables["URING_ENDPOINTS"] = ",".join(each.address for each in self.nodes)
-        for port in self._ports[len(self.workers) :][:count]:
-            name = f"worker-{len(self.workers)}"
-            worker = AsgiServer(self.directory, name, target, *options, port=port, **variables)
-            self.workers.append(self._stack.enter_context(worker))
+
+        def create(name, port):
+            return AsgiServer(self.directory, name, target, *options, port=port, **variables)
+
+        for _ in range(count):
+            self.start_worker(create)
         for worker in self.workers:
             await asyncio.to_thread(worker.wait_until_listening)
 
