@@ -1,13 +1,14 @@
-"""The script of ``ring-files.md`` restores the newest replicas, and either all or nothing."""
+"""The configuration and the restore script of ``ring-files.md``, with the real Litestream."""
 
 import io
+import os
+import re
 import shutil
 import sqlite3
 import subprocess
 import sys
 import tempfile
 from contextlib import chdir, closing, redirect_stdout
-from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
@@ -20,21 +21,56 @@ from tests.support.waiting import WAIT_SECONDS
 RINGS = [{"name": "tenants", "workers": [{"name": "b", "ranges": [[4, 7]]}]}]
 
 
-@slow
-class RestoreTests(SynchronousTestCase):
+def litestream(*arguments, **variables):
+    return subprocess.check_output(
+        ["litestream", *arguments], env=os.environ | variables, text=True, timeout=WAIT_SECONDS
+    )
+
+
+class LitestreamTestCase(SynchronousTestCase):
     skip = None if shutil.which("litestream") else "litestream is not installed"
 
     def setUp(self):
         self.enterContext(chdir(self.enterContext(tempfile.TemporaryDirectory())))
 
+
+@slow
+class ConfigurationTests(LitestreamTestCase):
+    def serve(self, worker, script, successor):
+        """Write to a vnode, replicate it, and copy it with its WAL, as a move does."""
+        folder = Path(worker, "vnodes/0")
+        folder.mkdir(parents=True, exist_ok=True)
+        with closing(sqlite3.connect(folder / "1.sqlite3")) as db:
+            db.executescript(f"PRAGMA journal_mode = WAL; PRAGMA wal_autocheckpoint = 0; {script}")
+            litestream("replicate", "-once", "-config", "litestream.yml", WORKER=worker)
+            shutil.copytree(folder, Path(successor, "vnodes/0"))
+        shutil.rmtree(folder)
+
+    def test_the_replica_of_a_returned_vnode_has_the_other_workers_writes(self):
+        if [*map(int, re.findall(r"\d+", litestream("version")))] >= [0, 5, 15]:
+            self.skipTest("as the guide says, this version of Litestream can skip them")
+        configuration = guide_file("ring-files.md", "litestream.yml")
+        Path("litestream.yml").write_text(re.sub("exec: .*", "", configuration))
+        checkpoint = "CREATE TABLE large AS SELECT zeroblob(5000000)"
+        self.serve("a", "CREATE TABLE notes AS SELECT 'old' AS text", "b")
+        self.serve("b", f"UPDATE notes SET text = 'new'; {checkpoint}", "a")
+        self.serve("a", "", "c")
+        for worker in "ab":
+            replica = Path(f"backup/{worker}/0/1.sqlite3").resolve()
+            litestream("restore", "-o", f"{worker}.copy", replica.as_uri())
+            with closing(sqlite3.connect(f"{worker}.copy")) as db:
+                self.assertEqual(db.execute("SELECT text FROM notes").fetchall(), [("new",)])
+
+
+@slow
+class RestoreTests(LitestreamTestCase):
     def replicate(self, worker, vnode):
         """Back up a database that contains the name of its worker."""
         file = f"{worker}-{vnode}"
         with closing(sqlite3.connect(file)) as db:
             db.execute(f"CREATE TABLE notes AS SELECT '{worker}'")
         replica = Path(f"backup/{worker}/{vnode}/1.sqlite3").resolve()
-        command = ["litestream", "replicate", "-once", file, replica.as_uri()]
-        subprocess.run(command, check=True, capture_output=True, timeout=WAIT_SECONDS)
+        litestream("replicate", "-once", file, replica.as_uri())
         return replica
 
     def restore(self, worker="b"):
@@ -43,7 +79,6 @@ class RestoreTests(SynchronousTestCase):
         with (
             patch("uring.client.sync.Client") as client,
             patch("os.sync"),
-            patch("subprocess.run", partial(subprocess.run, capture_output=True)),
             redirect_stdout(io.StringIO()),
         ):
             client().all_rings.return_value = RINGS
