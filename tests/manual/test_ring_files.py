@@ -107,6 +107,12 @@ class RestoreTests(LitestreamTestCase):
             file.write_bytes(b"")
         self.assert_stops("cannot restore")
 
+    def test_an_earlier_refused_start_does_not_stop_the_restore(self):
+        self.replicate("b", 4)
+        Path("vnodes").mkdir()
+        Path("vnodes/worker.json").touch()
+        self.assertEqual(self.restore(), {4: "b"})
+
     def test_a_missing_backup_stops_the_restore(self):
         self.assert_stops("missing")
         self.replicate("a", 4)
