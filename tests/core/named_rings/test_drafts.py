@@ -108,6 +108,18 @@ class JoinTests(SynchronousTestCase):
         joins.join(draft, applicant("a"))
         self.assertEqual(draft.format, 1)
 
+    def test_before_the_upgrade_a_late_worker_suspends_what_it_held_in_the_lost_cluster(self):
+        draft = draft_of(OWNED_BY_A, running="a", format=1, predecessors=("lost/1",))
+        memory = replace(Memory.of(draft.state), origin="lost/1")
+        joins.join(draft, applicant("b", instance="disk b", memory=memory, held=[0], attempt=None))
+        self.assertEqual(draft.suspended(), [0])
+
+    def test_a_worker_from_another_ring_of_this_name_disputes_the_used_vnodes(self):
+        draft = draft_of(OWNED_BY_A)
+        memory = replace(Memory.of(draft.state), origin="lost/2")
+        joins.join(draft, applicant("c", memory=memory, marks=[Mark()]))
+        self.assertTrue(draft.vnodes[0].is_disputed)
+
     def test_a_second_upgrade_changes_nothing(self):
         draft = draft_of(OWNED_BY_A)
         changes.upgrade(draft)

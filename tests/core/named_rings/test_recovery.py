@@ -67,6 +67,10 @@ class ChoiceTests(SynchronousTestCase):
         marks = {"a": Mark("sent", FIRST, "b", "1"), "b": Mark("held", FIRST + 1, "a", "1")}
         self.assertEqual(certain_owner(marks), "b")
 
+    def test_an_incomplete_copy_is_not_certain_even_if_its_sender_has_dropped(self):
+        marks = {"a": Mark("dropped", FIRST, "b"), "b": Mark("arriving", FIRST, "a")}
+        self.assertIsNone(certain_owner(marks))
+
     def test_a_held_copy_does_not_win_over_one_that_was_sent_elsewhere(self):
         marks = {"a": Mark("sent", FIRST, "b", "2"), "b": Mark("held", FIRST + 1, "a", "1")}
         self.assertIsNone(certain_owner(marks))
