@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import inspect
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from pkgutil import resolve_name
@@ -95,7 +95,7 @@ def planted(name: str) -> Iterator[None]:
         yield
 
 
-def find(name: str, options: Options, seeds: range) -> tuple[int, Outcome] | None:
+def find(name: str, options: Options, seeds: Iterable[int]) -> tuple[int, Outcome] | None:
     """Return how many seeds it took to find a bug, and what was seen; None if it was not."""
     for count, seed in enumerate(seeds, 1):
         with planted(name):

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.long.sim.__main__ import command
 from tests.long.sim.bugs import find
 from tests.long.sim.rings.plots import STRAINS, WEIGHTS
+from tests.long.sim.rings.restored_files import FilesWithNewDirectory
 from tests.long.sim.rings.world import RingWorld
 from tests.long.sim.runs import simulate
 from tests.long.sim.world import Options
@@ -37,6 +38,11 @@ EVICTION_BUGS = (
 def seeds_with_routers(count):
     seeds = (seed for seed in range(1000) if RingWorld(seed, RINGS).key_options is not None)
     return list(islice(seeds, count))
+
+
+def seeds_with(fault, count):
+    seeds = (seed for seed in range(1000) if fault in RingWorld(seed, RINGS).plot.faults)
+    return islice(seeds, count)
 
 
 def digest_of_traces():
@@ -89,6 +95,11 @@ class RingSeedTests(SynchronousTestCase):
         seeds = seeds_with_routers(30)
         for name in EVICTION_BUGS:
             self.assertIsNotNone(find(name, RINGS, seeds), name)
+
+    @slow
+    def test_planted_deletion_of_files_without_a_mark_is_found(self):
+        seeds = seeds_with(FilesWithNewDirectory, 30)
+        self.assertIsNotNone(find("a worker deletes files without a mark", RINGS, seeds))
 
     @slow
     def test_seed_gives_the_same_trace_in_another_process(self):
