@@ -57,6 +57,10 @@ class FolderTestCase(SynchronousTestCase):
         for piece in pieces:
             self.target.load(vnode, piece)
 
+    def assertDictEqual(self, first, second, msg=None):
+        """Name only the files that differ, because a diff of megabytes takes minutes."""
+        self.assertEqual({name for name, _ in first.items() ^ second.items()}, set(), msg)
+
     def open_link(self, busy=(), is_direct=False):
         """Pretend that a worker is running."""
         link = StorageLink(dict(busy), is_direct)

@@ -7,6 +7,7 @@ import pickle
 import sqlite3
 from contextlib import closing
 from functools import partial
+from itertools import islice
 from types import SimpleNamespace
 
 from twisted.trial.unittest import SkipTest
@@ -57,7 +58,7 @@ class ChangeTests(FolderTestCase):
 
     def test_a_truncated_file_fails_the_dump(self):
         os.truncate(self.folder / "large", 0)
-        self.check_fails("1/large has changed")
+        self.assert_fails(FilesInUse, "1/large has changed", list, islice(self.pieces, 2))
 
     def test_a_change_after_the_last_piece_fails_the_dump(self):
         while not self.target.has_data(1):
