@@ -1,5 +1,6 @@
 """The arguments of ``join`` and the results of a storage that a worker refuses."""
 
+from concurrent.futures import Future
 from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred
@@ -9,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from uring.client import Client
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.storage import PIECE_BYTES_MAX, Storage, check_storage
+from uring.client.named_rings.worker import vnode_of
 from uring.core.recipes.rings import NAME_BYTES_MAX, VALUE_BYTES_MAX
 from uring.utils.runtime.twisted import TwistedRuntime
 
@@ -78,6 +80,35 @@ class DumpTests(SynchronousTestCase):
                 yield piece
 
             self.assert_fails(text, dump)
+
+    def test_a_dump_is_closed_if_its_transfer_fails(self):
+        pieces = Empty().dump(0)
+
+        async def emit(piece):
+            raise StepFailed
+
+        failing = storage_with(dump=lambda storage, vnode: pieces)
+        Storage(TwistedRuntime(Clock()), failing, lambda vnode: None).dump(0, emit, lambda: None)
+        self.assertIsNone(pieces.ag_frame)
+
+
+class ResultTests(SynchronousTestCase):
+    def test_a_call_that_returns_unfinished_work_fails(self):
+        for result in (generator(None, 0), Empty().drop(0), Future()):
+
+            async def drop(storage, vnode, result=result):
+                return result
+
+            storage = Storage(TwistedRuntime(Clock()), storage_with(drop=drop), lambda vnode: None)
+            self.assertIn("its work is not done", str(storage.drop(0, lambda: None).error))
+
+
+class KeyTests(SynchronousTestCase):
+    def test_a_key_of_a_subclass_of_str_has_the_same_vnode(self):
+        class Name(str):
+            pass
+
+        self.assertEqual(vnode_of(Name("a"), None, 64), vnode_of("a", None, 64))
 
 
 class CancellationTests(SynchronousTestCase):

@@ -42,6 +42,13 @@ class DrainTests(Scenario):
         self.settle()
         self.assertEqual(self.failures, [])
 
+    def test_a_transfer_takes_its_slot_back_after_a_long_drain(self):
+        self.keep_busy(0.1, LAST, 1.5, timeout=10.0)
+        self.start(self.b)
+        self.until(lambda: len(self.b.vnodes) == len(MOVING) - 1)
+        self.until(lambda: LAST in self.worker._resources.storage.busy)
+        self.assertEqual(len(self.worker._membership.custodian._handoffs._active), 1)
+
     def test_steady_nested_blocks_do_not_keep_their_vnode_from_moving(self):
         self.keep_busy(0.1, 0, 0.01, inner=LAST)
         self.start(self.b)

@@ -77,6 +77,13 @@ class FilesInUseTests(Scenario):
         self.assertLess(seconds.count("x"), 15)
         self.assertTrue(self.logged(f"handoff: vnode {BUSY} cannot be sent to 'b': a.db has"))
 
+    def test_the_report_ends_once_the_vnode_has_moved(self):
+        self.start_waiting()
+        self.run_for(10.0)
+        self.is_quiet = True
+        self.settle()
+        self.assertTrue(self.logged("has recovered"))
+
     def test_the_wait_ends_with_the_lease_of_the_target(self):
         self.start_waiting()
         self.stop(self.b)

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from tests.client.named_rings.scenario import SIZE, Peer, Scenario
+from uring.client.named_rings import receiver
 from uring.client.named_rings.channel import (
     BATCH_MAX,
     STRANGER_BYTES,
@@ -67,6 +68,17 @@ class ReceiverTests(Scenario):
         for generations in ({-1: 0}, {SIZE: 0}, dict.fromkeys(range(BATCH_MAX + 1), 0)):
             offering = self.peer.offer(self.greet(), generations)
             self.assert_fails(StepFailed, "unknown ones", offering)
+
+    def test_an_offer_of_too_many_vnodes_is_refused(self):
+        self.patch(receiver, "BATCH_MAX", 1)
+        offering = self.peer.offer(self.greet(), dict.fromkeys(range(2), self.generation))
+        self.assert_fails(StepFailed, "too many vnodes", offering)
+
+    def test_a_worker_without_a_lease_refuses_a_transfer(self):
+        self.hold_up_writes(self.b)  # so it cannot join again
+        self.revoke_lease(self.b)
+        self.until(lambda: self.logged("has stopped serving"))
+        self.assert_fails(StepFailed, "lost its lease", self.peer.greet(self.b, self.parties))
 
     def test_a_message_out_of_turn_is_refused(self):
         channel = self.greet()
@@ -152,6 +164,16 @@ class SenderTests(Scenario):
         self.revoke_lease(self.b)
         self.run_for(0.5)
         self.assertTrue(channel.error)
+
+    def test_an_open_block_is_not_blamed_if_the_connection_closes_during_the_drain(self):
+        channel, offer = self.first_offer()
+        (vnode,) = offer.generations
+        self.result(self.a.worker.serving(vnode=vnode).__aenter__())
+        channel.send(Accepted({}))
+        self.until(lambda: self.a.worker._resources.gates.is_draining(vnode))
+        channel.abort()
+        self.run_for(0.09)
+        self.assertFalse(self.a.worker._membership.custodian._handoffs._drains.is_postponed(vnode))
 
     def test_a_sender_that_has_lost_its_lease_sends_no_commit(self):
         channel, _ = self.first_offer()

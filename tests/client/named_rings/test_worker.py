@@ -7,16 +7,18 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from tests.client.named_rings.scenario import SIZE, Scenario, enter
-from tests.long.sim.rings.machine import TTL
+from tests.long.sim.rings.machine import PORT, TTL
 from uring.client import NotOwner
 from uring.client.named_rings import state_file
 from uring.client.named_rings.calls import RingCalls
+from uring.client.named_rings.channel import Channel
 from uring.client.named_rings.directory import Directory
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.gates import Gates
 from uring.client.transport.rest_operations import ROUTES
 from uring.core.recipes.rings import Mark
 from uring.errors import Conflict, NotFound, PreconditionFailed, Unavailable
+from uring.utils.runtime.errors import Unreachable
 
 LAST = SIZE - 1
 
@@ -127,6 +129,24 @@ class ServingTests(Scenario):
 
 
 class LifecycleTests(Scenario):
+    def test_a_worker_that_has_left_and_exited_can_be_asked_to_leave_again(self):
+        self.start(self.a)
+        worker = self.result(self.joining(self.b).__aenter__())
+        self.assertTrue(self.result(worker.leave()))
+        self.result(worker.__aexit__(None, None, None))
+        self.assertTrue(self.result(worker.leave()))
+
+    def test_a_worker_that_has_exited_cannot_leave_and_frees_its_port(self):
+        worker = self.result(self.joining(self.a).__aenter__())
+        self.result(worker.__aexit__(None, None, None))
+        self.assert_fails(RuntimeError, "only a running worker", worker.leave())
+        network = self.a.process.runtime.network(None)
+        self.assertRaises(
+            Unreachable,
+            self.result,
+            network.connect(f"a:{PORT}", Channel(self.a.process.runtime), 1),
+        )
+
     def test_a_worker_is_entered_only_once(self):
         worker = self.joining(self.a)
         self.assert_fails(RuntimeError, "only a running worker", worker.leave())

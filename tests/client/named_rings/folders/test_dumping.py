@@ -9,6 +9,7 @@ from contextlib import closing
 from functools import partial
 from itertools import islice
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 from twisted.trial.unittest import SkipTest
 
@@ -182,6 +183,13 @@ class HoleTests(FolderTestCase):
     def test_the_zeros_of_a_sender_of_0_11_become_holes(self):
         self.load(release_0_11.dump(self.source.path(1)))
         self.check_arrived(blocks=4)
+
+    def test_a_file_without_holes_is_not_searched_to_learn_its_size(self):
+        fill(self.source.path(2), {"dense": os.urandom(BLOCK_BYTES)})
+        extents = Mock(wraps=dumping._extents)
+        self.patch(dumping, "_extents", extents)
+        list(self.source.dump(2))
+        self.assertEqual(extents.call_count, 1)
 
     def test_files_arrive_from_a_system_that_cannot_find_holes(self):
         self.patch(os, "SEEK_DATA", 99)
