@@ -58,6 +58,10 @@ class StagingTests(LoadingTestCase):
         self.load(self.pieces)
         self.assertEqual(names, ["a.db-wal", "b.log", "b", "a.db"])
 
+    def test_a_path_outside_the_folder_is_not_staged(self):
+        self.open_link({1: "load"})
+        self.assert_fails(ValueError, "outside its folder", self.load, [piece_of(b"../x")])
+
     def test_each_piece_may_be_loaded_by_another_object(self):
         for piece in self.pieces:
             FolderStorage(self.root).load(1, piece)

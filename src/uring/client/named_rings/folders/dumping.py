@@ -117,7 +117,7 @@ def _read_parts(snapshot: Snapshot, path: str) -> Iterator[Part]:
                 data = os.pread(file.fileno(), min(PIECE_BYTES, end - offset), offset)
                 if not data:
                     raise snapshot.changed(path, "changed")
-                yield create_part(offset, data, is_last=offset + len(data) == size)
+                yield create_part(offset, memoryview(data), is_last=offset + len(data) == size)
                 offset += len(data)
         if ends_with_hole:
             yield create_part(size - 1, END_OF_HOLE)

@@ -42,7 +42,9 @@ class Loader:
         folder = self._root.folder(vnode)
         has_folder(folder)  # refuses a link
         writer = PieceWriter(decode(piece))
-        paths = [path_within(folder, part.path) for part in writer.parts]
+        for part in writer.parts:
+            if part.is_last:  # a staged file's name is not used before then
+                path_within(folder, part.path)
         header = writer.parts[0].header
         self._root.create()
         try:
@@ -52,7 +54,7 @@ class Loader:
                 self._load_without_header(vnode, writer)
             else:
                 self._create_folder(vnode)
-                writer.write_in_place(paths)
+                writer.write_in_place([path_within(folder, part.path) for part in writer.parts])
         except NoSpace:
             self.discard(vnode)
             raise

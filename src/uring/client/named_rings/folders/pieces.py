@@ -16,7 +16,7 @@ PARTS_MAX = 100
 """The most files in one piece.  Each needs a sync, and a piece must be loaded in a few seconds."""
 BLOCK_BYTES = 4096
 """The unit in which most file systems allocate space."""
-END_OF_HOLE = b"\0"
+END_OF_HOLE = memoryview(b"\0")
 
 _Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -39,7 +39,8 @@ class Part(msgspec.Struct, array_like=True):
     mode: int
     modified_ns: int
     offset: _Count = 0
-    data: bytes = b""
+    data: memoryview = memoryview(b"")
+    """Unlike bytes, a view is decoded without a copy."""
     is_last: bool = True
     header: Header | None = None
     """Only a piece's first part has one."""

@@ -34,7 +34,7 @@ def remove_leftovers(root: str) -> None:
 class Staging:
     def __init__(self, root: str, vnode: int) -> None:
         self._folder = os.path.join(root, f"{_PREFIX}{vnode}")
-        self._index = Path(self._folder, "index")
+        self._index = os.path.join(self._folder, "index")
         """The mode and the real name of each complete entry, followed by a zero byte."""
 
     def begin(self) -> None:
@@ -48,8 +48,9 @@ class Staging:
         if not has_folder(self._folder):
             raise ValueError(INCOMPLETE)
         parts = writer.parts
-        with self._index.open("ab") as index:
-            index.writelines(b"%d %b\0" % (part.mode, part.path) for part in parts if part.is_last)
+        if records := [b"%d %b\0" % (part.mode, part.path) for part in parts if part.is_last]:
+            with open(self._index, "ab") as index:
+                index.writelines(records)
         writer.write_files([self._path_of(part.path) for part in parts])
 
     def publish(self, folder: str, entries: int) -> None:
@@ -77,7 +78,8 @@ class Staging:
         sync_directory(os.path.dirname(folder))
 
     def _read_index(self) -> dict[bytes, int]:
-        records = (each.split(b" ", 1) for each in self._index.read_bytes().split(b"\0")[:-1])
+        index = Path(self._index).read_bytes()
+        records = (each.split(b" ", 1) for each in index.split(b"\0")[:-1])
         return {name: int(mode) for mode, name in records}
 
     def _path_of(self, name: bytes) -> str:

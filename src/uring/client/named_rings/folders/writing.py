@@ -54,12 +54,13 @@ class PieceWriter:
             sync_directory(parent)
 
 
-def _sent_ranges(data: bytes) -> Iterator[tuple[int, int]]:
+def _sent_ranges(data: memoryview) -> Iterator[tuple[int, int]]:
     if data != END_OF_HOLE:
         yield 0, len(data)
 
 
-def _nonzero_ranges(data: bytes) -> Iterator[tuple[int, int]]:
+def _nonzero_ranges(view: memoryview) -> Iterator[tuple[int, int]]:
+    data = bytes(view)  # comparing views is much slower
     blocks = range(0, len(data), BLOCK_BYTES)
     for is_zero, group in groupby(blocks, lambda start: data.startswith(_ZEROS, start)):
         if not is_zero:
@@ -73,7 +74,7 @@ def _write_part(path: str, part: Part, ranges: Sequence[tuple[int, int]]) -> Non
     with open(os.open(path, flags, 0o600), "wb") as file:
         for start, end in ranges:
             file.seek(part.offset + start)
-            file.write(memoryview(part.data)[start:end])
+            file.write(part.data[start:end])
         file.flush()
         if part.is_last:
             if file.tell() < length:
