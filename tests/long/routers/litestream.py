@@ -1,7 +1,8 @@
 """Moves and lost disks with Litestream beside each worker: ``tox -e litestream``.
 
 Clients keep writing to 200 MB of SQLite.  One worker becomes three and then two, with ten kills
-during transfers.  Then one disk is deleted, and later both, and the guide's commands restore them.
+during transfers, and once more without kills.  Then one disk is deleted, and later both, and the
+guide's commands restore them.
 """
 
 import asyncio
@@ -63,8 +64,17 @@ def _grow_and_shrink(ring):
     time.sleep(LAG_SECONDS)  # so that the returning vnodes have changed
     ring.run(f"uring ring remove {third.name} --ring {RING}")
     _kill_during_transfers(third, [first, second])
+    _stop_when_drained(ring, third)
+    # The kills have restarted each Litestream.  It must also notice a vnode's return without that.
+    ring.start(third)
+    ring.wait_until_balanced()
+    ring.run(f"uring ring remove {third.name} --ring {RING}")
+    _stop_when_drained(ring, third)
+
+
+def _stop_when_drained(ring, machine):
     wait_until(lambda: ring.ring.wait(1), "the last move")
-    third.stop()
+    machine.stop()
 
 
 def _lose_and_recover(ring, machines, replies):
