@@ -215,22 +215,11 @@ class LeftoverTests(FoundScenario):
         self.until(lambda: self.kept(self.a) == kept)
         self.assertEqual(self.stored(self.a)[2], LEFTOVERS)
 
-    def test_a_new_owner_does_not_delete_them_to_start_empty(self):
+    def test_they_do_not_delay_the_vnodes_of_an_abandoned_worker(self):
         self.lose(self.b)
         self.result(self.ring.abandon("b"))
-        self.until(lambda: self.state().missing("a") == [2])
-        self.force()
-        self.assertEqual((len(self.a.vnodes), self.stored(self.a)[2]), (SIZE, LEFTOVERS))
-
-    def test_they_are_kept_beside_older_nodes_and_listed_after_their_upgrade(self):
-        old_nodes = self.pretend_old_nodes()
-        self.lose(self.b)
-        self.result(self.ring.abandon("b"))
-        self.run_for(2.0)
-        self.assertEqual((self.kept(self.a), self.stored(self.a)[2]), ({}, LEFTOVERS))
-        old_nodes.restore()
-        self.result(self.a.worker._resources.follower.read())
-        self.until(lambda: self.kept(self.a))
+        self.settle()
+        self.assertEqual(self.stored(self.a).keys(), {0, 1})
 
     def test_requests_without_a_survey_make_the_worker_keep_them_before_they_are_chosen(self):
         self.lose(self.b)
@@ -247,6 +236,10 @@ class LeftoverTests(FoundScenario):
 
 
 class AbandonTests(FoundScenario):
+    def abandon_a_after_restoring_on_b(self):
+        self.put(self.b, self.lose(self.a))
+        self.result(self.ring.abandon("a"))
+
     def test_the_vnodes_wait_for_restored_files_if_no_worker_was_running(self):
         files = self.lose(self.a) | self.lose(self.b)
         self.assertEqual([self.result(self.ring.abandon(name)) for name in "ab"], [2, 2])
@@ -256,37 +249,49 @@ class AbandonTests(FoundScenario):
         self.force()
         self.assertEqual((len(self.c.vnodes), self.stored(self.c)), (SIZE, files))
 
-    def test_a_storage_without_has_data_starts_them_empty(self):
+    def test_a_new_owner_does_not_delete_restored_files_to_start_empty(self):
+        self.abandon_a_after_restoring_on_b()
+        self.until(lambda: self.state().missing("b") == [0, 1])
+        self.force()
+        self.assertEqual((len(self.b.vnodes), len(self.stored(self.b))), (SIZE, SIZE))
+
+    def test_restored_files_are_kept_beside_older_nodes_and_listed_after_their_upgrade(self):
+        old_nodes = self.pretend_old_nodes()
+        self.abandon_a_after_restoring_on_b()
+        self.run_for(2.0)
+        self.assertEqual((self.kept(self.b), len(self.stored(self.b))), ({}, SIZE))
+        old_nodes.restore()
+        self.result(self.b.worker._resources.follower.read())
+        self.until(lambda: self.kept(self.b))
+
+    def test_a_storage_without_has_data_starts_the_vnodes_empty(self):
         self.patch(Storage, "has_data", property())
-        self.put(self.a, {2: LEFTOVERS})
-        self.lose(self.b)
-        self.result(self.ring.abandon("b"))
+        self.abandon_a_after_restoring_on_b()
         self.settle()
-        self.assertEqual(self.stored(self.a).keys(), {0, 1})
+        self.assertEqual(self.stored(self.b).keys(), {2, 3})
 
 
 class DisposableDataTests(FoundScenario):
     hold = False
 
     def test_a_new_owner_drops_whatever_it_finds(self):
-        self.put(self.a, {2: LEFTOVERS})
-        self.lose(self.b)
-        self.until(lambda: len(self.a.vnodes) == SIZE)
-        self.assertEqual(self.stored(self.a).keys(), {0, 1})
+        self.put(self.b, self.lose(self.a))
+        self.until(lambda: len(self.b.vnodes) == SIZE)
+        self.assertEqual(self.stored(self.b).keys(), {2, 3})
 
 
 class FailingSearchTests(FoundScenario):
     def test_a_drop_that_follows_a_slow_search_counts_as_running(self):
-        searches = self.hold_up(self.a, "has_data")
-        drops = self.hold_up(self.a, "drop")
-        self.lose(self.b)
-        self.result(self.ring.abandon("b"))
+        searches = self.hold_up(self.b, "has_data")
+        drops = self.hold_up(self.b, "drop")
+        self.lose(self.a)
+        self.result(self.ring.abandon("a"))
         for _ in range(2):
             self.until(lambda: searches)
-            self.assertEqual(len(self.a.worker._resources.storage.busy), 1)
+            self.assertEqual(len(self.b.worker._resources.storage.busy), 1)
             searches.pop().callback(None)
         self.until(lambda: drops)
-        self.assertEqual(self.a.worker._resources.storage.busy, {2: "drop"})
+        self.assertEqual(self.b.worker._resources.storage.busy, {0: "drop"})
 
     def test_nothing_is_forced_while_has_data_raises(self):
         files = self.lose(self.b)

@@ -156,8 +156,9 @@ class Custodian:
     async def _begin(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
         resources = self._resources
         stale = {it: each for it, each in vnodes.items() if rules.must_drop_to_begin(each)}
-        # After an abandoned worker or a forced recovery, somebody may have restored files here.
-        found = await self._search.keep_data(session, stale)
+        # A vnode that was dropped here can have leftovers.  Data of any other one was restored.
+        foreign = [number for number, each in stale.items() if each.mark.kind == "none"]
+        found = await self._search.keep_data(session, foreign)
         unwanted = {it: each for it, each in stale.items() if it not in found}
         failed = stale.keys() - await self._drop(session, unwanted)
         empty = {it: each for it, each in vnodes.items() if it not in failed}

@@ -242,7 +242,7 @@ class RingWorker:
     async def _bind_storage(self) -> None:
         directory = self._resources.directory
         holds = directory.memory is not None and directory.memory.hold
-        has_copies = holds and any(mark.is_copy for mark in directory.marks)
+        has_copies = holds and any(mark.has_data for mark in directory.marks)
         storage = self._resources.storage
         binding = Binding(self._ring, self.name, self._options.directory, has_copies, storage.link)
         storage.link.open()
