@@ -132,6 +132,16 @@ class RecoveryTests(Commands):
         self.assertIn("a: served, generation 7, from the original ring\n", output)
         self.assertIn("b: data of unknown age, found in its storage\n", output)
 
+    def test_the_dry_run_does_not_advise_a_force_that_would_decide_nothing(self):
+        doubtful = {"vnode": 0, "copies": [], "outcome": "unknown", "choice": None}
+        self.answer(Ring, "plan_recovery", [doubtful])
+        self.assertNotIn("--force", self.named("recover", "--dry-run"))
+
+    def test_a_recovery_is_advised_before_discarding_restored_copies(self):
+        self.summary["suspended"] = 1
+        self.worker["kept"] = [[0, 0]]
+        self.assertRegex(self.named("show"), "(?s)recover the ring first.*ring discard")
+
     def test_accept_warns_if_the_worker_is_running(self):
         self.answer(Ring, "accept")
         self.assertIn("a is running", self.named("accept", "a", "0" * 16))

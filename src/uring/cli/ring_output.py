@@ -207,7 +207,9 @@ def show_recovery_plan(
         show_text(f"{describe_vnodes(numbers)}: {outcome}")
         for line in copies:
             show_text(f"  {line}")
-    if doubtful:
+    if doubtful and all(each["outcome"] == "unknown" for each in doubtful):
+        show_text("nothing has changed; start or abandon the missing workers, and run this again")
+    elif doubtful:
         preference = () if prefer is None else ("--prefer", prefer)
         command = ring_command("recover", name, "--force", *preference)
         show_text(f"nothing has changed; to go ahead, run: {command}")

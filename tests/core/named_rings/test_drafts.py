@@ -85,7 +85,7 @@ class JoinTests(SynchronousTestCase):
         restored = applicant("b", marks=[FOUND])
         joins.accept(draft, "b", "another")
         refusal = self.assertRaises(Conflict, joins.join, draft, restored)
-        self.assertRegex(str(refusal), "uring ring accept --ring users b id$")
+        self.assertRegex(str(refusal), "has 0 of the worker.*uring ring accept --ring users b id$")
         joins.accept(draft, "b", "id")
         joins.join(draft, restored)
         self.assertEqual(statuses(draft.vnodes[0]), {"b": "kept"})

@@ -103,6 +103,12 @@ def _check_kept_copies(ring: Mapping[str, Any]) -> Iterator[Finding]:
         name = worker["name"]
         count = count_in(kept)
         prefer = ring_command("recover", ring["name"], "--force", "--prefer", name)
+        advice = [
+            f"{ring_command('discard', ring['name'], name)}  # after you save what you need",
+            f"{prefer}  # only to serve these copies instead; the worker must be running",
+        ]
+        if ring["suspended"]:
+            advice.insert(0, "recover the ring first, which may serve these copies")
         yield Finding(
             Kind.KEPT_COPIES,
             ring_worker_subject(ring["name"], name),
@@ -113,10 +119,7 @@ def _check_kept_copies(ring: Mapping[str, Any]) -> Iterator[Finding]:
                 "" if worker["alive"] else "it is not running",
                 "" if worker["weight"] else "it stays listed until these copies are discarded",
             ],
-            [
-                f"{ring_command('discard', ring['name'], name)}  # after you save what you need",
-                f"{prefer}  # only to serve these copies instead; the worker must be running",
-            ],
+            advice,
         )
 
 

@@ -276,18 +276,20 @@ def _check_replacement(
     if problem:
         raise Conflict(
             f"the worker {previous.name!r} {problem}; start it with its own data and directory.  "
-            f"If they are lost, {_advice_after_loss(draft, applicant)}"
+            f"If they are lost, {_advice_after_loss(draft, previous, applicant)}"
         )
 
 
-def _advice_after_loss(draft: Draft, applicant: Applicant) -> str:
+def _advice_after_loss(draft: Draft, previous: Member, applicant: Applicant) -> str:
     ring = draft.state.name
     attempt = applicant.attempt
-    count = sum(mark.has_data for mark in applicant.marks)
-    if count and attempt is not None and draft.lists_copies:
+    stored = [draft.vnodes[it] for it, mark in enumerate(applicant.marks) if mark.has_data]
+    if stored and attempt is not None and draft.lists_copies:
+        own = sum(previous.slot in (each.owner, each.last_owner) for each in stored)
         return (
-            f"and this storage, which has data of {count} vnodes, is the complete backup, accept "
-            "it.  Then start the worker again, and force a recovery.  To accept it, run: "
+            f"check that this is the right backup: it has {own} of the worker's vnodes, and "
+            f"{len(stored) - own} others.  Then accept it, start the worker again, and force a "
+            "recovery.  To accept it, run: "
             f"{ring_command('accept', ring, applicant.name, attempt.directory_id)}"
         )
     return (

@@ -22,9 +22,9 @@ class FolderStorage:
     """A :class:`VnodeStorage` that keeps one folder for each vnode, and moves whatever is in it.
 
     Close a vnode's files before its ``serving`` blocks end.  A vnode stays with its owner while
-    its files change or are open for writing, or if it does not fit on the receiver's disk.  A
-    folder with a symbolic link or a special file is neither moved nor deleted.  If the root is lost
-    under a running worker, all methods raise OSError.
+    its files change or this process has one open for writing, or if it does not fit on the
+    receiver's disk.  A folder with a symbolic link or a special file is neither moved nor deleted.
+    If the root is lost under a running worker, all methods raise OSError.
 
     :param root: The folder that contains the vnodes' folders.  It records its worker, and refuses
         any other.  It must be on the same volume as ``directory``, but must not contain it.
@@ -78,7 +78,7 @@ class FolderStorage:
         self.__root.check()
         self.__loader.discard(vnode)
         self.__synced.pop(folder, None)
-        remove_folder(folder)
+        remove_folder(folder)  # if the empty folder stayed, Litestream would miss a return
         with suppress(FileNotFoundError):  # an earlier call may have failed before this sync
             sync_directory(self.__root.path)
 
