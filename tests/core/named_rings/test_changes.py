@@ -43,6 +43,12 @@ class Refusals(TwoWorkers):
 
 
 class RefusalTests(Refusals):
+    def test_a_request_that_changes_nothing_is_not_committed(self):
+        commit = AsyncMock()
+        self.patch(NamedRing, "_commit", commit)
+        self.send(requests.CreateRing, size=2)
+        commit.assert_not_called()
+
     def test_a_second_process_cannot_join_under_one_name(self):
         self.assert_refused(Conflict, "another process", self.join, "a")
 
