@@ -20,6 +20,7 @@ from tests.long.runner import Parser, Report, none_of
 from tests.support.programs import killed
 from tests.support.servers import require_servers
 from tests.support.waiting import wait_until
+from uring.errors import NotFound
 
 KEYS = [f"key-{number}" for number in range(40)]
 KEY_BYTES = 5_000_000
@@ -73,7 +74,14 @@ def _grow_and_shrink(ring):
 
 
 def _stop_when_drained(ring, machine):
+    def has_left():
+        with suppress(NotFound):
+            ring.ring.kept_copies(machine.name)
+            return False
+        return True
+
     wait_until(lambda: ring.ring.wait(1), "the last move")
+    wait_until(has_left, "its departure")  # or it would go on leaving after its next start
     machine.stop()
 
 
