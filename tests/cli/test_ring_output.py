@@ -1,4 +1,4 @@
-"""What ``uring ring`` prints and refuses, with the cluster's replies given by the test."""
+"""The output and errors of ``uring ring``, with the cluster's replies given by the test."""
 
 import json
 from pathlib import Path

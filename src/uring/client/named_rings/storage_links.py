@@ -14,7 +14,7 @@ _links: WeakValueDictionary[int, StorageLink] = WeakValueDictionary()
 
 
 class StorageLink:
-    """What a worker shares with its storage."""
+    """The state that a worker shares with its storage."""
 
     def __init__(self, busy: Mapping[int, str], is_direct: bool) -> None:
         self.busy = busy

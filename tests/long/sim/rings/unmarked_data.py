@@ -104,7 +104,7 @@ class UnmarkedData:
         files = disk.restored.pop(vnode, None)
         if files is None or files.is_discarded:
             return
-        # What no operator has seen could be leftovers.  A handoff overwrites those, and so does a
+        # Files that no operator has seen could be leftovers.  A handoff overwrites them, as does a
         # previous owner that takes over from an abandoned worker.
         if files.is_protected or disk.marks[vnode].kind not in ("arriving", "dropped"):
             self._fail(f"{disk.volume.root} deletes its restored files of vnode {vnode}")

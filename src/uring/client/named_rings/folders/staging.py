@@ -66,7 +66,7 @@ class Staging:
         for name, mode in modes.items():
             if stat.S_ISDIR(mode):
                 create_subfolder(path_within(folder, name), mode)
-        # Whoever finds a database must also find its log.  With other engines, or with encryption,
+        # A program that finds a database must also find its log.  With other engines or encryption,
         # the log can still be recognized by its longer name.
         for name in sorted(files, key=lambda name: (name in databases, -len(name))):
             os.rename(self._path_of(name), paths[name])
