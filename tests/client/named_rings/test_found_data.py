@@ -10,7 +10,8 @@ from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.joining import Joining
 from uring.core.named_rings import recovery
 from uring.core.named_rings.store import NamedRing
-from uring.errors import Unavailable
+from uring.errors import NotFound, Unavailable
+from uring.raft_node.engine import NodeEngine
 
 LEFTOVERS = (9,)
 
@@ -191,6 +192,10 @@ class LeftoverTests(FoundScenario):
         self.assertEqual((doubtful["choice"], copies), ("a", {"a": "found", "b": "held"}))
         self.assert_overwritten_by_a_handoff()
 
+    def test_a_mistyped_preference_does_not_keep_them(self):
+        self.assert_fails(NotFound, "typo", self.ring.recover(force=True, prefer="typo"))
+        self.assert_overwritten_by_a_handoff()
+
     def test_a_forced_recovery_keeps_them_until_they_are_discarded(self):
         self.force()
         self.assertEqual((self.b.vnodes, self.stored(self.a)[2]), ({2, 3}, LEFTOVERS))
@@ -233,6 +238,23 @@ class LeftoverTests(FoundScenario):
         self.result(calls.change("RecoverRing", force=True))
         self.until(lambda: 2 in self.a.vnodes)
         self.assertEqual(self.stored(self.a)[2], LEFTOVERS)
+
+
+class OldFormatTests(FoundScenario):
+    def setUp(self):
+        old_nodes = self.patch(NodeEngine, "has_cluster_version", lambda _, it: it <= 5)
+        super().setUp()
+        old_nodes.restore()
+
+    def test_a_move_that_leftovers_block_does_not_prevent_the_upgrade_and_their_discard(self):
+        self.put(self.a, {2: LEFTOVERS})
+        self.force()
+        self.assertFalse(self.result(self.b.worker.leave(3)))
+        self.assertEqual(self.b.vnodes, {2})
+        self.result(self.ring.upgrade())
+        self.assertEqual(self.result(self.ring.discard("a", self.kept(self.a))), [])
+        self.until(lambda: len(self.a.vnodes) == SIZE)
+        self.assertEqual(self.stored(self.a), dict.fromkeys(range(SIZE), (1,)))
 
 
 class AbandonTests(FoundScenario):

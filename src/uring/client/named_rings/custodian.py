@@ -226,7 +226,7 @@ class Custodian:
         """Return the fields of an announcement, or nothing if the cluster knows them."""
         process = state.processes[self._resources.name]
         # Announce only the end of all moves, because each announcement rewrites the ring.
-        is_settled = self.is_idle and not state.pending
+        is_settled = self.is_idle and not state.movable
         progress: dict[str, object] = {
             "missing": tuple(sorted(self.unusable.missing.items())),
             "settled": state.newest_token if is_settled else process.settled,

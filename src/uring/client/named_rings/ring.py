@@ -258,6 +258,8 @@ class Ring:
                 raise InvalidValue("prefer applies only to a forced recovery; also pass force=True")
             fields["prefer"] = check_worker_name(prefer)
             await self._require_format()
+            # Check the name before the survey, which makes the workers keep their leftovers.
+            await self._calls.step("RecoverRing", dry_run=True, **fields)
         seconds = self._context.runtime.seconds
         if force and (await self._read_by(seconds() + RETURN_SECONDS)).knows_found:
             async with self._survey(force=True):  # makes the workers keep the data that they find

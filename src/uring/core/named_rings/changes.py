@@ -158,7 +158,7 @@ def upgrade(draft: Draft) -> None:
         raise Conflict(f"all workers must be running; start or abandon: {', '.join(absent)}")
     if outdated := [name for name, each in state.processes.items() if each.rivals is None]:
         raise Conflict(f"all workers must run uring 0.11.0; upgrade: {', '.join(outdated)}")
-    if state.members and not state.is_settled:
+    if state.members and not state.is_at_rest:
         command = ring_command("wait", state.name)
         raise Conflict(f"the ring can be upgraded only while nothing moves; first run: {command}")
     draft.format = FORMAT

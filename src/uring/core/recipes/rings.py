@@ -395,6 +395,17 @@ class RingState(Struct, frozen=True, dict=True):
         )
 
     @cached_property
+    def movable(self) -> int:
+        """The number of pending vnodes, without those whose target has announced a kept copy."""
+        blocked = 0
+        for name, process in self.processes.items():
+            for number in dict(process.rivals or ()):
+                vnode = self.vnodes[number]
+                is_pending = vnode.phase != "suspended" and vnode.owner != vnode.target
+                blocked += is_pending and vnode.target == self.members[name].slot
+        return self.pending - blocked
+
+    @cached_property
     def newest_token(self) -> int:
         return max(vnode.token for _, vnode in self.record.runs)
 
@@ -421,8 +432,13 @@ class RingState(Struct, frozen=True, dict=True):
     @property
     def is_settled(self) -> bool:
         """Whether all vnodes are served by their targets, and their previous copies are dropped."""
+        return self.is_at_rest and not self.pending
+
+    @property
+    def is_at_rest(self) -> bool:
+        """Whether the ring is settled, apart from the moves that wait for a ``discard``."""
         have_caught_up = all(each.settled >= self.newest_token for each in self.processes.values())
-        return self.is_served and not (self.pending or self.leftovers) and have_caught_up
+        return self.is_served and not (self.movable or self.leftovers) and have_caught_up
 
     def changed_since(self, before: RingState) -> list[int]:
         """Return the vnodes whose records differ in an earlier state of the same size."""
