@@ -25,7 +25,7 @@ from uring.utils.runtime import errors as runtime_errors
 PACKAGE = Path(uring.__file__).parent
 
 WITHOUT_CODES = {
-    "request_handlers/decode.py": "msgspec",
+    "request_handlers/encoding/decode.py": "msgspec",
     "cli/json_input.py": "msgspec",
     "client/transport/treq_client.py": "OpenSSL",
     "etcd_engine/grpc/connection.py": "OpenSSL",

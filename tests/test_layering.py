@@ -13,7 +13,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import uring
 import uring.client
-from uring.client import internal
 
 PACKAGE = Path(uring.__file__).parent
 PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
@@ -74,15 +73,7 @@ SCHEDULER = ("uring", "uring.integrations.celery.database")
 """The only import from a higher package: it happens when Celery looks up ``uring.database``."""
 
 CLIENT_USERS = ("uring.cli", "uring.integrations")
-"""Packages that use the client only through :data:`CLIENT_INTERFACE`."""
-
-CLIENT_INTERFACE = (
-    "uring.client",
-    "uring.client.asyncio",
-    "uring.client.internal",
-    "uring.client.sync",
-    "uring.client.twisted",
-)
+"""Packages that reach private members of client objects only through ``client/internal.py``."""
 
 NAMESAKES = {"_fields", "_replace", "_stored"}
 """The client's private names that also exist on named tuples and beat's rows."""
@@ -424,21 +415,12 @@ class LayeringTests(SynchronousTestCase):
 
 
 class ClientInterfaceTests(SynchronousTestCase):
-    """The integrations and the command line depend only on the client's explicit interface."""
+    """The integrations and the command line do not depend on the client's private members."""
 
     def setUp(self) -> None:
         self.users = {
             module: path for module, path in modules().items() if below(module, CLIENT_USERS)
         }
-
-    def test_no_inner_module_is_imported(self) -> None:
-        wrong = [
-            f"{module} imports {target}"
-            for module in self.users
-            for target in sorted(graph()[module])
-            if below(target, ["uring.client"]) and target not in CLIENT_INTERFACE
-        ]
-        self.assertEqual(wrong, [])
 
     def test_no_private_attribute_is_used(self) -> None:
         private: set[str] = set()
@@ -450,22 +432,6 @@ class ClientInterfaceTests(SynchronousTestCase):
             for line, name in private_uses(path.read_text("utf-8"), private - NAMESAKES)
         ]
         self.assertEqual(wrong, [])
-
-    def test_type_checkers_and_programs_see_the_same_names(self) -> None:
-        tree = ast.parse(Path(internal.__file__).read_text("utf-8"))
-        block = next(node for node in tree.body if isinstance(node, ast.If))
-        imported = {
-            f"{node.module}.{alias.name}"
-            for node in block.body
-            if isinstance(node, ast.ImportFrom)
-            for alias in node.names
-        }
-        listed = {
-            ".".join(filter(None, ["uring.client", module, name]))
-            for module, names in internal._MODULES.items()
-            for name in names
-        }
-        self.assertEqual(listed, imported)
 
 
 class CheckerTests(SynchronousTestCase):

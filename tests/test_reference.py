@@ -21,7 +21,7 @@ from uring.client.websocket_session import BATCH_COMMANDS_MAX
 from uring.core.keyspace import limits as keyspace_limits
 from uring.errors import UringError
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.websocket_messages import CONTROL, PROTOCOLS
+from uring.request_handlers.websocket.messages import CONTROL, PROTOCOLS
 from uring.testing import start_node
 from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 

@@ -20,9 +20,10 @@ from uring.core.recipes import assignments, keyed_timers, partitions, rings, tim
 from uring.core.recipes.schedules.history import HISTORY_LENGTH
 from uring.core.watch import timeouts
 from uring.raft_node.monitoring.timeline import EVENTS_MAX
-from uring.request_handlers import lock_holders, timer_search
-from uring.request_handlers import timer_counts as timer_views
 from uring.request_handlers.arguments import PAGE_BYTES, PAGE_MAX
+from uring.request_handlers.locks import lock_holders
+from uring.request_handlers.timers import counts as timer_views
+from uring.request_handlers.timers import search as timer_search
 from uring.request_handlers.websocket.subscriptions import PROGRESS_SECONDS_MAX
 from uring.server.api.etcd.ranges import RESPONSE_BYTES_MAX
 from uring.server.limit_options import GROUPS, AllLimits

@@ -101,7 +101,7 @@ class Rules:
     def _mirror(self, path: str) -> tuple[str | None, list[str]]:
         """Return the folder of the file's tests, and the names after which they may be named.
 
-        For ``src/uring/client/jobs/timers/claim.py``, these are ``tests/client/jobs``, and
+        For ``src/uring/client/jobs/timers/attempts/claim.py``, these are ``tests/client/jobs``, and
         ``claim`` and ``timers``.
         """
         file = PurePosixPath(path)

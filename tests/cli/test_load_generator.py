@@ -19,7 +19,7 @@ from uring.cli.load_generator.websocket import WebSocketConnection
 from uring.client import Item, Page, Reply
 from uring.client.errors import ProtocolError
 from uring.errors import BadRequest, Unavailable
-from uring.request_handlers.replies import refusal, reply
+from uring.request_handlers.encoding.replies import refusal, reply
 from uring.server.api.websocket.fast_frames import text_frames
 from uring.utils.runtime.twisted import TwistedRuntime
 

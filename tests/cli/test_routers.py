@@ -9,7 +9,9 @@ from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from tests.support.router_keys import router_keys
 from tests.support.waiting import wait_until
-from uring.client.internal import Problem, RouterCalls, context_of
+from uring.client.internal import context_of
+from uring.client.problems import Problem
+from uring.client.routers.calls import RouterCalls
 from uring.client.sync import Client
 from uring.core.recipes.routers import worker_subject
 from uring.utils.runtime import threaded

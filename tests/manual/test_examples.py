@@ -22,7 +22,7 @@ from tests.manual.reader import Reader
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.cli.commands.watch import watch
-from uring.request_handlers.watch_events import CHANNELS
+from uring.request_handlers.encoding.watch_events import CHANNELS
 from uring.testing.node import fresh_node
 
 NODE_PORTS = (8081, 8082, 8083)

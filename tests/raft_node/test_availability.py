@@ -31,7 +31,7 @@ from uring.raft_node.raft.types import (
     Entry,
     EntryKind,
 )
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.client_limits import Limits
 from uring.server.api.authentication import Authenticator
 

@@ -11,7 +11,7 @@ from uring.core.keyspace.commands import Grant, Txn
 from uring.core.recipes.locks import is_lock_key
 from uring.errors import BadRequest, Unavailable
 from uring.raft_node.members import bootstrap
-from uring.request_handlers.members import GetNode
+from uring.request_handlers.cluster.members import GetNode
 from uring.server.api.etcd import cluster, lease, maintenance
 
 

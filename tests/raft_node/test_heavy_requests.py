@@ -30,7 +30,7 @@ from uring.raft_node.members import bootstrap
 from uring.raft_node.raft.types import EntryKind
 from uring.raft_node.requests import queries
 from uring.raft_node.requests.command_batches import REST_SECONDS
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
 
 ALL = Range(b"k", b"l")
 ADMIN = Token("0" * 16, tokens.digest("a"), "admin")

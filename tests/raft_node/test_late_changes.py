@@ -15,9 +15,9 @@ from uring.errors import (
 )
 from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.peers.messages import AdminRequest
-from uring.request_handlers import members
+from uring.request_handlers.auth.tokens import AddToken, RemoveToken
+from uring.request_handlers.cluster import members
 from uring.request_handlers.idempotent_tasks import Stamp, run_once
-from uring.request_handlers.tokens import AddToken, RemoveToken
 
 
 class LateChangeTests(HarnessClusterTestCase):

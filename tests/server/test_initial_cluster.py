@@ -13,7 +13,7 @@ from uring.core.auth import tokens
 from uring.core.auth.tokens import NO_SECRET, Access, Token, digest
 from uring.core.engine.requests import update
 from uring.raft_node.peers.hello import Hello, HelloRefused
-from uring.request_handlers.tokens import AddToken, GetTokens, RemoveToken
+from uring.request_handlers.auth.tokens import AddToken, GetTokens, RemoveToken
 from uring.server.initial_cluster import Founder
 from uring.server.options import Options
 

@@ -25,7 +25,7 @@ from uring.core.keyspace.state_machine import Applied, StateMachine
 from uring.errors import Unavailable
 from uring.raft_node.maintenance.lease_expiry import LeaseExpiry
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.timer_counts import GetTimers
+from uring.request_handlers.timers.counts import GetTimers
 from uring.request_handlers.websocket.session import Session
 
 TICK = 0.05

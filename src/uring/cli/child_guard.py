@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from uring.client.internal import open_pidfd, signal_pidfd
+from uring.client.witness.program import open_pidfd, signal_pidfd
 
 POLL_SECONDS = 0.01
 

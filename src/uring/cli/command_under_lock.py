@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from uring.cli.child_guard import ProcessTree, guarded
 from uring.cli.exit_codes import BY_SIGNAL, NOT_EXECUTABLE, Stop
-from uring.client.internal import is_from_terminal
+from uring.client.witness.program import is_from_terminal
 
 if TYPE_CHECKING:
     from uring.client.sync import Lock, Run

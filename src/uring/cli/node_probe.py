@@ -13,7 +13,9 @@ from attrs import evolve
 from uring import errors
 from uring.cli.settings import Settings
 from uring.client import ProtocolError, TlsFailed
-from uring.client.internal import BaseClient, core_of, omissions, read_summary, requester_of
+from uring.client.base import BaseClient
+from uring.client.internal import core_of, requester_of
+from uring.client.job_summary import omissions, read_summary
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult, plain
 from uring.core.diagnosis.jobs import process_gaps
 from uring.core.recipes import problems

@@ -27,7 +27,7 @@ from uring.utils.inputs.misspellings import mistaken_variables
 from uring.utils.runtime.endpoints import ETCD, SECURE, endpoint
 
 if TYPE_CHECKING:
-    from uring.client.internal import LocalCluster
+    from uring.client.local_cluster import LocalCluster
     from uring.client.sync import Client
 
 NO_CLUSTER = """\
@@ -95,7 +95,7 @@ class Settings:
 
         Raises Stop if there are no endpoints, or if this command cannot use an etcd:// address.
         """
-        from uring.client.internal import local_cluster
+        from uring.client import local_cluster
 
         self._warn_of_ignored_variables()
         if self._local is not None:
@@ -127,7 +127,7 @@ class Settings:
         """The running ``uring up`` cluster, or None if there is none or endpoints were given."""
         if self.endpoints:
             return None
-        from uring.client.internal import local_cluster
+        from uring.client import local_cluster
 
         found = local_cluster.clusters()
         if len(found) > 1:
@@ -154,7 +154,7 @@ class Settings:
         The file is None if the token comes from URING_TOKEN.  The scope limits which nodes may
         receive the token, and is None if any node may.
         """
-        from uring.client.internal import has_token_variable
+        from uring.client.configuration import has_token_variable
 
         source = self.sources.get("token_file", Source(ParameterSource.COMMANDLINE, "--token-file"))
         if self.token_file is not None and source.kind is not ParameterSource.DEFAULT_MAP:
@@ -183,7 +183,7 @@ class Settings:
 
     def why_no_token(self) -> str | None:
         """Explain why no token was sent although one seems to be configured, or return None."""
-        from uring.client.internal import has_token_variable, token_in_environment
+        from uring.client.configuration import has_token_variable, token_in_environment
 
         if self.withholds_token(self.endpoints):
             return (
@@ -200,7 +200,8 @@ class Settings:
         Raises click.BadParameter if the token is unreadable or malformed.  The message omits the
         file's name, in case the user passed the token itself instead of a file name.
         """
-        from uring.client.internal import authorization, read_token, token_in_environment
+        from uring.client.configuration import read_token, token_in_environment
+        from uring.client.transport.requests import authorization
 
         if self.withholds_token(nodes):
             return None
@@ -235,8 +236,11 @@ class Settings:
         The client's timeout is the smaller of ``timeout`` and --timeout.  Unlike a default Client,
         this one fails immediately if no node is reachable.
         """
-        from uring.client.internal import Context, client_with, configure, patient_limits, present
+        from uring.client.configuration import configure, patient_limits
+        from uring.client.context import Context
+        from uring.client.internal import client_with
         from uring.client.sync import Client
+        from uring.client.sync.facade import present
         from uring.utils.runtime.threaded import ThreadedRuntime
 
         nodes = nodes or self.nodes

@@ -13,7 +13,9 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
 from uring.client import Timer
-from uring.client.internal import as_timer, omissions, read_summary, recent_names, requester_of
+from uring.client.internal import requester_of
+from uring.client.job_summary import omissions, read_summary, recent_names
+from uring.client.jobs.timers.records import as_timer
 from uring.client.sync import Client
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt

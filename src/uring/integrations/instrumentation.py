@@ -6,7 +6,9 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from uring.client import InvalidType
-from uring.client.internal import Context, Spans, Tracer, Tracers, context_of, core_of, execution_of
+from uring.client.context import Context
+from uring.client.internal import context_of, core_of, execution_of
+from uring.client.jobs.tracing import Spans, Tracer, Tracers
 
 _process_tracers: Tracers = {}
 """The tracers of all instrumented clients in this process, by name."""

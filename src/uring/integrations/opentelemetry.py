@@ -17,12 +17,13 @@ except ImportError as error:
     ) from error
 
 import uring
-from uring.client.internal import Attempt, Attributes, Headers, SpanOutcome, describe_error
+from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.tracing import Attempt, Attributes, Headers, SpanOutcome
 from uring.core.recipes.retry_and_crash_rules import Outcome
 from uring.integrations.instrumentation import add_tracer, checked_context
 
 if TYPE_CHECKING:
-    from uring.client.internal import BaseClient
+    from uring.client.base import BaseClient
     from uring.client.sync import Client
 
 __all__ = ["instrument"]

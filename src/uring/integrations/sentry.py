@@ -24,7 +24,8 @@ except ImportError as error:
         "uring's Sentry integration needs sentry-sdk 3.1 or later; install the extra 'sentry'"
     ) from error
 
-from uring.client.internal import Attempt, Attributes, Headers, SpanOutcome, check_flag
+from uring.client.argument_checks import check_flag
+from uring.client.jobs.tracing import Attempt, Attributes, Headers, SpanOutcome
 from uring.integrations.instrumentation import add_tracer, checked_context
 from uring.integrations.private_parts import HANDLED_BY_SENTRY
 
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from sentry_sdk._types import MonitorConfig, SpanLink
     from sentry_sdk.types import Event, Hint
 
-    from uring.client.internal import BaseClient
+    from uring.client.base import BaseClient
     from uring.client.sync import Client
     from uring.core.recipes.due_times import Timetable
     from uring.core.recipes.retry_and_crash_rules import Outcome

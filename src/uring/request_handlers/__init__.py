@@ -6,15 +6,12 @@ Every request produces a status code and JSON data; sockets and routing are left
 
 Start with ``kv.py``, which defines the requests for keys, transactions and leases.
 
-- Validation: ``arguments.py`` (base classes and field types), ``decode.py``, ``client_limits.py``.
-- Authorization: ``token_guards.py`` authenticates a token, and ``authorization.py`` wraps the
-  engine to enforce the token's permissions.
+- Validation: ``arguments.py`` (base classes and field types) and ``client_limits.py``.
+- ``encoding`` converts from and to JSON, and ``auth`` enforces a token's permissions.
 - Duplicate detection: ``conditions.py`` for writes, ``idempotent_tasks.py`` for tasks.
-- Replies: ``replies.py``, ``values.py``, ``watch_events.py``.
-- WebSocket: ``websocket_messages.py`` lists the messages, and ``websocket/`` handles a connection.
+- ``websocket`` lists a WebSocket's messages, and handles its connection.
 
-The other modules implement the requests for locks, schedules, timers, assignments, partitions, the
-ring, tokens, members and node status.
+The other modules and packages implement the requests for the features that they are named after.
 
 To add a command, write a class that defines its fields, its engine request and its reply.  This one
 would belong in ``kv.py``::

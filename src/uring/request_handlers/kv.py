@@ -38,7 +38,7 @@ from uring.request_handlers.arguments import (
     Write,
 )
 from uring.request_handlers.conditions import EXISTS, Condition, conditional, failure, repeatable
-from uring.request_handlers.values import dumps, key_name, key_to_json, text_or_base64
+from uring.request_handlers.encoding.values import dumps, key_name, key_to_json, text_or_base64
 
 
 def previous_value(item: KeyValue | None) -> str | dict[str, bytes] | None:

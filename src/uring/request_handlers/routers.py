@@ -11,9 +11,9 @@ from uring.core.recipes.problems import PROBLEMS_MAX, TEXT_LENGTH
 from uring.core.recipes.routers import key_problem, name_problem, worker_subject
 from uring.core.routers import secret, summary
 from uring.errors import BadRequest, NotFound
-from uring.request_handlers.all_jobs import token_prefixes
 from uring.request_handlers.arguments import Arguments, Outcome, ReadingTask, Task
-from uring.request_handlers.node_status import read_problems
+from uring.request_handlers.cluster.node_status import read_problems
+from uring.request_handlers.job_summary.all_jobs import token_prefixes
 
 
 class OfRouter(Arguments, frozen=True, kw_only=True):

@@ -36,7 +36,7 @@ from uring.raft_node.settings import NodeSettings
 from uring.raft_node.store.directory import DataDirectory
 from uring.raft_node.store.disk_thread import DiskThread
 from uring.raft_node.store.file_permissions import is_exposed
-from uring.request_handlers import timer_charts
+from uring.request_handlers.timers import charts as timer_charts
 from uring.server import admin_token, initial_cluster
 from uring.server.api.etcd.server import Publication
 from uring.server.api_service import ApiService

@@ -18,9 +18,9 @@ from tests.client.all_classes.flavours import Asyncio, Sync
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Conflict, LockLost, NotFound, NotOwner, Unavailable
-from uring.client.named_rings import directory as directory_module
-from uring.client.named_rings import handoffs
-from uring.client.named_rings.storage import PIECE_BYTES_MAX
+from uring.client.named_rings.directory import directory as directory_module
+from uring.client.named_rings.storage.storage import PIECE_BYTES_MAX
+from uring.client.named_rings.transfers import handoffs
 from uring.core.recipes.partitions import partition_number
 
 SIZE = 8

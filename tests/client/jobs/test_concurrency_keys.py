@@ -8,9 +8,9 @@ from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client import Snooze, delete_op, put_op
-from uring.client.jobs.timers import backlogs
-from uring.client.jobs.timers.backlogs import KEY_PAGE, SCAN_PAGE
-from uring.client.jobs.timers.changes import as_operations
+from uring.client.jobs.timers.editing.changes import as_operations
+from uring.client.jobs.timers.queues import backlogs
+from uring.client.jobs.timers.queues.backlogs import KEY_PAGE, SCAN_PAGE
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.keyed_timers import PERIOD_MS
 from uring.core.recipes.timers import Record

@@ -8,7 +8,7 @@ from tests.client.jobs.test_bad_jobs import CRASH, HANG, SLEEP
 from tests.client.jobs.test_retries import RetriesTestCase
 from uring.client import GiveUp, Run
 from uring.client.internal import limit_shutdown
-from uring.client.jobs.timers.claim import Claim
+from uring.client.jobs.timers.attempts.claim import Claim
 from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, TIMED_OUT
 from uring.core.recipes.timers import Keys

@@ -7,7 +7,7 @@ from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.client.jobs.test_timers import KEYS
 from uring.client import GiveUp
-from uring.client.jobs.timers import hanging_jobs
+from uring.client.jobs.timers.attempts import hanging_jobs
 from uring.core.recipes.problems import PREFIX
 from uring.core.recipes.timers import WorkerInfo
 

@@ -2,7 +2,7 @@
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client import put_op
-from uring.client.jobs.timers.traceback_budget import BURST
+from uring.client.jobs.timers.attempts.traceback_budget import BURST
 from uring.errors import DiskFull, OutcomeUnknown
 from uring.raft_node.maintenance.headroom import USED_UP
 

@@ -9,8 +9,9 @@ from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.client.jobs.test_timers import KEYS
 from tests.selection import slow
 from uring.client import delete_op
-from uring.client.jobs.timers import backlogs, key_limits
-from uring.client.jobs.timers.key_limits import LOOKUPS_MAX
+from uring.client.jobs.timers.queues import backlogs
+from uring.client.jobs.timers.rate_limits import key_limits
+from uring.client.jobs.timers.rate_limits.key_limits import LOOKUPS_MAX
 from uring.client.rate_limits.storage import Storage
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timers import WorkerInfo

@@ -7,8 +7,8 @@ from twisted.logger import capturedLogs
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client import NO_KEY, GiveUp, Overloaded, put_op
+from uring.client.jobs.timers.editing.store import ClientStore
 from uring.client.jobs.timers.pausing import PauseFollower
-from uring.client.jobs.timers.store import ClientStore
 from uring.client.key_calls import KeyCalls
 from uring.core.recipes.timers import WorkerInfo
 

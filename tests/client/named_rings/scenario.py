@@ -13,7 +13,7 @@ from tests.long.sim.rings.replacement import Replacement
 from tests.long.sim.rings.world import RingWorld
 from tests.long.sim.world import Options
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.channel import (
+from uring.client.workers.channel import (
     PEER_BYTES,
     Accepted,
     Challenge,
@@ -24,7 +24,7 @@ from uring.client.named_rings.channel import (
     Received,
     Welcome,
 )
-from uring.client.named_rings.handshake import proof
+from uring.client.workers.handshake import proof
 from uring.core.recipes.rings import JoinAttempt, Parties
 
 SIZE = 4

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client import Client
 from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.storage import PIECE_BYTES_MAX, Storage, check_storage
+from uring.client.named_rings.storage.storage import PIECE_BYTES_MAX, Storage, check_storage
 from uring.client.named_rings.worker import vnode_of
 from uring.core.recipes.rings import NAME_BYTES_MAX, VALUE_BYTES_MAX
 from uring.utils.runtime.twisted import TwistedRuntime

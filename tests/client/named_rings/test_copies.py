@@ -5,16 +5,16 @@ from twisted.internet.defer import Deferred
 from tests.client.named_rings.copy_scenario import CopyScenario
 from tests.client.named_rings.scenario import SIZE, enter
 from tests.long.sim.rings.machine import TTL
-from uring.client.named_rings import joining
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.directory import Directory
+from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.storage import Storage
+from uring.client.named_rings.membership import joining
+from uring.client.named_rings.storage.storage import Storage
 from uring.core.recipes.rings import Mark
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, PreconditionFailed, Unavailable
 from uring.raft_node.engine import NodeEngine
 from uring.request_handlers import kv
-from uring.request_handlers import named_rings as requests
+from uring.request_handlers.rings import named_rings as requests
 
 ALL = set(range(SIZE))
 LAST = SIZE - 1

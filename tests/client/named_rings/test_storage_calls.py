@@ -1,9 +1,9 @@
 """How a worker treats a storage whose files are in use, or that asks more of it."""
 
 from tests.client.named_rings.scenario import Scenario
-from uring.client.named_rings.directory import Directory
+from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.errors import FilesInUse, StorageRefused
-from uring.client.named_rings.restarts import SHORT_SECONDS
+from uring.client.named_rings.transfers.restarts import SHORT_SECONDS
 from uring.core.recipes.rings import Mark
 
 SIZE = 8

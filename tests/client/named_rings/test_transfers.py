@@ -3,8 +3,9 @@
 from msgspec.structs import replace
 
 from tests.client.named_rings.scenario import SIZE, Peer, Scenario
-from uring.client.named_rings import receiver
-from uring.client.named_rings.channel import (
+from uring.client.named_rings.errors import StepFailed
+from uring.client.named_rings.transfers import receiver
+from uring.client.workers.channel import (
     BATCH_MAX,
     STRANGER_BYTES,
     Accepted,
@@ -12,8 +13,7 @@ from uring.client.named_rings.channel import (
     Offer,
     Received,
 )
-from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.port import STRANGERS_MAX
+from uring.client.workers.port import STRANGERS_MAX
 from uring.core.recipes.rings import Mark
 
 STAYING = 0

@@ -9,13 +9,13 @@ from twisted.internet.defer import Deferred
 from tests.client.named_rings.scenario import SIZE, Scenario, enter
 from tests.long.sim.rings.machine import PORT, TTL
 from uring.client import NotOwner
-from uring.client.named_rings import state_file
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.channel import Channel
-from uring.client.named_rings.directory import Directory
+from uring.client.named_rings.directory import state_file
+from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.gates import Gates
+from uring.client.named_rings.serving.gates import Gates
 from uring.client.transport.rest_operations import ROUTES
+from uring.client.workers.channel import Channel
 from uring.core.recipes.rings import Mark
 from uring.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from uring.utils.runtime.errors import Unreachable

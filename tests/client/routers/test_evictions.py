@@ -8,8 +8,8 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from tests.client.routers.table_scenario import GRACE, MOMENT, TIMEOUT, TableScenario
-from uring.client.named_rings.drains import FIRST_SECONDS
-from uring.client.named_rings.gates import Gates
+from uring.client.named_rings.serving.gates import Gates
+from uring.client.named_rings.transfers.drains import FIRST_SECONDS
 from uring.client.routers.endings import LASTING_SECONDS
 from uring.client.routers.evictions import Evictions
 from uring.utils.runtime.base import Condition

@@ -26,8 +26,8 @@ from uring.core.keyspace.commands import (
 from uring.core.keyspace.keys import AUTH
 from uring.core.keyspace.records import SYSTEM
 from uring.errors import Forbidden, Unauthorized, Unavailable
+from uring.request_handlers.auth.token_guards import TokenGuards
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.token_guards import TokenGuards
 
 WRITER = Token("c" * 16, digest("writer"), "write")
 TENANT = Token("d" * 16, digest("tenant"), "write", ("jobs/",))

@@ -20,7 +20,7 @@ from uring.core.keyspace.commands import Grant
 from uring.core.mring.plans import NewNode
 from uring.core.mring.rings import Rings
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.websocket_messages import CONTROL, PROTOCOLS
+from uring.request_handlers.websocket.messages import CONTROL, PROTOCOLS
 from uring.server.api.authentication import Authenticator
 from uring.server.api.rest.resource import Rest
 
@@ -472,7 +472,7 @@ class FailureTests(AccessTestCase):
 
     def test_addresses_are_bounded(self) -> None:
         """So many addresses are remembered, and the oldest is forgotten first."""
-        from uring.request_handlers import token_guards
+        from uring.request_handlers.auth import token_guards
 
         self.patch(token_guards, "ADDRESSES_MAX", 2)
         failures = token_guards.Failures(Limits(token_failures=1), self.clock)

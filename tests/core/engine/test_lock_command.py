@@ -7,7 +7,7 @@ from tests.support.waiting import until
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant, Put, Revoke
 from uring.etcd_engine.engine import EtcdEngine
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
 
 FIRST, SECOND = 2**52 + 9, 2**52 + 1
 

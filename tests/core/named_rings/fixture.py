@@ -11,7 +11,7 @@ from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import Grant, Range, Revoke
 from uring.core.named_rings.store import PREFIX, NamedRing
 from uring.core.recipes.rings import Mark, Memory, Parties, compress
-from uring.request_handlers import named_rings as requests
+from uring.request_handlers.rings import named_rings as requests
 
 NONE = Mark()
 

@@ -5,7 +5,7 @@ from twisted.internet.defer import Deferred
 from tests.core.named_rings.fixture import TwoWorkers
 from uring.core.named_rings import change_queue
 from uring.errors import BadRequest
-from uring.request_handlers.named_rings import AnnounceProgress
+from uring.request_handlers.rings.named_rings import AnnounceProgress
 
 
 class BatchTests(TwoWorkers):

@@ -14,8 +14,8 @@ from uring.core.named_rings.store import PREFIX, NamedRing
 from uring.core.named_rings.summary import read_summaries
 from uring.core.recipes.rings import Copy, JoinAttempt, Memory, compress
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, Overloaded, PreconditionFailed
-from uring.request_handlers import named_rings as requests
-from uring.request_handlers import ring
+from uring.request_handlers.rings import mring as ring
+from uring.request_handlers.rings import named_rings as requests
 
 ID = "0123456789abcdef"
 FIRST_ATTEMPT = JoinAttempt(0, ("", "1"))

@@ -13,8 +13,8 @@ from uring.core.named_rings import recovery
 from uring.core.named_rings.store import PREFIX
 from uring.core.recipes.rings import Copy, Mark, Member, Memory, Vnode, base_generation, is_first
 from uring.errors import Conflict, PreconditionFailed
-from uring.request_handlers import named_rings as requests
-from uring.request_handlers import ring
+from uring.request_handlers.rings import mring as ring
+from uring.request_handlers.rings import named_rings as requests
 
 FIRST = base_generation(1) + 1
 OTHER_RING = base_generation(2) + 1

@@ -9,12 +9,12 @@ import msgspec
 from tests.integrations.asgi.support import NAME, RouterTestCase, a_moment, eventually
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.context import process_name
-from uring.client.named_rings import channel as channels
-from uring.client.named_rings.channel import Challenge, Channel, Hello
 from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.handshake import FORWARDING, TRANSFER, connect, proof
-from uring.client.named_rings.port import STRANGERS_MAX
 from uring.client.routers import links
+from uring.client.workers import channel as channels
+from uring.client.workers.channel import Challenge, Channel, Hello
+from uring.client.workers.handshake import FORWARDING, TRANSFER, connect, proof
+from uring.client.workers.port import STRANGERS_MAX
 from uring.core.recipes.rings import Parties
 from uring.utils.runtime.endpoints import host_and_port
 

@@ -15,7 +15,7 @@ from tests.integrations.sqlalchemy.support import Base, Effect
 from tests.integrations.sqlalchemy.test_health import probe
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.jobs.timers.release import OwnRelease
+from uring.client.jobs.timers.attempts.release import OwnRelease
 from uring.client.sync import Client, GiveUp
 from uring.integrations.sql import outbox_sweeper
 from uring.integrations.sqlalchemy import Database

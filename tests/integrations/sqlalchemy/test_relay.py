@@ -14,7 +14,7 @@ from tests.integrations.sqlalchemy.support import Base
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, endpoint_override, get_op
-from uring.client.jobs.timers.changes import change_timers
+from uring.client.jobs.timers.editing.changes import change_timers
 from uring.client.sync import Client
 from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.timers import Keys, Record

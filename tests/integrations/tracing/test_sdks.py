@@ -12,7 +12,7 @@ STUCK_JOB = """
 import sys, time, sentry_sdk
 from sentry_sdk.transport import Transport
 from uring.client.jobs import execution
-from uring.client.jobs.timers.release import OwnRelease
+from uring.client.jobs.timers.attempts.release import OwnRelease
 from uring.client.sync import Client
 from uring.integrations.sentry import instrument
 

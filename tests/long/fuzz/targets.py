@@ -64,10 +64,10 @@ from uring.raft_node.store.failures import StoreDamaged
 from uring.raft_node.store.identity import Identity
 from uring.raft_node.store.journal import Position
 from uring.raft_node.store.snapshots import SnapshotRejected, split_chunk
-from uring.request_handlers import decode as json_decode
 from uring.request_handlers import kv
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.decode import decode_list
+from uring.request_handlers.encoding import decode as json_decode
+from uring.request_handlers.encoding.decode import decode_list
 from uring.request_handlers.websocket.session import Session
 from uring.server.api.etcd.auth import Login
 from uring.server.api.etcd.grpc import GrpcCall, GrpcClient

@@ -20,7 +20,7 @@ from uring.raft_node.maintenance import log_compaction as compaction
 from uring.raft_node.requests import command_batches as proposals
 from uring.raft_node.requests import queries
 from uring.raft_node.store import database, state, value_log
-from uring.request_handlers import watch_events
+from uring.request_handlers.encoding import watch_events
 
 SHARE = 0.3
 """The share of clusters in which one limit is small."""

@@ -11,7 +11,7 @@ from twisted.internet.defer import maybeDeferred
 
 from tests.long.sim.process import address
 from uring.errors import Unavailable
-from uring.request_handlers.members import RemoveNode
+from uring.request_handlers.cluster.members import RemoveNode
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -20,7 +20,7 @@ from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.core.keyspace.keys import AUTH
 from uring.errors import UringError
 from uring.raft_node.peers.messages import Forward
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -20,7 +20,7 @@ from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import UringError
-from uring.request_handlers.watch_events import read_keys, read_ring
+from uring.request_handlers.encoding.watch_events import read_keys, read_ring
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -5,7 +5,7 @@ import json
 from jsonschema import Draft202012Validator
 
 from tests.support.http import SiteTestCase
-from uring.request_handlers.asyncapi import asyncapi
+from uring.request_handlers.websocket.asyncapi import asyncapi
 
 DOCUMENT = json.loads(asyncapi())
 

@@ -11,8 +11,8 @@ from uring.core.auth.tokens import Token
 from uring.core.engine.callbacks import Retryable
 from uring.core.keyspace.commands import Grant, Revoke, RevokeWithin
 from uring.errors import Forbidden
-from uring.request_handlers.authorization import Guard
-from uring.request_handlers.locks import Unlock
+from uring.request_handlers.auth.authorization import Guard
+from uring.request_handlers.locks.messages import Unlock
 
 WRITER = Token("b" * 16, bytes(32), "write", prefixes=("jobs/",))
 ADMIN = Token("a" * 16, bytes(32), "admin")

@@ -19,8 +19,8 @@ from uring.core.keyspace.commands import RangeResult
 from uring.core.keyspace.records import CLIENT
 from uring.errors import Overloaded
 from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.messages import CONTROL
 from uring.request_handlers.websocket.session import READS_MAX, Session
-from uring.request_handlers.websocket_messages import CONTROL
 
 
 def put(rid: int, key: str = "k", value: str = "v") -> dict[str, Any]:

@@ -26,7 +26,7 @@ from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Notification, Watch
 from uring.errors import Overloaded, Unavailable
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.watch_events import event_texts
+from uring.request_handlers.encoding.watch_events import event_texts
 from uring.request_handlers.websocket.session import Session
 
 LIMIT = 4

@@ -7,7 +7,7 @@ from tests.support.http import SiteTestCase
 from uring.core.engine.requests import write
 from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems, Report
 from uring.errors import Forbidden
-from uring.request_handlers import node_status
+from uring.request_handlers.cluster import node_status
 from uring.server.api.rest import finding_metrics
 
 

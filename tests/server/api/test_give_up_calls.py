@@ -8,7 +8,7 @@ from uring.core.keyspace.commands import Grant
 from uring.core.recipes.ephemeral_keys import claims_of, purpose_of
 from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.timers import ClaimInfo
-from uring.request_handlers import give_up_calls
+from uring.request_handlers.timers import give_up_calls
 
 CALLS = calls_keys("mail")
 FAILING = {"attempts": 2, "error": "KeyError: 7"}

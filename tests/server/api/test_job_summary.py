@@ -14,9 +14,10 @@ from tests.support.job_keys import schedule_keys, timer_keys
 from uring.client.job_summary import read_sets, read_summary
 from uring.core.engine.timer_activity import TimerActivity
 from uring.errors import Forbidden, NotFound, Overloaded, Unavailable
-from uring.request_handlers import job_passes, named_sets, pacing
-from uring.request_handlers.all_jobs import GetJobs
-from uring.request_handlers.job_passes import JobPasses
+from uring.request_handlers import named_sets, pacing
+from uring.request_handlers.job_summary import passes as job_passes
+from uring.request_handlers.job_summary.all_jobs import GetJobs
+from uring.request_handlers.job_summary.passes import JobPasses
 from uring.server.api.rest.metrics import JobCollector
 
 SETS = 40

@@ -15,7 +15,7 @@ from uring.core.recipes.schedules.history import history_key
 from uring.core.recipes.schedules.keys import CRASHES, RUN
 from uring.core.recipes.schedules.state import Attempt, Crashes, encode
 from uring.core.recipes.timers import ClaimInfo, Keys
-from uring.request_handlers import timer_counts as timer_tasks
+from uring.request_handlers.timers import counts as timer_tasks
 
 
 class JobsTestCase(SiteTestCase):

@@ -8,7 +8,7 @@ from uring.core.keyspace.commands import Grant
 from uring.core.recipes.keyed_timers import SlotInfo
 from uring.core.recipes.timer_limits import Capacity
 from uring.core.recipes.timers import ClaimInfo, WorkerInfo
-from uring.request_handlers import keyed_timer_counts
+from uring.request_handlers.timers import keyed_counts as keyed_timer_counts
 
 
 class KeyedTestCase(TimerRoutesTestCase):

@@ -3,8 +3,8 @@
 from tests.server.api.test_session import SessionTestCase
 from uring.core.keyspace import idempotency
 from uring.core.keyspace.commands import Call, Step, Txn
-from uring.request_handlers import ring
 from uring.request_handlers.idempotent_tasks import run_once
+from uring.request_handlers.rings import mring as ring
 
 
 class LateCopyTests(SessionTestCase):

@@ -8,8 +8,8 @@ from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, WebSocketClient, masked
 from tests.support.waiting import until
 from uring.core.keyspace.commands import Grant, Put
-from uring.request_handlers import replies
 from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.encoding import replies
 from uring.request_handlers.websocket.session import Session
 
 BINARY = {"base64": "/w=="}

@@ -3,7 +3,7 @@
 import msgspec
 
 from tests.support.http import SiteTestCase
-from uring.request_handlers import ring
+from uring.request_handlers.rings import mring as ring
 
 USERS = "/rings/users"
 

@@ -12,7 +12,7 @@ from uring.core.engine.requests import write
 from uring.core.recipes import problems
 from uring.core.recipes.problems import ProcessProblems, Report
 from uring.errors import Unavailable
-from uring.request_handlers.readiness import BEHIND_MAX, ready
+from uring.request_handlers.cluster.readiness import BEHIND_MAX, ready
 from uring.server.api.dashboard import ASSETS
 
 

@@ -18,8 +18,10 @@ from tests.support.http import SiteTestCase, masked
 from uring.core.keyspace.commands import Command
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.errors import BadRequest, OutcomeUnknown, Unavailable
-from uring.request_handlers import decode, kv, ring
+from uring.request_handlers import kv
 from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.encoding import decode
+from uring.request_handlers.rings import mring as ring
 from uring.request_handlers.websocket.session import Session
 from uring.server.api.rest.single_key import PutBody
 

@@ -6,7 +6,7 @@ from tests.server.api.test_jobs import JobsTestCase
 from tests.support.job_keys import timer_keys
 from uring.core.engine import timer_activity
 from uring.core.engine.timer_activity import KEPT_SECONDS, STEP_SECONDS
-from uring.request_handlers import timer_charts
+from uring.request_handlers.timers import charts as timer_charts
 
 
 class ChartTests(JobsTestCase):

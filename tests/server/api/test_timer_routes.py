@@ -11,7 +11,8 @@ from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timer_history import Event, SetOptions, add_event
 from uring.core.recipes.timers import ClaimInfo, Keys, Record
-from uring.request_handlers import timer_actions, timer_search
+from uring.request_handlers.timers import actions as timer_actions
+from uring.request_handlers.timers import search as timer_search
 
 KEYS, DAY_MS = Keys("mail"), 86_400_000
 FAILED = {"error": "OSError", "failed": True, "attempts": 1, "traceback": "line 7"}

@@ -7,7 +7,8 @@ from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timers import ClaimInfo, Record, WorkerInfo
-from uring.request_handlers import timer_actions, timer_store
+from uring.request_handlers.timers import actions as timer_actions
+from uring.request_handlers.timers import store as timer_store
 
 
 def waiting(name, seconds, timetable=None, **fields):

@@ -17,7 +17,7 @@ from uring.core.mring.plans import NewNode
 from uring.core.mring.rings import Rings
 from uring.core.watch.timeouts import WAIT_SECONDS
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.watch_events import CHANNELS, read_keys, read_ring
+from uring.request_handlers.encoding.watch_events import CHANNELS, read_keys, read_ring
 
 
 class WatchTestCase(SiteTestCase):

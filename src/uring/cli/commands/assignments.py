@@ -16,7 +16,8 @@ from uring.cli.parameter_types import JSON_DATA, KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import AssignmentInfo
-from uring.client.internal import core_of, operator_actions
+from uring.client.internal import core_of
+from uring.client.partitions import operator_actions
 from uring.client.sync import Client
 from uring.core.recipes.assignments import Keys, placement
 from uring.errors import NotFound

@@ -21,8 +21,9 @@ from uring.cli.parameter_types import Duration, Size
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.internal import authorization, core_of
+from uring.client.internal import core_of
 from uring.client.sync import Client
+from uring.client.transport.requests import authorization
 from uring.errors import UringError
 from uring.utils.runtime import threaded
 from uring.utils.runtime.base import Runtime

@@ -12,8 +12,10 @@ from uring.cli.parameter_types import literal_prefix
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import delete_op
-from uring.client.internal import BaseClient, core_of, key_to_json, to_json
+from uring.client.base import BaseClient
+from uring.client.internal import core_of
 from uring.client.sync import Client
+from uring.client.values import key_to_json, to_json
 from uring.utils.runtime import threaded
 
 _PAGE = 1000

@@ -23,7 +23,7 @@ from uring.cli.parameter_types import UserFile, name_of
 from uring.cli.progress import progress_bar, warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.internal import BaseClient
+from uring.client.base import BaseClient
 from uring.client.sync import Client
 
 TOKENS = (

@@ -17,7 +17,7 @@ from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
 from uring.client import LockLost
-from uring.client.internal import check_name
+from uring.client.locks.queue import check_name
 from uring.client.sync import Client, Lock
 from uring.core.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
 

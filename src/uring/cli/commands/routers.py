@@ -10,7 +10,8 @@ from uring.cli.output import one_line, show, show_json, show_list, show_table, s
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.internal import RouterCalls, context_of, list_routers
+from uring.client.internal import context_of
+from uring.client.routers.calls import RouterCalls, list_routers
 from uring.client.sync import Client
 from uring.core.recipes.routers import GUIDE, key_problem, name_problem
 from uring.utils.runtime import threaded

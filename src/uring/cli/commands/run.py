@@ -18,7 +18,7 @@ from typing import Any, NoReturn
 import click
 
 from uring.cli.exit_codes import NO_COMMAND, NOT_EXECUTABLE, Stop
-from uring.client.internal import interpreter_arguments
+from uring.client.witness.program import interpreter_arguments
 
 
 @click.command()

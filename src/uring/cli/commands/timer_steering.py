@@ -13,7 +13,10 @@ from uring.cli.progress import progress_bar, warn
 from uring.cli.settings import Settings
 from uring.cli.timer_sets import require_set
 from uring.cli.with_client import with_client
-from uring.client.internal import cancel_page, context_of, job_time, make_filter, store_pause
+from uring.client.internal import cancel_page, context_of
+from uring.client.jobs.time_travel import job_time
+from uring.client.jobs.timers.editing.filters import make_filter
+from uring.client.jobs.timers.pausing import store_pause
 from uring.client.sync import Client
 from uring.core.recipes.timer_filters import TIMER_STATES, TimerState
 from uring.utils.runtime import threaded

@@ -57,13 +57,11 @@ from uring.cli.timer_sets import (
 )
 from uring.cli.with_client import with_client
 from uring.client import Timer
-from uring.client.internal import (
-    DELAY_SECONDS_MAX,
-    check_zone,
-    context_of,
-    delete_history,
-    remove_keys,
-)
+from uring.client.internal import context_of
+from uring.client.jobs.backoff import DELAY_SECONDS_MAX
+from uring.client.jobs.time_arguments import check_zone
+from uring.client.jobs.timers.editing.key_removal import remove_keys
+from uring.client.jobs.timers.history_cleanup import delete_history
 from uring.client.sync import Client
 from uring.core.recipes.due_times import find_zone
 from uring.core.recipes.timer_filters import TimerState

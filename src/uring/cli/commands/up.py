@@ -28,7 +28,7 @@ from uring.cli.local_cluster.server import NodeStopped, UringServer
 from uring.cli.parameter_types import UserPath
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
-from uring.client.internal import Access, announced, lock_ports, running
+from uring.client.local_cluster import Access, announced, lock_ports, running
 from uring.errors import UringError
 from uring.utils.inputs.files import read_text
 from uring.utils.runtime.endpoints import SECURE

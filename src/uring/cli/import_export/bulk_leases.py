@@ -8,7 +8,7 @@ from typing import Any
 
 from attrs import define, field
 
-from uring.client.internal import BaseClient
+from uring.client.base import BaseClient
 from uring.errors import NotFound, UringError
 
 _REMEMBERED_MAX = 10_000

@@ -10,7 +10,8 @@ import msgspec
 
 from uring.cli.load_generator.connection import Connection, Kind, Request, Sample, SendTimes
 from uring.client import ProtocolError
-from uring.client.internal import NoWebSocket, WebSocket, error_from, frame
+from uring.client.errors import error_from
+from uring.client.transport.websocket_frames import NoWebSocket, WebSocket, frame
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.network import Network
 

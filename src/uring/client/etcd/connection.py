@@ -13,9 +13,9 @@ from uring.client.etcd.engine import EngineHost
 from uring.client.transport.json_text import encode
 from uring.client.transport.multiplexer import Multiplexer
 from uring.etcd_engine.reactor_adapter import await_in
-from uring.request_handlers import websocket_messages
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.values import dumps
+from uring.request_handlers.encoding.values import dumps
+from uring.request_handlers.websocket import messages as websocket_messages
 from uring.request_handlers.websocket.command_order import CommandOrder
 from uring.request_handlers.websocket.session import Session
 from uring.utils.runtime.base import Cancellable, Condition

@@ -17,10 +17,10 @@ from uring.etcd_engine.idempotency import KEEP_SECONDS
 from uring.etcd_engine.keepers import TTL_MS, Keepers
 from uring.etcd_engine.reactor_adapter import await_in, runtime_in
 from uring.etcd_engine.translation import Translation
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
+from uring.request_handlers.auth.token_guards import TokenGuards
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.job_passes import JobPasses
-from uring.request_handlers.token_guards import TokenGuards
+from uring.request_handlers.job_summary.passes import JobPasses
 from uring.utils.runtime.base import Runtime, Task
 
 

@@ -11,28 +11,23 @@ from uring.client.transport.requests import Answer
 from uring.client.transport.rest_operations import Operation
 from uring.core.engine.interface import Engine
 from uring.errors import Unavailable, UringError
-from uring.request_handlers import (
-    lock_holders,
-    members,
-    named_rings,
-    node_status,
-    partitions,
-    readiness,
-    replies,
-    ring,
-    ring_transfers,
-    routers,
-    tokens,
-)
-from uring.request_handlers.all_jobs import GetJobs
+from uring.request_handlers import partitions, routers
 from uring.request_handlers.arguments import Outcome, ReadingTask, Task
+from uring.request_handlers.auth import tokens
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.decode import convert, decode
-from uring.request_handlers.job_passes import JobPasses
+from uring.request_handlers.cluster import members, node_status, readiness
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.decode import convert, decode
+from uring.request_handlers.encoding.values import dumps
+from uring.request_handlers.job_summary.all_jobs import GetJobs
+from uring.request_handlers.job_summary.passes import JobPasses
+from uring.request_handlers.locks import lock_holders
+from uring.request_handlers.rings import mring as ring
+from uring.request_handlers.rings import mring_transfers as ring_transfers
+from uring.request_handlers.rings import named_rings
 from uring.request_handlers.schedules import GetSchedules
-from uring.request_handlers.timer_counts import GetTimers
-from uring.request_handlers.timer_reads import GetTimer
-from uring.request_handlers.values import dumps
+from uring.request_handlers.timers.counts import GetTimers
+from uring.request_handlers.timers.reads import GetTimer
 from uring.request_handlers.websocket.session import run_commands
 
 

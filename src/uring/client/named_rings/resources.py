@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 from uring.client.named_rings import rules
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.changes import Changes
-from uring.client.named_rings.claims import Claims
-from uring.client.named_rings.directory import Directory
+from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.gates import Gates
+from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.options import JoinOptions
 from uring.client.named_rings.router_hooks import RouterHooks
-from uring.client.named_rings.session import Session
-from uring.client.named_rings.storage import Storage, VnodeStorage
+from uring.client.named_rings.serving.gates import Gates
+from uring.client.named_rings.storage.storage import Storage, VnodeStorage
+from uring.client.named_rings.tasks.changes import Changes
+from uring.client.named_rings.tasks.claims import Claims
 from uring.client.partitions.worker_problems import ProblemGroup
 from uring.client.problems import Problem
 from uring.core.recipes.problems import Topic, ring_worker_subject

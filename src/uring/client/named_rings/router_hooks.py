@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Protocol
 
-from uring.client.named_rings.channel import Hello
-from uring.client.named_rings.drains import DrainPolicy
-from uring.client.named_rings.port import Invitation
+from uring.client.named_rings.transfers.drains import DrainPolicy
+from uring.client.workers.channel import Hello
+from uring.client.workers.port import Invitation
 
 
 class RouterHooks(Protocol):

@@ -21,17 +21,17 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.client.locks.lock import RELEASE_SECONDS
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.handshake import FORWARDING, TRANSFER
-from uring.client.named_rings.membership import Membership
+from uring.client.named_rings.membership.membership import Membership
+from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.options import JoinOptions
-from uring.client.named_rings.port import Port
-from uring.client.named_rings.receiver import Reception
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.router_hooks import RouterHooks
-from uring.client.named_rings.serving import Admission, AsyncBlock, BlockingBlock
-from uring.client.named_rings.session import Session
-from uring.client.named_rings.storage import Binding, VnodeStorage
+from uring.client.named_rings.serving.blocks import Admission, AsyncBlock, BlockingBlock
+from uring.client.named_rings.storage.storage import Binding, VnodeStorage
+from uring.client.named_rings.transfers.receiver import Reception
 from uring.client.problems import Problem
+from uring.client.workers.handshake import FORWARDING, TRANSFER
+from uring.client.workers.port import Port
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.problems import FAILING_STEP
 from uring.errors import Unavailable, UringError

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
-from uring.client.named_rings.drains import FIRST_SECONDS
 from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.transfers.drains import FIRST_SECONDS
 from uring.client.routers.endings import POLL_SECONDS, Attempt, Move, Outcome, Phase, has_listeners
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
@@ -88,7 +88,7 @@ class Eviction:
 
 
 class Evictions:
-    """See :class:`uring.client.named_rings.drains.DrainPolicy`."""
+    """See :class:`uring.client.named_rings.transfers.drains.DrainPolicy`."""
 
     def __init__(self, table: KeyTable, resources: Resources) -> None:
         self._shared = table.shared

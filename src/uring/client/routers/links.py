@@ -24,8 +24,8 @@ from typing import Any, NotRequired, TypeAlias, TypedDict, cast
 
 import msgspec
 
-from uring.client.named_rings.channel import Channel
 from uring.client.routers.refusal import Refusal
+from uring.client.workers.channel import Channel
 from uring.utils.runtime.base import resolve
 from uring.utils.runtime.network import PausableStream
 

@@ -13,13 +13,13 @@ from msgspec.structs import replace
 
 from uring.client.errors import InvalidValue, is_transient
 from uring.client.lease_renewal import HeldLease
-from uring.client.named_rings.port_options import is_loopback
 from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
 from uring.client.results import Item
 from uring.client.routers.calls import RouterCalls
 from uring.client.session import Session
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.client.workers.port_options import is_loopback
 from uring.core.recipes.locks import split_key
 from uring.core.recipes.routers import Worker, worker_subject, workers_prefix
 from uring.errors import PreconditionFailed, Unavailable, UringError

@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple, Protocol, TypeAlias
 
 from uring.client.lease_renewal import HeldLease
-from uring.client.named_rings.channel import Channel
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.refusal import NO_CLUSTER, Refusal
 from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use
+from uring.client.workers.channel import Channel
 from uring.core.recipes.rings import Parties
 from uring.utils.runtime.network import Network
 

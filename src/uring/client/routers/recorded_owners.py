@@ -8,11 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
-from uring.client.named_rings.channel import Channel, Hello
 from uring.client.named_rings.errors import SessionEnded, StepFailed
-from uring.client.named_rings.handshake import FORWARDING
-from uring.client.named_rings.port import WRONG_ADDRESS, Invitation, Port
-from uring.client.named_rings.port_options import PortOptions
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership, host_id
@@ -23,6 +19,10 @@ from uring.client.routers.refusal import NO_CLUSTER, Refusal
 from uring.client.routers.search import Search
 from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use, UseKind
+from uring.client.workers.channel import Channel, Hello
+from uring.client.workers.handshake import FORWARDING
+from uring.client.workers.port import WRONG_ADDRESS, Invitation, Port
+from uring.client.workers.port_options import PortOptions
 from uring.core.recipes.routers import Worker, worker_subject
 from uring.errors import Conflict, Unavailable
 from uring.utils.runtime.base import Cancellable

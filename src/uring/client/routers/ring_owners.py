@@ -8,14 +8,12 @@ from typing import TYPE_CHECKING
 from attrs import evolve
 
 from uring.client.errors import RETRY_SECONDS
-from uring.client.named_rings.channel import HANDSHAKE_SECONDS, Channel, Hello
 from uring.client.named_rings.errors import JoinRefused, SessionEnded, StepFailed
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.membership import REFUSED_SECONDS
+from uring.client.named_rings.membership.membership import REFUSED_SECONDS
 from uring.client.named_rings.options import JoinOptions
-from uring.client.named_rings.port import WRONG_ADDRESS, Invitation
 from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.storage import VnodeStorage
+from uring.client.named_rings.storage.storage import VnodeStorage
 from uring.client.named_rings.worker import RingWorker
 from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
@@ -29,6 +27,8 @@ from uring.client.routers.search import PAUSE_SECONDS, PAUSE_SECONDS_MAX
 from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use
 from uring.client.routers.vnode_keys import NOT_SERVED, VnodeKeys
+from uring.client.workers.channel import HANDSHAKE_SECONDS, Channel, Hello
+from uring.client.workers.port import WRONG_ADDRESS, Invitation
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.problems import ring_worker_subject
 from uring.errors import OutcomeUnknown, Unavailable

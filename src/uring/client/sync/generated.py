@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, Self, TypeAlias, overload
 
 from uring.client.argument_checks import CONCURRENCY, TTL_SECONDS
-from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
+from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.sync.facade import Facade, JobResult
 from uring.client.values import Data, Decoded
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.run import Run as CoreRun
     from uring.client.jobs.run import TimerRun as CoreTimerRun
     from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
-    from uring.client.jobs.timers.filters import KeyFilter
+    from uring.client.jobs.timers.editing.filters import KeyFilter
     from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
     from uring.client.jobs.timers.timers import Timers as CoreTimers
     from uring.client.live_settings import Settings as CoreSettings
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from uring.client.locks.elections import Leadership as CoreLeadership
     from uring.client.locks.lock import Lock as CoreLock
     from uring.client.named_rings.ring import Ring as CoreRing
-    from uring.client.named_rings.storage import BlockingStorage as VnodeStorage
+    from uring.client.named_rings.storage.storage import BlockingStorage as VnodeStorage
     from uring.client.named_rings.worker import RingWorker as CoreRingWorker
     from uring.client.partitions.owner_lookup import Owner
     from uring.client.partitions.partition import Partition as CorePartition

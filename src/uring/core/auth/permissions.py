@@ -60,7 +60,7 @@ def needed(request: Command | Query) -> Permission:
     if isinstance(request, Compact | RaiseCounters):
         return ADMIN
     # Access to a lease's keys is checked later, once the keys are known.  See
-    # uring.request_handlers.authorization.
+    # uring.request_handlers.auth.authorization.
     return READ if isinstance(request, GetLease | GetLeases) else Permission("write")
 
 

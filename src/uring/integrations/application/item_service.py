@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from uring.client.internal import BackgroundWorker, Context, core_of, serve_items
+from uring.client.context import Context
+from uring.client.internal import core_of, serve_items
+from uring.client.jobs.background import BackgroundWorker
 from uring.integrations.application.options import ItemHandlerOptions
 
 

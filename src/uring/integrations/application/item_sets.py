@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from attrs import define, field, frozen
 
-from uring.client.internal import Data
+from uring.client.values import Data
 from uring.errors import NotFound
 from uring.integrations.application.base import Application
 from uring.integrations.application.item_service import ItemService

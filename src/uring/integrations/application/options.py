@@ -7,14 +7,10 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
-from uring.client.internal import (
-    CONCURRENCY_MAX,
-    Backoff,
-    Limits,
-    Options,
-    check_number,
-    check_timeout,
-)
+from uring.client.argument_checks import check_number, check_timeout
+from uring.client.jobs.backoff import Backoff
+from uring.client.jobs.retry_options import Options
+from uring.client.jobs.timers.limits import CONCURRENCY_MAX, Limits
 from uring.utils.runtime.base import Runtime
 
 if TYPE_CHECKING:

@@ -12,16 +12,12 @@ from pathlib import Path
 from typing import Any
 
 from uring.client import Health
-from uring.client.internal import (
-    BackgroundWorker,
-    Problem,
-    Service,
-    Waiter,
-    check_timeout,
-    core_of,
-    limit_shutdown,
-    worker_health,
-)
+from uring.client.argument_checks import check_timeout
+from uring.client.health import worker_health
+from uring.client.internal import core_of, limit_shutdown
+from uring.client.jobs.background import BackgroundWorker
+from uring.client.jobs.lifecycle import Service, Waiter
+from uring.client.problems import Problem
 from uring.integrations.application.base import Application
 from uring.integrations.application.jobs import Job
 from uring.integrations.application.probes import serving_probes, touching_file

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextvars import ContextVar
 
-from uring.client.internal import LiveKey
+from uring.client.routers.live_key import LiveKey
 
 _current: ContextVar[Claims | None] = ContextVar("uring_claims", default=None)
 

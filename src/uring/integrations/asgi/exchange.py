@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from uring.client.internal import UseKind
+from uring.client.routers.uses import UseKind
 from uring.integrations.asgi.interface import Message, Receive, Scope, Send
 from uring.integrations.asgi.servers import Uvicorn, break_quietly
 

@@ -8,7 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from uring.client import internal
+from uring.client.named_rings.folders.storage import FolderStorage as BlockingFolderStorage
+from uring.client.named_rings.storage.storage import binder_of
 from uring.utils.runtime.asyncio import AsyncioRuntime
 from uring.utils.runtime.thread_pool import ReusedThreads
 
@@ -22,8 +23,8 @@ class FolderStorage:
     """
 
     def __init__(self, root: str | os.PathLike[str]) -> None:
-        self._blocking = internal.FolderStorage(root)
-        self._bind_to_ring_worker = internal.binder_of(self._blocking)
+        self._blocking = BlockingFolderStorage(root)
+        self._bind_to_ring_worker = binder_of(self._blocking)
         runtime = AsyncioRuntime()
         # The loop's default executor could be busy with the application's work.
         threads = ReusedThreads(lambda run: runtime.start_thread(run, lambda *ended: None))

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 from uuid import UUID
 
-from uring.client.internal import InvalidType, InvalidValue
+from uring.client.errors import InvalidType, InvalidValue
 from uring.core.recipes.routers import key_problem
 from uring.integrations.asgi.interface import Scope
 

@@ -12,7 +12,10 @@ from http import HTTPStatus
 from typing import Any, TypeAlias
 
 from uring.client.asyncio import Client
-from uring.client.internal import InvalidType, LiveKey, Owners, context_of
+from uring.client.errors import InvalidType
+from uring.client.internal import context_of
+from uring.client.routers.live_key import LiveKey
+from uring.client.routers.owners import Owners
 from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.exchange import answer
 from uring.integrations.asgi.host import Host

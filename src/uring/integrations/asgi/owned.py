@@ -8,7 +8,10 @@ from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 from uring.client import LockLost
-from uring.client.internal import InvalidType, LiveKey, Use, UseKind, log_failure
+from uring.client.errors import InvalidType
+from uring.client.routers.failures import log_failure
+from uring.client.routers.live_key import LiveKey
+from uring.client.routers.uses import Use, UseKind
 from uring.integrations.asgi.threads import Threads
 from uring.utils.runtime.asyncio import AsyncioRuntime
 

@@ -6,7 +6,9 @@ import asyncio
 from enum import Enum, auto
 from typing import Any, cast
 
-from uring.client.internal import UNREACHABLE, Pool, Refusal, links
+from uring.client.routers import links
+from uring.client.routers.pools import Pool
+from uring.client.routers.refusal import UNREACHABLE, Refusal
 from uring.integrations.asgi.bodies import in_pieces, may_have_body
 from uring.integrations.asgi.exchange import SERVICE_RESTART, Exchange, disconnect_message
 from uring.integrations.asgi.interface import Message, Receive, Scope, Send

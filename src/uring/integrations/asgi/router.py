@@ -6,16 +6,11 @@ from datetime import timedelta
 from os import PathLike
 from typing import cast
 
+from uring.client.argument_checks import check_text, check_timeout, check_ttl
 from uring.client.asyncio import Client
-from uring.client.internal import (
-    InvalidValue,
-    RecordedOwners,
-    check_forwarding_port,
-    check_key_options,
-    check_text,
-    check_timeout,
-    check_ttl,
-)
+from uring.client.errors import InvalidValue
+from uring.client.routers.options import check_forwarding_port, check_key_options
+from uring.client.routers.recorded_owners import RecordedOwners
 from uring.core.recipes.routers import name_problem
 from uring.integrations.asgi.claims import keep_for_caller
 from uring.integrations.asgi.interface import App

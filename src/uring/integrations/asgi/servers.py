@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from types import FrameType, MethodType
 from typing import Any
 
-from uring.client.internal import POLL_SECONDS
+from uring.client.routers.endings import POLL_SECONDS
 from uring.integrations.asgi.interface import Scope, Send
 from uring.integrations.private_parts import UVICORN_REQUEST, UVICORN_SERVER
 

@@ -15,7 +15,7 @@ from contextvars import Context, ContextVar
 from types import FrameType
 from typing import Any
 
-from uring.client.internal import POLL_SECONDS
+from uring.client.routers.endings import POLL_SECONDS
 from uring.integrations.private_parts import DONE_CALLBACKS, FUTURE_CALLBACKS, WORK_FUTURE
 
 CHANGES_MAX = 5

@@ -8,18 +8,14 @@ from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
 
-from uring.client.internal import (
-    POLL_SECONDS,
-    UNREACHABLE,
-    Channel,
-    Context,
-    LiveKey,
-    Owners,
-    Peer,
-    Pools,
-    Refusal,
-    links,
-)
+from uring.client.context import Context
+from uring.client.routers import links
+from uring.client.routers.endings import POLL_SECONDS
+from uring.client.routers.live_key import LiveKey
+from uring.client.routers.owners import Owners, Peer
+from uring.client.routers.pools import Pools
+from uring.client.routers.refusal import UNREACHABLE, Refusal
+from uring.client.workers.channel import Channel
 from uring.core.recipes.rings import Parties
 from uring.integrations.asgi.call import Call
 from uring.integrations.asgi.exchange import CLOSING_SECONDS, Exchange, answer

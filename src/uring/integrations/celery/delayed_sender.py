@@ -15,7 +15,9 @@ from typing import Any
 from celery import Celery
 from celery.canvas import Signature
 
-from uring.client.internal import Problem, context_of, describe_error
+from uring.client.internal import context_of
+from uring.client.jobs.error_text import describe_error
+from uring.client.problems import Problem
 from uring.client.sync import GiveUp, Run, Snooze, Timers
 from uring.core.recipes.celery_names import delayed_tasks
 from uring.integrations.celery.broker import connect_once, is_caused_by_task

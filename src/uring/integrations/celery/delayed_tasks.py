@@ -13,8 +13,8 @@ from celery import Celery
 from celery.canvas import Signature
 from celery.local import Proxy
 
-from uring.client import InvalidType, InvalidValue
-from uring.client.internal import Replace, check_replace, endpoint_override
+from uring.client import InvalidType, InvalidValue, endpoint_override
+from uring.client.jobs.timers.records import Replace, check_replace
 from uring.client.sync import Timers
 from uring.core.recipes.celery_names import delayed_tasks
 from uring.integrations.celery import eager

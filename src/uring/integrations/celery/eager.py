@@ -9,7 +9,8 @@ from typing import Any, NamedTuple
 
 from celery import Celery
 
-from uring.client.internal import context_of, inline_workers
+from uring.client.internal import context_of
+from uring.client.jobs.time_travel import inline_workers
 from uring.client.sync import Run, Timers
 from uring.integrations.celery.django_project import django_settings
 from uring.integrations.celery.signatures import decode

@@ -9,7 +9,7 @@ from celery import schedules
 from celery.beat import ScheduleEntry
 from celery.utils.time import maybe_make_aware
 
-from uring.client.internal import digest
+from uring.client.jobs.schedules.claim_order import digest
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.locks import is_valid_name
 from uring.core.recipes.schedules.state import State

@@ -12,7 +12,8 @@ from typing import Any
 
 from celery import Celery, beat
 
-from uring.client.internal import ExternalSchedules, context_of
+from uring.client.internal import context_of
+from uring.client.jobs.schedules.external import ExternalSchedules
 from uring.integrations.celery.base_scheduler import BaseScheduler
 from uring.integrations.celery.django_project import close_old_connections, warn_of_database_entries
 from uring.integrations.celery.entry_problems import EntryProblems

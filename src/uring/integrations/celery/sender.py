@@ -11,7 +11,9 @@ from attrs import evolve
 from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: ignore[attr-defined]
 from celery.schedules import crontab
 
-from uring.client.internal import ExternalSchedules, Stored, describe_error, process_name
+from uring.client.context import process_name
+from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.schedules.external import ExternalSchedules, Stored
 from uring.core.recipes.due_times import TIME_MAX, Timetable
 from uring.core.recipes.schedules.state import Attempt, State
 from uring.integrations.celery import entries

@@ -11,7 +11,7 @@ from celery.canvas import Signature, maybe_signature
 from kombu.utils.json import dumps, loads
 
 from uring.client import InvalidType, InvalidValue
-from uring.client.internal import json_text
+from uring.client.transport import json_text
 from uring.integrations.celery.caller_context import Headers, add_headers, stored_headers
 from uring.integrations.celery.results import AppWithoutResults
 from uring.integrations.private_parts import TASK_HEADER

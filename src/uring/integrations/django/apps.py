@@ -6,7 +6,7 @@ from django.apps import AppConfig
 from django.core import checks
 from django.utils.module_loading import autodiscover_modules
 
-from uring.client.internal import inline_workers
+from uring.client.jobs.time_travel import inline_workers
 from uring.integrations.django.checks import check_jobs, check_settings
 from uring.integrations.django.inline_worker import inline_worker
 from uring.integrations.django.lazy_client import prepare_client

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, overload
 
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.client.internal import Data
+from uring.client.values import Data
 from uring.integrations.application.item_sets import BaseAssignmentSet
 from uring.integrations.application.options import AssignmentOptions, ItemHandlerOptions
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
@@ -17,7 +17,7 @@ from uring.integrations.django.project import project
 from uring.integrations.sql.owned_items import BaseOwnedItem, fenced_transaction
 
 if TYPE_CHECKING:
-    from uring.client.internal import JobResult
+    from uring.client.sync.facade import JobResult
 
     _Handler: TypeAlias = Callable[["OwnedItem[Data]"], JobResult]
 

@@ -10,7 +10,8 @@ from typing import Any
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
-from uring.client.internal import Configuration, check_number, configure
+from uring.client.argument_checks import check_number
+from uring.client.configuration import Configuration, configure
 from uring.integrations.sql.fence_table import KEEP_DAYS
 
 _SDKS = ("sentry", "opentelemetry")

@@ -13,7 +13,7 @@ from django.core.serializers.json import DjangoJSONEncoder
 from django.db import connections
 from django.utils import timezone
 
-from uring.client.internal import json_text
+from uring.client.transport import json_text
 
 
 class _Encoder(DjangoJSONEncoder):

@@ -12,16 +12,11 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.dispatch import receiver
 
-from uring.client.internal import (
-    TESTING_VARIABLE,
-    UNREAD,
-    Context,
-    LoopState,
-    client_with,
-    present,
-    set_limits,
-)
+from uring.client.configuration import TESTING_VARIABLE, UNREAD
+from uring.client.context import Context, LoopState
+from uring.client.internal import client_with, set_limits
 from uring.client.sync import Client
+from uring.client.sync.facade import present
 from uring.integrations.django.configuration import client_configuration
 from uring.integrations.django.job_connections import DjangoRuntime
 from uring.integrations.private_parts import SAVED_DATA, TEST_STATE

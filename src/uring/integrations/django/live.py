@@ -6,8 +6,9 @@ from typing import Any, cast
 
 import msgspec
 
-from uring.client.internal import nested_settings, present
+from uring.client.internal import nested_settings
 from uring.client.sync import Settings
+from uring.client.sync.facade import present
 from uring.integrations.django.configuration import name_prefix
 from uring.integrations.django.lazy_client import context
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.client.internal import TTL_SECONDS
+from uring.client.argument_checks import TTL_SECONDS
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client

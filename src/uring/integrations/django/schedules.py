@@ -12,8 +12,8 @@ from uring.integrations.application.schedules import declare_schedule
 from uring.integrations.django.project import project
 
 if TYPE_CHECKING:
-    from uring.client.internal import JobResult
     from uring.client.sync import Run
+    from uring.client.sync.facade import JobResult
 
 F = TypeVar("F", bound="Callable[[Run], JobResult]")
 

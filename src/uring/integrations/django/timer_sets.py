@@ -7,14 +7,17 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast, overload
 
 from uring.client import TimerArguments
-from uring.client.internal import TTL_SECONDS, Data, Replace
+from uring.client.argument_checks import TTL_SECONDS
+from uring.client.jobs.timers.records import Replace
+from uring.client.values import Data
 from uring.integrations.application.options import HandlerOptions
 from uring.integrations.application.timer_sets import BaseTimerSet
 from uring.integrations.django.project import project
 
 if TYPE_CHECKING:
-    from uring.client.internal import AnyTimerRun, JobResult
     from uring.client.sync import Timer
+    from uring.client.sync.facade import JobResult
+    from uring.client.sync.generated import AnyTimerRun
 
 R = TypeVar("R", bound="JobResult")
 

@@ -16,7 +16,8 @@ from typing import Any
 from attrs import define, field
 
 from uring.client import GiveUp, Snooze
-from uring.client.internal import RolledBack, give_up_call_of
+from uring.client.internal import give_up_call_of
+from uring.client.jobs.results import RolledBack
 from uring.core.recipes.schedules.keys import STATE
 from uring.core.recipes.timers import Keys
 from uring.integrations.sql.backend import Backend, Connection

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TypeVar
 
 from uring.client import LockLost, LockTimeout
-from uring.client.internal import check_timeout
+from uring.client.argument_checks import check_timeout
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import FenceTable, Holder, require_held
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row

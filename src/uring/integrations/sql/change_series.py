@@ -20,7 +20,8 @@ import msgspec
 from attrs import frozen
 from msgspec.structs import replace
 
-from uring.client.internal import UNLESS_WAITING, Replace, TimerChange
+from uring.client.jobs.timers.editing.changes import TimerChange
+from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
 from uring.core.recipes.due_times import TIME_MAX
 from uring.core.recipes.stored_json import Stored, decode
 from uring.core.recipes.timers import ClaimInfo, Record

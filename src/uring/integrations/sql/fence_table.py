@@ -17,7 +17,8 @@ from typing import Any, Protocol, TypeVar
 from attrs import frozen
 
 from uring.client import Item, LockLost
-from uring.client.internal import RETRY_SECONDS, core_of, is_transient
+from uring.client.errors import RETRY_SECONDS, is_transient
+from uring.client.internal import core_of
 from uring.errors import UringError
 from uring.integrations.sql.backend import (
     DURABLE,

@@ -14,18 +14,11 @@ from typing import Any
 import msgspec
 
 from uring.client import Item, compare, delete_op, get_op, put_op
-from uring.client.internal import (
-    Changed,
-    KeyCalls,
-    TimerChange,
-    check_item_name,
-    context_of,
-    core_of,
-    data_type_of,
-    encode_item,
-    holds,
-    tries_of,
-)
+from uring.client.assignments.assignments import check_item_name, encode_item
+from uring.client.internal import context_of, core_of, data_type_of, tries_of
+from uring.client.jobs.timers.editing.changes import Changed, TimerChange
+from uring.client.key_calls import KeyCalls
+from uring.client.transactions import holds
 from uring.core.recipes.assignments import Keys
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timer_store import CHARACTERS_MAX, OPERATIONS_MAX

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from uring.client.internal import Problem
+from uring.client.problems import Problem
 from uring.integrations.sql.outbox_table import OutboxTable, Row
 from uring.integrations.sql.row_locks import RowBusy
 

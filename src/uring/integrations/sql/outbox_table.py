@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from uring.client.internal import TimerChange
+from uring.client.jobs.timers.editing.changes import TimerChange
 from uring.integrations.sql.backend import (
     DURABLE,
     Backend,

@@ -7,7 +7,8 @@ retry.  The worker waits, reports the problem, and restarts the same attempt.
 
 from __future__ import annotations
 
-from uring.client.internal import Phase, context_of, execution_of
+from uring.client.internal import context_of, execution_of
+from uring.client.jobs.run import Phase
 from uring.integrations.sql.fence_table import Holder, require_held
 
 

@@ -12,7 +12,9 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.internal import KeyFilter, context_of, job_time, make_filter
+from uring.client.internal import context_of
+from uring.client.jobs.time_travel import job_time
+from uring.client.jobs.timers.editing.filters import KeyFilter, make_filter
 from uring.core.recipes.timer_filters import TimerFilter, TimerState
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull

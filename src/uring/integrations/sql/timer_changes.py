@@ -9,19 +9,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from uring.client.internal import (
-    UNTYPED,
-    Replace,
-    TimerChange,
-    calling_run,
-    context_of,
-    current_trace,
-    data_type_of,
-    job_time,
-    keep_of,
-    prepare_change,
-    prepare_changes,
-)
+from uring.client.data_types import UNTYPED
+from uring.client.internal import context_of, data_type_of, keep_of
+from uring.client.jobs.run import calling_run
+from uring.client.jobs.time_travel import job_time
+from uring.client.jobs.timers.editing.changes import TimerChange
+from uring.client.jobs.timers.records import Replace
+from uring.client.jobs.timers.timers import prepare_change, prepare_changes
+from uring.client.jobs.tracing import current_trace
 from uring.integrations.sql.backend import quoted
 from uring.integrations.sql.change_series import Series, Step
 from uring.integrations.sql.outbox_table import Row, timer_digest

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, overload
 
 from sqlalchemy.orm import Session
 
-from uring.client.internal import Data
+from uring.client.values import Data
 from uring.integrations.application.item_sets import BaseAssignmentSet
 from uring.integrations.application.options import ItemHandlerOptions
 from uring.integrations.sql.owned_items import BaseOwnedItem
@@ -17,7 +17,7 @@ from uring.integrations.sqlalchemy.backend import SessionBackend
 from uring.integrations.sqlalchemy.transactions import item_transaction
 
 if TYPE_CHECKING:
-    from uring.client.internal import JobResult
+    from uring.client.sync.facade import JobResult
 
     _Handler: TypeAlias = Callable[["OwnedItem[Data]"], JobResult]
 

@@ -22,7 +22,7 @@ from sqlalchemy.exc import IntegrityError, InvalidRequestError
 from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
 
-from uring.client.internal import without_root_spans
+from uring.client.jobs.tracing import without_root_spans
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS, BoundedCalls
 from uring.integrations.sql.forks import delaying_forks
@@ -42,7 +42,7 @@ from uring.integrations.sqlalchemy.scopes import FlaskApplication
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 
 if TYPE_CHECKING:
-    from uring.client.internal import Context
+    from uring.client.context import Context
 
 T = TypeVar("T")
 

@@ -12,8 +12,9 @@ from sqlalchemy import MetaData
 from sqlalchemy.orm import Session
 
 from uring.client import Health
-from uring.client.internal import TTL_SECONDS, Data
+from uring.client.argument_checks import TTL_SECONDS
 from uring.client.sync import Client, Lock, Run
+from uring.client.values import Data
 from uring.integrations.application.jobs import STORED, run_locally
 from uring.integrations.application.options import AssignmentOptions, ScheduleOptions
 from uring.integrations.application.probes import LOOPBACK
@@ -28,7 +29,7 @@ from uring.integrations.sqlalchemy.assignment_sets import AssignmentSet
 from uring.integrations.sqlalchemy.timer_sets import TimerSet
 
 if TYPE_CHECKING:
-    from uring.client.internal import JobResult
+    from uring.client.sync.facade import JobResult
 
 F = TypeVar("F", bound="Callable[[Run, Any], JobResult]")
 PlainF = TypeVar("PlainF", bound="Callable[[Run], JobResult]")

@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, Unpack, overload
 from sqlalchemy.orm import Session
 
 from uring.client import TimerArguments
-from uring.client.internal import Data, Replace
+from uring.client.jobs.timers.records import Replace
+from uring.client.values import Data
 from uring.integrations.application.options import HandlerOptions
 from uring.integrations.application.timer_sets import BaseTimerSet
 
 if TYPE_CHECKING:
-    from uring.client.internal import AnyTimerRun, JobResult
+    from uring.client.sync.facade import JobResult
+    from uring.client.sync.generated import AnyTimerRun
 
 R = TypeVar("R", bound="JobResult")
 

@@ -34,7 +34,7 @@ from uring.core.keyspace.commands import (
     Txn,
     unwrapped,
 )
-from uring.request_handlers import replies
+from uring.request_handlers.encoding import replies
 from uring.request_handlers.websocket.turns import Turn, Turns
 
 T = TypeVar("T")

@@ -1,7 +1,7 @@
 """A fast path for the most common commands: unconditional Put and Get of text values.
 
 All other messages, including invalid ones, fall back to
-:mod:`uring.request_handlers.websocket_messages`.  The fast path must produce the same engine
+:mod:`uring.request_handlers.websocket.messages`.  The fast path must produce the same engine
 requests and replies as :mod:`uring.request_handlers.kv`.
 """
 
@@ -18,9 +18,9 @@ from uring.core.keyspace.commands import Once, Put, PutResult, Range, RangeResul
 from uring.core.keyspace.limits import KEY_BYTES_MAX
 from uring.core.keyspace.records import CLIENT, value_start
 from uring.request_handlers.arguments import IdempotencyKey, Number, Stamp, Value
-from uring.request_handlers.replies import refusal, reply, to_error
-from uring.request_handlers.values import text_or_base64
-from uring.request_handlers.websocket_messages import PROTOCOLS
+from uring.request_handlers.encoding.replies import refusal, reply, to_error
+from uring.request_handlers.encoding.values import text_or_base64
+from uring.request_handlers.websocket.messages import PROTOCOLS
 
 RECORD_BYTES_MAX = 16 << 10
 

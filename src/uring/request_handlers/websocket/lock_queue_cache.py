@@ -23,7 +23,7 @@ from uring.core.keyspace.records import KeyValue
 from uring.core.recipes.locks import is_in_queue, key_range
 from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import UringError
-from uring.request_handlers import replies
+from uring.request_handlers.encoding import replies
 
 FIRST_PAGE_KEYS = 100
 """The number of keys in a queue's first page.  It is small, so the read needs no worker thread."""

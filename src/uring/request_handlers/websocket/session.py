@@ -19,21 +19,23 @@ from uring.core.engine.callbacks import Done
 from uring.core.engine.interface import Engine
 from uring.core.keyspace.commands import Refused
 from uring.errors import BadRequest, UringError
-from uring.request_handlers import kv, replies, websocket_messages
+from uring.request_handlers import kv
 from uring.request_handlers.arguments import ChangingTask, Consistency, Read, Task, Write
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.conditions import call_of
-from uring.request_handlers.decode import decode_list
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.decode import decode_list
+from uring.request_handlers.encoding.values import dumps
 from uring.request_handlers.idempotent_tasks import run_once
-from uring.request_handlers.locks import Lock, Unlock
-from uring.request_handlers.values import dumps
+from uring.request_handlers.locks.messages import Lock, Unlock
 from uring.request_handlers.websocket import fast_commands
+from uring.request_handlers.websocket import messages as websocket_messages
 from uring.request_handlers.websocket.command_order import RINGS, CommandOrder
 from uring.request_handlers.websocket.locks import Contender
+from uring.request_handlers.websocket.messages import Commands
 from uring.request_handlers.websocket.read_backpressure import PacedReads
 from uring.request_handlers.websocket.subscriptions import Send, Subscriptions
-from uring.request_handlers.websocket_messages import Commands
 
 SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
 Slot: TypeAlias = tuple[replies.BatchReply, int]

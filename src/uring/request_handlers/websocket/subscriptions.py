@@ -12,16 +12,17 @@ from uring.core.engine.interface import Engine
 from uring.core.recipes import rings
 from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import BadRequest, NotFound, Unavailable, UringError
-from uring.request_handlers import replies, websocket_messages
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.values import dumps
-from uring.request_handlers.watch_events import (
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.values import dumps
+from uring.request_handlers.encoding.watch_events import (
     CHANNELS,
     SNAPSHOTS,
     event_messages,
     message_tails,
 )
-from uring.request_handlers.websocket_messages import Subscribe, Unsubscribe, WatchArguments
+from uring.request_handlers.websocket import messages as websocket_messages
+from uring.request_handlers.websocket.messages import Subscribe, Unsubscribe, WatchArguments
 
 Send: TypeAlias = Callable[[bytes], None]
 

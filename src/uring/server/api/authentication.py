@@ -10,9 +10,9 @@ from attrs import define, field, frozen
 from uring.core.auth.tokens import Token
 from uring.core.engine.interface import Engine
 from uring.errors import Unauthorized
-from uring.request_handlers.authorization import WHO, Guard
+from uring.request_handlers.auth.authorization import WHO, Guard
+from uring.request_handlers.auth.token_guards import TokenGuards
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.token_guards import TokenGuards
 from uring.server.api.dashboard import ASSETS
 from uring.server.api.rest.single_key import Keys
 

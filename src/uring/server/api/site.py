@@ -17,10 +17,10 @@ from twisted.web.server import NOT_DONE_YET, Site
 from uring.core.engine.interface import Engine
 from uring.core.recipes.known_cluster import HEADER
 from uring.errors import Forbidden, UpgradeRequired, UringError
-from uring.request_handlers import replies
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.job_passes import JobPasses
-from uring.request_handlers.replies import Response
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.replies import Response
+from uring.request_handlers.job_summary.passes import JobPasses
 from uring.server.api.authentication import (
     PROBES,
     Authenticator,

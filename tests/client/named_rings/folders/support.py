@@ -8,9 +8,9 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.disk import directory_in_memory
-from uring.client.named_rings import storage_links
 from uring.client.named_rings.folders import space
-from uring.client.named_rings.storage_links import StorageLink
+from uring.client.named_rings.storage import storage_links
+from uring.client.named_rings.storage.storage_links import StorageLink
 from uring.client.sync import FolderStorage
 
 

@@ -10,13 +10,13 @@ import msgspec
 from tests.client.named_rings.folders import release_0_11
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill, piece_of
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.named_rings import state_file
 from uring.client.named_rings import worker as worker_module
+from uring.client.named_rings.directory import state_file
 from uring.client.named_rings.folders import writing
 from uring.client.named_rings.folders.pieces import PARTS_MAX, PIECE_BYTES
 from uring.client.named_rings.folders.tree import UnsupportedFile
-from uring.client.named_rings.storage import Binding
-from uring.client.named_rings.storage_links import StorageLink, open_links
+from uring.client.named_rings.storage.storage import Binding
+from uring.client.named_rings.storage.storage_links import StorageLink, open_links
 from uring.client.sync import Client, FolderStorage
 from uring.errors import Conflict
 from uring.testing import fresh_node

@@ -27,7 +27,9 @@ from tests.long.sim.jobs.workload import Machine
 from tests.long.sim.properties import Violation
 from tests.long.sim.world import World
 from uring.client import context
-from uring.client.jobs.timers import backlogs, changes, due_queue, history_cleanup
+from uring.client.jobs.timers import history_cleanup
+from uring.client.jobs.timers.editing import changes
+from uring.client.jobs.timers.queues import backlogs, due_queue
 from uring.client.partitions import worker_options
 from uring.core.keyspace.commands import Revoke
 from uring.core.keyspace.records import CLIENT

@@ -22,10 +22,10 @@ from tests.long.sim.routers import habits
 from tests.long.sim.routers.ring_ending_checks import RingEndingChecks
 from tests.long.sim.routers.work import Work
 from uring.client.named_rings.options import check_worker_options
-from uring.client.named_rings.port_options import PortOptions
 from uring.client.routers.options import KeyOptions
 from uring.client.routers.refusal import STOPPING, Refusal
 from uring.client.routers.ring_owners import RingOwners
+from uring.client.workers.port_options import PortOptions
 from uring.core.recipes.partitions import partition_number
 
 ROUTERS = "ring routers"

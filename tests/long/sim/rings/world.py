@@ -24,7 +24,8 @@ from tests.long.sim.rings.plots import OLD_FORMAT, choose_plot
 from tests.long.sim.rings.routers import ENDING_TIMES, ROUTERS, choose_key_options
 from tests.long.sim.world import World
 from uring.client import context
-from uring.client.named_rings import handoffs, state_file
+from uring.client.named_rings.directory import state_file
+from uring.client.named_rings.transfers import handoffs
 from uring.client.routers import endings
 from uring.core.recipes.rings import FORMAT_VERSION
 

@@ -15,9 +15,9 @@ from tests.long.sim.routers.application import Application, LifespanFailed
 from tests.long.sim.routers.ending_checks import EndingChecks
 from tests.long.sim.routers.forwarding import UNREACHABLE, SimForwarding
 from tests.long.sim.routers.transactions import UnreliableTransactions
-from uring.client.named_rings.port_options import PortOptions
 from uring.client.routers.recorded_owners import RecordedOwners
 from uring.client.routers.refusal import Refusal
+from uring.client.workers.port_options import PortOptions
 
 PORT = 9001
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
-from uring.client.jobs.timers.fair_queue import FairQueue
-from uring.client.jobs.timers.grants import Choice, Grant, Grants
-from uring.client.jobs.timers.key_limits import KeyLimits
-from uring.client.jobs.timers.limit_lookup import LimitLookup
 from uring.client.jobs.timers.limits import Limits
-from uring.client.jobs.timers.set_limit import SetLimit
+from uring.client.jobs.timers.queues.fair_queue import FairQueue
+from uring.client.jobs.timers.rate_limits.grants import Choice, Grant, Grants
+from uring.client.jobs.timers.rate_limits.key_limits import KeyLimits
+from uring.client.jobs.timers.rate_limits.limit_lookup import LimitLookup
+from uring.client.jobs.timers.rate_limits.set_limit import SetLimit
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.core.recipes.timer_limits import FULL, Capacity
 from uring.utils.runtime.thread_pool import InThread

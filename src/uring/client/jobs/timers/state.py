@@ -11,10 +11,10 @@ from uring.client.jobs.batching import Exchange
 from uring.client.jobs.job import Job
 from uring.client.jobs.log_filter import log_fields
 from uring.client.jobs.session import JobSession
+from uring.client.jobs.timers.attempts.traceback_budget import TracebackBudget
 from uring.client.jobs.timers.pausing import PauseFollower
+from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.jobs.timers.selection import Selection
-from uring.client.jobs.timers.traceback_budget import TracebackBudget
-from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.core.recipes.timers import Keys
 from uring.utils.runtime.thread_pool import InThread
 

@@ -27,7 +27,7 @@ from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import TimerRun, calling_run
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.time_travel import job_time
-from uring.client.jobs.timers.changes import (
+from uring.client.jobs.timers.editing.changes import (
     Changed,
     TimerChange,
     TimerRetry,
@@ -36,12 +36,13 @@ from uring.client.jobs.timers.changes import (
     change_timers,
     name_unconfirmed,
 )
-from uring.client.jobs.timers.filters import KeyFilter, make_filter
+from uring.client.jobs.timers.editing.filters import KeyFilter, make_filter
+from uring.client.jobs.timers.editing.job_space import JobSpace, job_space
+from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
+from uring.client.jobs.timers.editing.store import ClientStore
 from uring.client.jobs.timers.give_up import GiveUpCalls, check_callback
 from uring.client.jobs.timers.history import read_history, store_keep
-from uring.client.jobs.timers.job_space import JobSpace, job_space
 from uring.client.jobs.timers.limits import Limits
-from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.pausing import pause_set
 from uring.client.jobs.timers.records import (
     Replace,
@@ -52,7 +53,6 @@ from uring.client.jobs.timers.records import (
     make_record,
 )
 from uring.client.jobs.timers.service import TimerService
-from uring.client.jobs.timers.store import ClientStore
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.jobs.tracing import current_trace
 from uring.client.rate_limits.rate_limit import RateLimit

@@ -21,20 +21,20 @@ from uring.client.jobs.batching import LINGER_SECONDS, Exchange
 from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
-from uring.client.jobs.timers.claim import Claim
-from uring.client.jobs.timers.due_queue import Due
-from uring.client.jobs.timers.fair_queue import FairQueue
+from uring.client.jobs.timers.attempts.claim import Claim
+from uring.client.jobs.timers.attempts.hanging_jobs import HangingJobs
+from uring.client.jobs.timers.attempts.orphans import OrphanRecovery
+from uring.client.jobs.timers.attempts.traceback_budget import TracebackBudget
 from uring.client.jobs.timers.full_marker import FullMarker
-from uring.client.jobs.timers.hanging_jobs import HangingJobs
 from uring.client.jobs.timers.history import store_keep
 from uring.client.jobs.timers.history_cleanup import HistoryCleanup
 from uring.client.jobs.timers.limits import Limits
-from uring.client.jobs.timers.orphans import OrphanRecovery
 from uring.client.jobs.timers.pausing import PauseFollower
+from uring.client.jobs.timers.queues.due_queue import Due
+from uring.client.jobs.timers.queues.fair_queue import FairQueue
+from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.jobs.timers.selection import Selection
 from uring.client.jobs.timers.state import WorkerState
-from uring.client.jobs.timers.traceback_budget import TracebackBudget
-from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.timer_history import keep_of

@@ -19,7 +19,7 @@ from uring.client.named_rings.folders.space import NoSpace, Reservation
 from uring.client.named_rings.folders.staging import INCOMPLETE, Staging
 from uring.client.named_rings.folders.tree import has_folder
 from uring.client.named_rings.folders.writing import PieceWriter
-from uring.client.named_rings.storage_links import links_loading
+from uring.client.named_rings.storage.storage_links import links_loading
 
 REFUSAL_SECONDS = 60.0
 """How long a vnode of unknown size that did not fit is assumed not to have shrunk."""

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidValue
+from uring.client.named_rings.directory.state_file import create_directory, sync, sync_directory
 from uring.client.named_rings.errors import StorageRefused
 from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, shown
-from uring.client.named_rings.state_file import create_directory, sync, sync_directory
-from uring.client.named_rings.storage import Binding
-from uring.client.named_rings.storage_links import StorageLink, open_links
+from uring.client.named_rings.storage.storage import Binding
+from uring.client.named_rings.storage.storage_links import StorageLink, open_links
 from uring.core.recipes.rings import SIZE_MAX
 from uring.core.recipes.stored_json import Stored
 from uring.errors import Conflict

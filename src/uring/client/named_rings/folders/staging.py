@@ -14,10 +14,10 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.folders.pieces import path_within
 from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, has_folder, remove_folder
 from uring.client.named_rings.folders.writing import PieceWriter, create_subfolder
-from uring.client.named_rings.state_file import sync_directory
 
 INCOMPLETE = "some of the vnode's pieces are missing; load all pieces of one dump, in their order"
 _PREFIX = ".incoming-"

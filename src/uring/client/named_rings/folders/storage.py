@@ -9,13 +9,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.tree import has_folder, remove_folder, walk
-from uring.client.named_rings.state_file import sync_directory
-from uring.client.named_rings.storage import Binding
+from uring.client.named_rings.storage.storage import Binding
 
 
 class FolderStorage:

@@ -7,8 +7,8 @@ import stat
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
+from uring.client.named_rings.directory.state_file import sync, sync_directory
 from uring.client.named_rings.folders.pieces import BLOCK_BYTES, END_OF_HOLE, Part, space_for
-from uring.client.named_rings.state_file import sync, sync_directory
 
 SYNC_BYTES = 16 << 20
 """A large file is synced at such intervals, so that no single sync takes long."""

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from attrs import field, frozen
 
-from uring.client.internal import check_flag
+from uring.client.argument_checks import check_flag
 from uring.integrations.application.base import Application
 from uring.integrations.application.reconciliation.alarms import clear_alarms, unchecked_sets
 from uring.integrations.application.reconciliation.comparison import (

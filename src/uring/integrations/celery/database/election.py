@@ -10,7 +10,11 @@ from concurrent.futures import CancelledError
 from contextlib import suppress
 from threading import Event, Thread
 
-from uring.client.internal import JobClock, Problem, context_of, describe_error, is_transient
+from uring.client.errors import is_transient
+from uring.client.internal import context_of
+from uring.client.jobs.clock import JobClock
+from uring.client.jobs.error_text import describe_error
+from uring.client.problems import Problem
 from uring.client.sync import Leadership
 from uring.core.recipes.celery_names import ACTIVE_BEAT, ELECTION
 from uring.errors import UringError

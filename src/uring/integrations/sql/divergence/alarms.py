@@ -8,7 +8,8 @@ from datetime import UTC, datetime
 from typing import get_args
 
 from uring.client import put_op
-from uring.client.internal import Problem, process_name
+from uring.client.context import process_name
+from uring.client.problems import Problem
 from uring.core.recipes.divergence import ALARMS, Alarm, Store
 from uring.core.recipes.problems import Report
 from uring.errors import DiskFull, Forbidden

@@ -14,7 +14,7 @@ from attrs import define
 from uring.core.engine.interface import Engine
 from uring.core.etcd_protocol import messages as m
 from uring.errors import Unauthorized
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
 from uring.server.api.authentication import Authenticator, certificate_name
 from uring.server.api.etcd import errors
 from uring.server.api.etcd.response_header import header

@@ -17,7 +17,7 @@ from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import MISSING, SYSTEM, KeyValue
 from uring.errors import BadRequest, Conflict, NotFound, Overloaded
-from uring.request_handlers.decode import check_address
+from uring.request_handlers.encoding.decode import check_address
 from uring.server.api.etcd import errors
 from uring.server.api.etcd.response_header import header
 

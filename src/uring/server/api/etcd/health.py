@@ -10,7 +10,7 @@ from attrs import define, field
 from uring.core.engine.interface import Engine
 from uring.core.etcd_protocol.messages import Code, HealthCheckRequest, HealthCheckResponse
 from uring.errors import UringError
-from uring.request_handlers.replies import Response
+from uring.request_handlers.encoding.replies import Response
 from uring.server.api.etcd.errors import EtcdError
 from uring.server.api.etcd.streams import Stream
 

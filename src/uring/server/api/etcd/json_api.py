@@ -22,7 +22,7 @@ from uring.core.etcd_protocol.encoding import (
     to_json,
 )
 from uring.errors import UringError
-from uring.request_handlers import replies
+from uring.request_handlers.encoding import replies
 from uring.server.api.etcd.auth import Login
 from uring.server.api.etcd.calls import open_stream, receive, respond
 from uring.server.api.etcd.errors import HTTP_STATUS, EtcdError, translate

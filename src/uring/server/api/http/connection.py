@@ -12,9 +12,9 @@ from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
 
 from uring.errors import BadRequest, UringError
-from uring.request_handlers import replies
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.replies import Response
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.replies import Response
 from uring.server.api.http.fast_parser import PlainParser
 from uring.server.api.http.request import UringRequest, is_ours
 from uring.utils.reactor.http_channel import ExtensibleChannel

@@ -12,8 +12,8 @@ from twisted.web.server import Request
 
 from uring import errors
 from uring.errors import UringError
-from uring.request_handlers import replies
-from uring.request_handlers.replies import Response
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.replies import Response
 
 METHODS = frozenset(
     (b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS", b"TRACE", b"QUERY")

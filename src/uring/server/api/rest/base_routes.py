@@ -13,16 +13,16 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import Query
 from uring.errors import UringError
-from uring.request_handlers import replies
-from uring.request_handlers.all_jobs import list_sets
 from uring.request_handlers.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
 from uring.request_handlers.client_limits import Limits
-from uring.request_handlers.decode import decode
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.decode import decode
+from uring.request_handlers.encoding.values import dumps
 from uring.request_handlers.idempotent_tasks import run_once
-from uring.request_handlers.job_passes import JobPasses
-from uring.request_handlers.job_summary import JobKind
+from uring.request_handlers.job_summary.all_jobs import list_sets
+from uring.request_handlers.job_summary.passes import JobPasses
+from uring.request_handlers.job_summary.summary import JobKind
 from uring.request_handlers.kv import Repeatable
-from uring.request_handlers.values import dumps
 from uring.server.api.rest.conditional_requests import parse_call
 from uring.server.api.rest.parameters import ReadParameters, parse_query
 from uring.server.api.rest.route_table import RouteTable

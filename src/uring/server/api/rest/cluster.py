@@ -14,10 +14,11 @@ from zope.interface import implementer
 
 from uring.core.engine.interface import BackupSource
 from uring.errors import NotFound, UringError
-from uring.request_handlers import members, replies
 from uring.request_handlers.arguments import Arguments
-from uring.request_handlers.decode import decode
-from uring.request_handlers.tokens import AddToken, GetTokens, RemoveToken
+from uring.request_handlers.auth.tokens import AddToken, GetTokens, RemoveToken
+from uring.request_handlers.cluster import members
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.decode import decode
 from uring.server.api.authentication import certificate_name
 from uring.server.api.rest.base_routes import Routes, as_json, body, respond, shielded
 from uring.server.api.rest.parameters import parse_id, parse_query

@@ -16,7 +16,7 @@ from uring.core.diagnosis.diagnose import diagnose_from_node
 from uring.core.diagnosis.findings import Finding
 from uring.core.engine.interface import Engine
 from uring.core.recipes.problems import ProblemKind, ProcessProblems
-from uring.request_handlers.node_status import read_problems
+from uring.request_handlers.cluster.node_status import read_problems
 from uring.server.api.rest.metrics import by_label
 
 PROBLEM_KINDS = get_args(ProblemKind)

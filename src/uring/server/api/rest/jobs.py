@@ -9,11 +9,11 @@ from msgspec import Struct
 from twisted.web.http import Request
 
 from uring.errors import BadRequest
-from uring.request_handlers.all_jobs import GetJobs
 from uring.request_handlers.assignments import GetAssignment, GetAssignments
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
+from uring.request_handlers.job_summary.all_jobs import GetJobs
 from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
-from uring.request_handlers.timer_actions import (
+from uring.request_handlers.timers.actions import (
     CancelTimers,
     ChosenTimers,
     FailedTimers,
@@ -22,10 +22,10 @@ from uring.request_handlers.timer_actions import (
     RetryFailed,
     SteerTimer,
 )
-from uring.request_handlers.timer_charts import GetTimerChart
-from uring.request_handlers.timer_counts import GetTimers
-from uring.request_handlers.timer_reads import GetTimer, OneTimer
-from uring.request_handlers.timer_search import ListTimers, Search
+from uring.request_handlers.timers.charts import GetTimerChart
+from uring.request_handlers.timers.counts import GetTimers
+from uring.request_handlers.timers.reads import GetTimer, OneTimer
+from uring.request_handlers.timers.search import ListTimers, Search
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale
 from uring.server.api.rest.parameters import job_name_in, name_in, parse_query, refuse_query
 

@@ -17,8 +17,8 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.timer_activity import TimerActivity
 from uring.core.recipes.partitions import PREFIX as PARTITIONS
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
-from uring.request_handlers.all_jobs import token_prefixes
-from uring.request_handlers.job_summary import KINDS, Omission, Summary
+from uring.request_handlers.job_summary.all_jobs import token_prefixes
+from uring.request_handlers.job_summary.summary import KINDS, Omission, Summary
 
 CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 FEW_JOBS = 50

@@ -10,8 +10,9 @@ from twisted.web.http import Request
 
 from uring.core.engine.requests import write
 from uring.errors import BadRequest
-from uring.request_handlers import idempotent_tasks, kv, replies
+from uring.request_handlers import idempotent_tasks, kv
 from uring.request_handlers.conditions import repeatable
+from uring.request_handlers.encoding import replies
 from uring.request_handlers.websocket.session import run_commands
 from uring.server.api.http.large_bodies import send_pieces
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale, respond, sized

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from twisted.web.http import Request
 
 from uring.errors import BadRequest, NotFound
-from uring.request_handlers import named_rings
-from uring.request_handlers.decode import decode
+from uring.request_handlers.encoding.decode import decode
+from uring.request_handlers.rings import named_rings
 from uring.server.api.rest.base_routes import Routes
 from uring.server.api.rest.parameters import name_in, refuse_query
 

@@ -11,7 +11,7 @@ from twisted.web.http import parse_qs
 
 from uring.errors import BadRequest
 from uring.request_handlers.arguments import Consistency
-from uring.request_handlers.decode import convert
+from uring.request_handlers.encoding.decode import convert
 
 T = TypeVar("T", bound=Struct)
 

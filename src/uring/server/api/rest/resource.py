@@ -15,17 +15,17 @@ from werkzeug import exceptions
 
 from uring.core.engine.requests import compute
 from uring.errors import MethodNotAllowed, NotFound, UringError
-from uring.request_handlers import replies
-from uring.request_handlers.all_jobs import summary_for_metrics
-from uring.request_handlers.asyncapi import asyncapi
-from uring.request_handlers.node_status import (
+from uring.request_handlers.cluster.node_status import (
     GetCluster,
     GetFindings,
     GetTimeline,
     GetWarnings,
     ProbeDisk,
 )
-from uring.request_handlers.readiness import Checks, ready, report
+from uring.request_handlers.cluster.readiness import Checks, ready, report
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.job_summary.all_jobs import summary_for_metrics
+from uring.request_handlers.websocket.asyncapi import asyncapi
 from uring.server.api.dashboard import Dashboard, page, wants_page
 from uring.server.api.rest.base_routes import as_json, refuse, sized
 from uring.server.api.rest.cluster import ClusterRoutes

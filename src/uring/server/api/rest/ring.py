@@ -11,8 +11,9 @@ from twisted.web.http import Request
 from werkzeug.exceptions import MethodNotAllowed
 
 from uring.errors import BadRequest, NotFound
-from uring.request_handlers import ring, ring_transfers
-from uring.request_handlers.decode import convert
+from uring.request_handlers.encoding.decode import convert
+from uring.request_handlers.rings import mring as ring
+from uring.request_handlers.rings import mring_transfers as ring_transfers
 from uring.server.api.rest.base_routes import Routes, as_json, body, refuse
 from uring.server.api.rest.parameters import name_in, parse_id, parse_query, text_after
 

@@ -12,7 +12,7 @@ from prometheus_client.registry import Collector
 from uring.core.engine.interface import Engine
 from uring.core.routers.summary import Summary, read_all
 from uring.errors import UringError
-from uring.request_handlers.all_jobs import token_prefixes
+from uring.request_handlers.job_summary.all_jobs import token_prefixes
 from uring.server.api.rest.metrics import FEW_JOBS, by_label
 
 

@@ -14,11 +14,11 @@ from zope.interface import implementer
 from uring.core.engine.interface import Engine
 from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import BadRequest, UringError
-from uring.request_handlers import replies
-from uring.request_handlers.values import dumps
-from uring.request_handlers.watch_events import event_texts, last_of_revisions
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.values import dumps
+from uring.request_handlers.encoding.watch_events import event_texts, last_of_revisions
+from uring.request_handlers.websocket.messages import WatchArguments
 from uring.request_handlers.websocket.subscriptions import make_watch
-from uring.request_handlers.websocket_messages import WatchArguments
 from uring.server.api.rest.parameters import parse_query
 
 

@@ -25,13 +25,14 @@ from uring.core.keyspace.commands import (
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest, NotFound, UringError
-from uring.request_handlers import kv, replies
+from uring.request_handlers import kv
 from uring.request_handlers.arguments import Arguments, Id, Revision, Value
 from uring.request_handlers.conditions import failure, repeatable
-from uring.request_handlers.decode import decode
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.encoding.decode import decode
+from uring.request_handlers.encoding.replies import Response
+from uring.request_handlers.encoding.values import dumps, key_name, key_to_json, text_or_base64
 from uring.request_handlers.kv import previous_value
-from uring.request_handlers.replies import Response
-from uring.request_handlers.values import dumps, key_name, key_to_json, text_or_base64
 from uring.server.api.rest.conditional_requests import (
     HEADERS,
     Conditions,

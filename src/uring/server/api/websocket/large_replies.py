@@ -13,7 +13,7 @@ from typing import Any
 from attrs import define, field
 from twisted.logger import Logger
 
-from uring.request_handlers.replies import LargeReply
+from uring.request_handlers.encoding.replies import LargeReply
 from uring.server.api.websocket.fast_frames import fragment_head
 
 _log = Logger(namespace="uring.websocket")

@@ -12,9 +12,9 @@ from zope.interface import implementer
 
 from uring.core.recipes.known_cluster import HEADER
 from uring.errors import BadRequest, UringError, error_class
-from uring.request_handlers import replies
-from uring.request_handlers.authorization import Guard
+from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.encoding import replies
 from uring.request_handlers.websocket.session import Session
 from uring.server.api.authentication import Authenticator, certificate_name
 from uring.server.api.expected_cluster import handshake_headers

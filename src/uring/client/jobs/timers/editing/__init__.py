@@ -1,0 +1,4 @@
+"""Sets, cancels and retries timers on behalf of the program.
+
+Start with ``changes.py``.
+"""

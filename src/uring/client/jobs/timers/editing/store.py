@@ -1,0 +1,64 @@
+"""The client's implementation of the store through which timers are selected and cancelled."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, TypeVar
+
+from attrs import frozen
+
+from uring.client.jobs.timers.editing.changes import BULK_WINDOW, as_operations
+from uring.client.key_calls import KeyCalls
+from uring.client.results import Item, cursor_after, parse_txn
+from uring.client.transactions import compare, get_op
+from uring.client.transport.json_text import encode_trusted
+from uring.core.recipes.timer_store import SCANNED_MAX, Scan, Scanned, Versioned
+from uring.utils.runtime.base import Runtime, Task
+
+T = TypeVar("T")
+
+
+@frozen
+class ClientStore:
+    calls: KeyCalls
+    runtime: Runtime
+
+    async def scan(self, scans: Sequence[Scan]) -> list[Scanned]:
+        found = []
+        revision = 0
+        for each in scans:
+            limit = each.limit or SCANNED_MAX
+            page = await self.calls.page(each.prefix, cursor_after(each.after), limit, revision)
+            revision = revision or page.revision
+            end = None if page.cursor is None else page.items[-1].key
+            found.append(Scanned(_by_key(page.items), end))
+        return found
+
+    async def get(self, keys: Sequence[str]) -> dict[str, Versioned]:
+        done = await self.calls.txn(then=list(map(get_op, keys)), repeatable=True)
+        return _by_key(filter(None, done.results))
+
+    async def commit(self, expected: Mapping[str, int], changes: Mapping[str, str | None]) -> bool:
+        conditions = [compare(key, "revision", each) for key, each in expected.items()]
+        done = await self.calls._txn(conditions, as_operations(changes), (), encode=encode_trusted)
+        return parse_txn(done).succeeded
+
+    async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
+        results = []
+        running: deque[Task[T]] = deque()
+        try:
+            for part in parts:
+                if len(running) == BULK_WINDOW:
+                    results.append(await running.popleft().join())
+                running.append(self.runtime.start(work(part)))
+            while running:
+                results.append(await running.popleft().join())
+        finally:
+            for task in running:
+                task.cancel()
+        return results
+
+
+def _by_key(items: Iterable[Item]) -> dict[str, Versioned]:
+    return {item.key: Versioned(item.value, item.revision) for item in items}

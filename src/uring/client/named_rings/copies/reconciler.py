@@ -1,0 +1,257 @@
+"""Opens, closes and drops a worker's vnodes, as ``rules.py`` prescribes."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Literal
+
+from uring.client.named_rings import rules
+from uring.client.named_rings.copies.data_search import DataSearch
+from uring.client.named_rings.copies.listing import Listing
+from uring.client.named_rings.copies.unusable_copies import UnusableCopies
+from uring.client.named_rings.errors import StepFailed
+from uring.client.named_rings.membership.session import Session
+from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.rules import Action, Situation
+from uring.client.named_rings.tasks.retries import Retries
+from uring.client.named_rings.tasks.worker_tasks import Chores
+from uring.client.named_rings.transfers.handoffs import Handoffs
+from uring.core.recipes.problems import FAILING_STEP
+from uring.core.recipes.rings import FORMAT, Mark, RingState, compress
+from uring.errors import UringError
+
+DROP_SECONDS = 8.0
+"""How long a ``drop`` may hold up those of other vnodes."""
+
+
+class Custodian:
+    """Starts the tasks that bring a worker in line with the ring's state.
+
+    The watched state only shows that a vnode needs attention.  Before a task opens or drops the
+    vnode, it claims the vnode, reads the state again, and decides again.
+    """
+
+    def __init__(self, resources: Resources) -> None:
+        self.unusable = UnusableCopies(resources)
+        self.waiting: set[int] = set()
+        """The vnodes that need an action which cannot start yet."""
+        self._resources = resources
+        self._retries = Retries(resources.runtime, resources.problems(FAILING_STEP, "stuck"))
+        self._listing = Listing(resources)
+        self._handoffs = Handoffs(resources)
+        self._search = DataSearch(resources)
+        self.chores = Chores(resources.claims, self._retries)
+        self._opening = 0
+        """The number of tasks that are opening vnodes."""
+
+    @property
+    def is_idle(self) -> bool:
+        resources = self._resources
+        is_busy = resources.changes.has_touched or resources.claims or self.waiting
+        return not (is_busy or self._listing.is_disputing)
+
+    def has_opened(self) -> bool:
+        """Return whether the worker has tried to open all vnodes that it can serve."""
+        return not (self._resources.changes.has_touched or self._opening)
+
+    def observe(self, session: Session, state: RingState) -> None:
+        """Take note of a new state, and stop serving the vnodes that it takes away."""
+        resources = self._resources
+        before = session.state
+        resources.directory.remember(state)
+        changed = state.changed_since(before)
+        for number in changed:
+            if not state.is_owner(resources.name, number, before.vnodes[number].generation):
+                resources.gates.revoke(number)
+        session.update(state)
+        is_upgraded = (
+            state.lists_copies != before.lists_copies or state.knows_found != before.knows_found
+        )
+        resources.changes.touch(range(len(state.vnodes)) if is_upgraded else changed)
+
+    def review(self, session: Session) -> float:
+        """Start all tasks that are due.  Return the time of the next retry."""
+        resources = self._resources
+        now = resources.runtime.seconds()
+        numbers = sorted(resources.changes.take_touched() | self.waiting)
+        self.waiting.clear()
+        due = defaultdict(list)
+        for number in numbers:
+            if number not in resources.claims and (action := self._review_vnode(session, number)):
+                due[action].append(number)
+        if numbers:
+            self.unusable.report(session.state)
+        for action, group in due.items():
+            self._opening += action is not Action.DROP
+            resources.claims.start(group, partial(self._act, session, action, group))
+        self._handoffs.start(session)
+        listing_at = self._start_listing(session, now)  # first, because other workers wait for it
+        self._start_chores(session)
+        resources.changes.wake()
+        return min(self._retries.next_retry(now), self._handoffs.next_retry(now), listing_at)
+
+    def withdraw_problems(self) -> None:
+        self._retries.clear()
+        self._handoffs.clear()
+        self.unusable.withdraw_problems()
+
+    # -- decisions ---------------------------------------------------------------------------------
+
+    def _review_vnode(self, session: Session, number: int) -> Action | None:
+        """Return the action that can start now for an unclaimed vnode, if there is one."""
+        resources = self._resources
+        situation = resources.situation(session, number)
+        vnode = situation.vnode
+        action = rules.decide(situation)
+        is_served = action is Action.SERVE and resources.gates.is_open(number)
+        self.unusable.consider(number, situation, action)
+        self._listing.consider(session.state, number, situation, action, is_served)
+        is_due_to_move = action is Action.SERVE and vnode.target != session.slot
+        self._handoffs.consider(number, is_due_to_move and rules.may_hand_over(vnode))
+        if is_served or action in (Action.NOTHING, Action.MISSING, Action.DISPUTE):
+            self._retries.forget(number)
+            return None
+        if self._can_start(number, action) and self._retries.is_due(number):
+            return action
+        self.waiting.add(number)
+        return None
+
+    def _can_start(self, number: int, action: Action) -> bool:
+        resources = self._resources
+        if action is Action.WAIT or number in resources.storage.busy:
+            return False
+        return action is Action.SERVE or resources.gates.is_idle(number)
+
+    # -- tasks for vnodes --------------------------------------------------------------------------
+
+    async def _act(self, session: Session, action: Action, numbers: Sequence[int]) -> None:
+        steps = {Action.SERVE: self._serve, Action.BEGIN: self._begin, Action.DROP: self._drop}
+        try:
+            await session.read()
+            situations = {it: self._resources.situation(session, it) for it in numbers}
+            confirmed = {
+                number: situation
+                for number, situation in situations.items()
+                if rules.decide(situation) is action and self._can_start(number, action)
+            }
+            if confirmed:
+                await steps[action](session, confirmed)
+        except (StepFailed, UringError) as error:
+            for number in numbers:
+                self._retries.fail(number, f"vnode {number}: {error}")
+        finally:
+            self._opening -= action is not Action.DROP
+
+    async def _serve(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
+        resources = self._resources
+        await resources.directory.mark({it: rules.held_mark(each) for it, each in vnodes.items()})
+        session.check()
+        for number, situation in vnodes.items():
+            if session.state.is_owner(resources.name, number, situation.vnode.generation):
+                resources.gates.open(number, session.lease, session.state.vnodes[number].token)
+
+    async def _begin(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
+        resources = self._resources
+        stale = {it: each for it, each in vnodes.items() if rules.must_drop_to_begin(each)}
+        # A vnode that was dropped here can have leftovers.  Data of any other one was restored.
+        foreign = [number for number, each in stale.items() if each.mark.kind == "none"]
+        found = await self._search.keep_data(session, foreign)
+        unwanted = {it: each for it, each in stale.items() if it not in found}
+        failed = stale.keys() - await self._drop(session, unwanted)
+        empty = {it: each for it, each in vnodes.items() if it not in failed}
+        await resources.directory.mark({it: rules.held_mark(each) for it, each in empty.items()})
+        generations = [(number, each.vnode.generation) for number, each in empty.items()]
+        await resources.calls.step(
+            "BeginVnodes", worker=resources.name, lease=session.lease.id, vnodes=generations
+        )
+        await session.read()
+
+    async def _drop(self, session: Session, vnodes: Mapping[int, Situation]) -> list[int]:
+        """Delete the data of some vnodes, and return those for which that has succeeded."""
+        resources = self._resources
+        marks = {number: each.mark for number, each in vnodes.items()}
+        await resources.give_up(
+            session,
+            {it: _trace("dropping", mark) if mark.has_data else mark for it, mark in marks.items()},
+        )
+        dropped = [number for number in marks if await self._drop_data(session, number)]
+        await resources.directory.mark({it: _trace("dropped", marks[it]) for it in dropped})
+        return dropped
+
+    async def _drop_data(self, session: Session, number: int) -> bool:
+        resources = self._resources
+        session.check()
+        seconds = self._retries.patience(number, DROP_SECONDS)
+        dropping = resources.storage.drop(number, resources.changes.wake)
+        await resources.changes.until(lambda: dropping.is_done or not session.is_active, seconds)
+        if dropping.is_done and dropping.error is None:
+            return True
+        session.check()
+        reason = dropping.error or f"drop has not returned in {seconds:g} s"
+        self._retries.fail(number, f"vnode {number}: {reason}", is_certain=True)
+        return False
+
+    # -- tasks for the whole worker ----------------------------------------------------------------
+
+    def _start_chores(self, session: Session) -> None:
+        resources = self._resources
+        state = session.state
+        chores = self.chores
+        if not resources.claims:  # otherwise, a task is about to sync it
+            chores.review(
+                "its directory", not resources.directory.is_synced, resources.directory.sync
+            )
+        is_unreported = state.needs_reports and resources.name not in state.reported
+        if not (is_unreported and self._may_change_suspended_marks(state)):
+            report = partial(self._report_marks, session, state.record.epoch)
+            chores.review("its report", is_unreported, report)
+        progress = self._new_progress(state)
+        chores.review("its progress", bool(progress), partial(self._announce, session, progress))
+
+    def _start_listing(self, session: Session, now: float) -> float:
+        """Update the list of copies if that is due.  Return when to look again."""
+        due_at = self._listing.due_at(session.state, now)
+        if now < due_at < math.inf:
+            return due_at
+        self.chores.review("its copies", due_at <= now, partial(self._listing.send, session))
+        return math.inf
+
+    def _may_change_suspended_marks(self, state: RingState) -> bool:
+        return any(state.vnodes[it].phase == "suspended" for it in self._resources.claims)
+
+    def _new_progress(self, state: RingState) -> dict[str, object]:
+        """Return the fields of an announcement, or nothing if the cluster knows them."""
+        process = state.processes[self._resources.name]
+        # Announce only the end of all moves, because each announcement rewrites the ring.
+        is_settled = self.is_idle and not state.movable
+        progress: dict[str, object] = {
+            "missing": tuple(sorted(self.unusable.missing.items())),
+            "settled": state.newest_token if is_settled else process.settled,
+        }
+        if state.record.hold and not state.lists_copies and state.format_supported >= FORMAT:
+            progress["rivals"] = tuple(sorted(self.unusable.rivals.items()))
+        is_known = all(value == getattr(process, name) for name, value in progress.items())
+        return {} if is_known else progress
+
+    async def _report_marks(self, session: Session, epoch: int) -> None:
+        resources = self._resources
+        marks = compress(await self._search.marks_to_report(session))
+        await resources.directory.sync()
+        await resources.calls.step(
+            "ReportMarks", worker=resources.name, lease=session.lease.id, epoch=epoch, marks=marks
+        )
+        await session.read()
+
+    async def _announce(self, session: Session, progress: Mapping[str, object]) -> None:
+        await self._resources.calls.step(
+            "AnnounceProgress", worker=self._resources.name, lease=session.lease.id, **progress
+        )
+        await session.read()
+
+
+def _trace(kind: Literal["dropping", "dropped"], mark: Mark) -> Mark:
+    """Return a mark with the generation and the counterpart, which a recovery may need."""
+    return Mark(kind, mark.generation, "" if mark.kind == "held" else mark.counterpart)

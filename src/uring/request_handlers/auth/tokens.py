@@ -1,0 +1,53 @@
+"""Requests that create, list and remove access tokens."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from uring.core.auth import tokens
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, update
+from uring.request_handlers.arguments import ChangingTask, Outcome, Prefix, ReadingTask, Task
+from uring.request_handlers.encoding import replies
+
+
+class AddToken(Task, frozen=True):
+    """Create a token.  Only this reply reveals the secret; certificate tokens have none."""
+
+    role: tokens.Role
+    name: str = ""
+    prefixes: list[Prefix] = []
+    certificate: bool = False
+
+    async def run(self, engine: Engine, shown: str | None = None) -> Outcome:
+        """Create the token.  ``shown`` is the name in the caller's TLS certificate, if any."""
+        token_id, secret = tokens.new_id_and_secret()
+        token = tokens.Token(
+            token_id,
+            tokens.NO_SECRET if self.certificate else tokens.digest(secret),
+            self.role,
+            tuple(dict.fromkeys(self.prefixes)),
+            self.name,
+        )
+        add = partial(tokens.add, token=token, certificate=shown, presumed=engine.access.presumed)
+        txn, _ = await update(engine, tokens.QUERY, add)
+        data = replies.token_to_json(tokens.added(txn))
+        if not self.certificate:
+            data["token"] = f"{token.id}.{secret}"
+        return 201, data, None
+
+
+class GetTokens(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        (found,) = await read(engine, tokens.QUERY, stale=is_stale)
+        current = tokens.load(found, engine.access.presumed)
+        return 200, list(map(replies.token_to_json, current)), None
+
+
+class RemoveToken(ChangingTask, frozen=True):
+    id: str
+
+    async def run(self, engine: Engine) -> Outcome:
+        remove = partial(tokens.remove, name=self.id, presumed=engine.access.presumed)
+        await update(engine, tokens.QUERY, remove)
+        return 200, {"id": self.id}, None

@@ -1,0 +1,4 @@
+"""Converts between JSON and requests, replies and watch events.
+
+Start with ``replies.py``.
+"""
