@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from itertools import cycle
 
 from bench.protocols import PROTOCOLS
-from uring.cli.load_generator.connection import Connection, Request
+from uring.cli.load_generator.connection import LoadConnection, Request
 from uring.cli.load_generator.generator import Load
 from uring.errors import UringError
 from uring.utils.runtime import threaded
@@ -52,7 +52,7 @@ def measure(options: argparse.Namespace) -> dict[str, float]:
     runtime = threaded.ThreadedRuntime()
     network = runtime.network(None, None)
 
-    async def connect(timeout: float) -> Connection:
+    async def connect(timeout: float) -> LoadConnection:
         connection = PROTOCOLS[options.protocol](runtime, options.address)
         await connection.open(network, {}, timeout)
         return connection

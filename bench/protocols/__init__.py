@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from bench.protocols.grpc import Grpc
 from bench.protocols.http import Gateway, Rest
-from uring.cli.load_generator.connection import Connection
+from uring.cli.load_generator.connection import LoadConnection
 from uring.cli.load_generator.websocket import WebSocketConnection
 
-PROTOCOLS: dict[str, type[Connection]] = {
+PROTOCOLS: dict[str, type[LoadConnection]] = {
     "websocket": WebSocketConnection,
     "rest": Rest,
     "grpc": Grpc,

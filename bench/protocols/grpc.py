@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Mapping, Sequence
 
-from uring.cli.load_generator.connection import Connection, Kind, Request, Sample
+from uring.cli.load_generator.connection import Kind, LoadConnection, Request, Sample
 from uring.client.errors import ProtocolError
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.network import Network
@@ -31,7 +31,7 @@ def _literal(name: bytes, value: bytes) -> bytes:
     return bytes((0x40 | name[0],)) + name[1:] + bytes((len(value),)) + value
 
 
-class Grpc(Connection):
+class Grpc(LoadConnection):
     """Many simultaneous unary calls over one HTTP/2 connection, answered in any order.
 
     The first call puts three headers into the table of the server, and the others refer to them.

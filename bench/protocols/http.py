@@ -6,12 +6,12 @@ import base64
 import re
 from collections.abc import Sequence
 
-from uring.cli.load_generator.connection import Connection, Kind, Request, Sample
+from uring.cli.load_generator.connection import Kind, LoadConnection, Request, Sample
 from uring.client.errors import ProtocolError
 from uring.utils.runtime.base import Runtime
 
 
-class Http(Connection):
+class Http(LoadConnection):
     """A persistent connection with one request at a time."""
 
     _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)

@@ -15,7 +15,7 @@ from bench.timers.worker import BLOCKING
 from bench.uring import Uring
 from tests.support.postgres import Postgres
 from uring.client.sync import Client
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 from uring.utils.batching import batched
 
 
@@ -99,10 +99,12 @@ class UringStore:
         return int(json.loads(fetch(self._port, "GET", f"/timers/{timers}", timeout=60))["waiting"])
 
     def has_joined(self, timers: str, process: int) -> bool:
-        return any(f' {process}"' in each.value for each in self._client.keys(Keys(timers).worker))
+        return any(
+            f' {process}"' in each.value for each in self._client.keys(TimerKeys(timers).worker)
+        )
 
     def is_done(self, timers: str, time: float) -> bool:
-        keys = Keys(timers)
+        keys = TimerKeys(timers)
         for first in self._client.page(keys.due, None, 1).items:
             if keys.parse_due(first.key)[0] <= round(time * 1000):
                 return False

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.cli.incident.formats import page, text
-from uring.cli.incident.report import Event, Report, Source, Span, merge, spans
+from uring.cli.incident.report import Event, IncidentReport, Source, Span, merge, spans
 from uring.core.diagnosis.findings import Finding, Kind
 
 EVIL = "<script>alert(1)</script>\x1b[2J"
@@ -20,9 +20,9 @@ def told(by: int, time: float, kind: str, node: int | None = None, **about: Any)
 
 
 class ReportTests(SynchronousTestCase):
-    def report(self, *events: Event, sources: list[Source] | None = None) -> Report:
+    def report(self, *events: Event, sources: list[Source] | None = None) -> IncidentReport:
         asked = [Source(f"node {each}", each, remembers_since=0.0) for each in (1, 2, 3)]
-        return Report("shop", 100.0, 200.0, sources or asked, merge(events), [], leader=2)
+        return IncidentReport("shop", 100.0, 200.0, sources or asked, merge(events), [], leader=2)
 
     def test_merge(self) -> None:
         """Events that several nodes report are merged, and sorted by time."""

@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.cli.commands.del_ import remove_all
-from uring.cli.load_generator.connection import Connection, SendTimes
+from uring.cli.load_generator.connection import LoadConnection, SendTimes
 from uring.cli.load_generator.generator import PROGRESS_STEPS, Latencies, Load
 from uring.cli.load_generator.websocket import WebSocketConnection
 from uring.client import Item, Page, Reply
@@ -24,7 +24,7 @@ from uring.server.api.websocket.fast_frames import text_frames
 from uring.utils.runtime.twisted import TwistedRuntime
 
 
-class FakeConnection(Connection):
+class FakeConnection(LoadConnection):
     """A connection whose answers the test gives."""
 
     request = receive = None

@@ -18,7 +18,7 @@ from uring.cli.main import main
 from uring.client import RingNode
 from uring.client.base import BaseClient
 from uring.client.sync import Client, Ring
-from uring.core.recipes.problems import ProcessProblems, Report, ring_worker_subject
+from uring.core.recipes.problems import ProblemReport, ProcessProblems, ring_worker_subject
 from uring.core.recipes.rings import ID_BYTES
 from uring.errors import Unavailable
 from uring.testing import fresh_node
@@ -102,7 +102,7 @@ class ShowTests(SynchronousTestCase):
 
     def test_wait_gives_the_reason_that_a_worker_reports(self) -> None:
         subject = ring_worker_subject("mring", "a")
-        report = Report(subject, "has a full disk")
+        report = ProblemReport(subject, "has a full disk")
         self.reports.items = [SimpleNamespace(value=ProcessProblems("p", (report,)).encode())]
         self.assertIn(f"{subject} has a full disk", uring_ring("wait", "--timeout", "0").output)
 

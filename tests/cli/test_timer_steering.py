@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
 from uring.client.sync import Client
-from uring.core.recipes.timers import Keys, WorkerInfo
+from uring.core.recipes.timers import TimerKeys, WorkerInfo
 from uring.testing.node import fresh_node
 
 
@@ -31,7 +31,9 @@ class SteeringTests(CommandTestCase):
     def test_a_paused_set_is_shown_as_paused_and_not_as_late(self):
         self.mail.set("ada", at=datetime.now(UTC) - timedelta(hours=1))
         lease = self.client.grant(600)
-        self.client.put(Keys("mail").worker_key(lease), WorkerInfo("old 1").encode(), lease=lease)
+        self.client.put(
+            TimerKeys("mail").worker_key(lease), WorkerInfo("old 1").encode(), lease=lease
+        )
         self.assertIn("stop or upgrade old 1", self.timers("pause", "mail"))
         self.assertRegex(self.timers(), r"\nmail +1 +1 +0 +0 .* paused\n")
         self.assertRegex(self.timers("list", "mail"), r"ada .* paused\n")
@@ -52,7 +54,7 @@ class SteeringTests(CommandTestCase):
         self.assertIn(f"run id    {runs[0]}\n", shown)
 
     def test_an_unreadable_timer_is_not_called_missing(self):
-        self.client.put(Keys("mail").timer + "ada", "{}")
+        self.client.put(TimerKeys("mail").timer + "ada", "{}")
         for command in ("show", "trigger", "retry"):
             self.assertIn(
                 "cannot read the timer 'ada'", self.timers(command, "mail", "ada", code=1)
@@ -105,7 +107,7 @@ class SteeringTests(CommandTestCase):
         self.mail.set("ada", after=0)
         self.mail.pause()
         self.log.write_bytes(subprocess.check_output([*self.command, "export"]))
-        keys = Keys("mail")
+        keys = TimerKeys("mail")
         with fresh_node() as target, Client(target.endpoint) as client:
             self.uring("import", "-e", target.endpoint, str(self.log))
             pause = client.get(keys.paused, detail=True)

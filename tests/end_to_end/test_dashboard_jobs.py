@@ -4,7 +4,7 @@ from tests.end_to_end.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import schedule_keys, timer_keys
 from uring.client.transactions import put_op
-from uring.core.recipes.timers import Keys, WorkerInfo
+from uring.core.recipes.timers import TimerKeys, WorkerInfo
 
 HOSTILE = f"{EVIL}\x1b[2J"
 AS_TEXT = f"{EVIL}\\u001b[2J"
@@ -71,7 +71,7 @@ class JobPageTests(BrowserTestCase):
         client = await self.start_node()
         worker = WorkerInfo("host 1", per_key=1, runs_keyed=True).encode()
         keys = timer_keys("mail", "hook", -60, concurrency_key=HOSTILE)
-        await self.store(client, keys, {Keys("mail").worker_key(1): worker})
+        await self.store(client, keys, {TimerKeys("mail").worker_key(1): worker})
         page = await self.opened(self.address)
         await self.until_in(page, "#timer-list", "1 limited, for up to", "Largest backlogs: <")
         await page.evaluate(OPEN_JOBS)

@@ -4,7 +4,7 @@ from tests.end_to_end.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import call_keys, given_up_keys, timer_keys
 from uring.client.transactions import put_op
-from uring.core.recipes.timers import Keys, WorkerInfo
+from uring.core.recipes.timers import TimerKeys, WorkerInfo
 
 CANCEL = "#job-timer-list [aria-label^='Cancel']"
 GIVEN_UP = {"error": "OSError: no route", "failed": True, "attempts": 1}
@@ -218,7 +218,9 @@ class SetPageTests(BrowserTestCase):
     async def test_a_pause_names_the_workers_that_ignore_it(self):
         await self.start_node()
         lease = await self.node.grant(600)
-        await self.node.put(Keys("mail").worker_key(lease), WorkerInfo(EVIL).encode(), lease=lease)
+        await self.node.put(
+            TimerKeys("mail").worker_key(lease), WorkerInfo(EVIL).encode(), lease=lease
+        )
         page = await self.opened(self.address)
         await page.click("#timer-list a")
         await page.click("#set-actions button")

@@ -10,7 +10,7 @@ from twisted.internet.task import deferLater
 from tests.end_to_end.browsing import BrowserTestCase
 from tests.selection import slow
 from uring.client import Snooze
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 
 ENDINGS = ("succeed", "fail", "snooze")
 ACTIONS = ("nothing", "cancel", "set", "set at once")
@@ -68,7 +68,7 @@ class TimerChartTests(BrowserTestCase):
         workload = Workload(timers)
         await workload.set_all()
         timers.start(workload.job, retries=1, per_key=4)
-        keys = Keys("mail")
+        keys = TimerKeys("mail")
         busy = (keys.due, keys.keyed.prefix, keys.run, keys.ending)
         while [item async for item in client.keys(keys.prefix) if item.key.startswith(busy)]:
             await deferLater(self.reactor, 0.2)

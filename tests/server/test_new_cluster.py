@@ -12,7 +12,7 @@ from uring.core.keyspace.successor_revision import EPOCH, PER_SECOND
 from uring.core.partitions.model import PREFIX, load
 from uring.core.partitions.ownership_changes import assign
 from uring.core.recipes.routers import KEYS_MAX, record_of
-from uring.core.recipes.timers import ClaimInfo, Keys
+from uring.core.recipes.timers import ClaimInfo, TimerKeys
 from uring.server.new_cluster import first_revision, renew_state
 
 YEAR = 365 * 24 * 3600
@@ -89,7 +89,7 @@ class OwnerTests(KeyspaceTestCase):
 
     def test_timers(self):
         """A timer that was running gets a new token, and waits one TTL for its former worker."""
-        timers = Keys("mail")
+        timers = TimerKeys("mail")
         claim = ClaimInfo("id", 1, "host 1", 0).encode()
         self.apply(Grant(5000), put(timers.worker_key(1), "", 1), put(timers.run + "a", claim))
         self.apply(put(timers.run + "other", "data"))
@@ -104,7 +104,7 @@ class OwnerTests(KeyspaceTestCase):
 
     def test_running_timer_keeps_its_slot(self):
         """Workers free a slot that is older than its worker's key and than its claim."""
-        timers = Keys("mail")
+        timers = TimerKeys("mail")
         claim = ClaimInfo("id", 1, "host 1", 0, concurrency_key="tenant/7")
         slot = timers.slot_key(claim)
         self.apply(Grant(5000), put(timers.worker_key(1), "", 1))

@@ -6,7 +6,7 @@ from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.give_up_calls import calls_name
 from uring.core.recipes.schedules.keys import CRASHES, STATE
 from uring.core.recipes.schedules.state import Attempt, Crashes, State, encode
-from uring.core.recipes.timers import GivenUp, Keys, Record
+from uring.core.recipes.timers import GivenUp, Record, TimerKeys
 
 EVERY_SECOND = Timetable(None, 1000, "UTC")
 
@@ -27,7 +27,7 @@ def crashing_schedule(name, crashes, pause=300):
 
 
 def timer_keys(set_name, name, due, claim=None, every=None, **fields):
-    keys = Keys(set_name)
+    keys = TimerKeys(set_name)
     due_ms = at(due)
     record = Record("id", due_ms, due_ms, Timetable(None, every, "UTC"), **fields)
     changes = keys.changes(name, None, record, is_running=claim is not None)
@@ -37,7 +37,7 @@ def timer_keys(set_name, name, due, claim=None, every=None, **fields):
 def given_up_keys(set_name, name, ago, claim=None, **fields):
     """Return a given-up timer, and its call of ``on_give_up``, which has the ``fields``."""
     timer = timer_keys(set_name, name, -ago, error="OSError", failed=True, attempts=1)
-    due = Record.decode(timer[Keys(set_name).timer + name]).due
+    due = Record.decode(timer[TimerKeys(set_name).timer + name]).due
     return timer | call_keys(set_name, name, ago, claim, due, **fields)
 
 

@@ -14,8 +14,9 @@ from uring import errors
 from uring.cli.settings import Settings
 from uring.client import ProtocolError, TlsFailed
 from uring.client.base import BaseClient
-from uring.client.internal import core_of, requester_of
+from uring.client.internal import requester_of
 from uring.client.job_summary import omissions, read_summary
+from uring.client.wrappers import core_of
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult, plain
 from uring.core.diagnosis.jobs import process_gaps
 from uring.core.recipes import problems

@@ -16,7 +16,7 @@ _BAR_WIDTH = 24
 _ERASE_LINE = "\r\x1b[K"
 
 
-class Progress:
+class ProgressLine:
     """A status line on stderr with a count, and a bar if the total is known."""
 
     def __init__(
@@ -71,7 +71,7 @@ def progress_bar(
     if hidden or not sys.stderr.isatty():
         yield lambda steps: None
         return
-    progress = Progress(label, length, unit, position)
+    progress = ProgressLine(label, length, unit, position)
     progress.draw()
     try:
         yield progress.advance

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import click
 
-from uring.cli.progress import Progress, warn
+from uring.cli.progress import ProgressLine, warn
 from uring.cli.ring_output import leftovers_text
 from uring.cli.ring_status import RingStatus, Warnings, read_status
 from uring.client.sync import Client
@@ -79,7 +79,7 @@ class _Display:
             return
         line = f"{self._moved} of {total} vnodes have moved"
         if self._is_terminal:
-            Progress(line, total, "", lambda: self._moved).draw()
+            ProgressLine(line, total, "", lambda: self._moved).draw()
             self._line = line
         elif is_due and line != self._line:
             click.echo(line, err=True)

@@ -19,7 +19,7 @@ from uring.client.jobs.timers.records import as_timer
 from uring.client.sync import Client
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
-from uring.core.recipes.timers import ClaimInfo, Keys, Record, WorkerInfo
+from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys, WorkerInfo
 from uring.errors import Forbidden, UringError
 from uring.utils.inputs.misspellings import suggestion
 from uring.utils.runtime import threaded
@@ -28,7 +28,7 @@ from uring.utils.runtime import threaded
 def _exists(client: Client, set_name: str) -> bool:
     client.timers(set_name)  # validates the name
     try:
-        return bool(client.page(Keys(set_name).prefix, limit=1).items)
+        return bool(client.page(TimerKeys(set_name).prefix, limit=1).items)
     except Forbidden:  # The token may not read the whole set, so assume that the set exists.
         return True
 
@@ -46,7 +46,7 @@ def list_timers(
 ) -> tuple[list[Timer], list[str]]:
     """Return up to ``limit`` timers: the readable ones, and the names of the others."""
     client.timers(set_name)  # validates the name
-    start = Keys(set_name).timer
+    start = TimerKeys(set_name).timer
     timers = []
     unreadable = []
     for item in islice(client.keys(start + prefix), limit):
@@ -126,7 +126,7 @@ class Workers:
 
 
 def read_workers(client: Client, set_name: str, prefix: str) -> Workers:
-    keys = Keys(set_name)
+    keys = TimerKeys(set_name)
     claims = list(client.keys(keys.run + prefix))
     workers = list(client.keys(keys.worker))
     alive = {item.key for item in workers}

@@ -12,8 +12,8 @@ from uring.core.recipes.problems import (
     PROBLEMS_MAX,
     TEXT_LENGTH,
     ProblemKind,
+    ProblemReport,
     ProcessProblems,
-    Report,
     Topic,
 )
 from uring.utils.runtime.base import Cancellable, Task
@@ -86,7 +86,7 @@ class Problem:
             self._logged_at = now
             runtime.log.error("{subject} {text}", subject=self._subject, text=text)
         self._board = board = _Board.of(self._context)
-        board.change(self, Report(self._subject, text, kind or self._kind, self._topic))
+        board.change(self, ProblemReport(self._subject, text, kind or self._kind, self._topic))
 
     def resolve(self) -> None:
         if self._board is not None:
@@ -143,7 +143,7 @@ class LapsingProblem:
             self._problem.resolve()
 
 
-def current_reports(state: LoopState, *, fails_health: bool) -> list[Report]:
+def current_reports(state: LoopState, *, fails_health: bool) -> list[ProblemReport]:
     board = state.shared(_Board).get(None)
     return board.select(fails_health) if board else []
 
@@ -156,7 +156,7 @@ class _Board:
         self._state = context.state
         runtime = context.runtime
         self._in_loop = runtime.threadsafe() if runtime.has_blocking_work else runtime.call_soon
-        self._reports: dict[Problem, Report] = {}
+        self._reports: dict[Problem, ProblemReport] = {}
         self._session: _ProblemSession | None = None
 
     @classmethod
@@ -165,14 +165,14 @@ class _Board:
         return boards.get(None) or boards.setdefault(None, cls(context))
 
     @property
-    def reports(self) -> list[Report]:
+    def reports(self) -> list[ProblemReport]:
         return list(dict.fromkeys(list(self._reports.values())))
 
-    def select(self, fails_health: bool) -> list[Report]:
+    def select(self, fails_health: bool) -> list[ProblemReport]:
         reports = list(self._reports.items())
         return [report for problem, report in reports if problem.fails_health == fails_health]
 
-    def change(self, problem: Problem, report: Report | None) -> None:
+    def change(self, problem: Problem, report: ProblemReport | None) -> None:
         if self._reports.get(problem) == report:
             return
         if report is None:

@@ -23,7 +23,7 @@ from uring.core.watch.timeouts import WAIT_SECONDS
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
 from uring.etcd_engine.cluster import Cluster, State
 from uring.etcd_engine.grpc import errors, methods
-from uring.etcd_engine.grpc.connection import Call, Connection
+from uring.etcd_engine.grpc.connection import ClientCall, GrpcConnection
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, Refusal
 from uring.etcd_engine.reads import Reads
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
@@ -69,7 +69,7 @@ class EtcdWatch:
     sink: Sink
     _on_close: Callable[[EtcdWatch], object]
     subscription: Subscription = field(init=False)
-    _stream: tuple[Connection, Call] | None = field(default=None, init=False)
+    _stream: tuple[GrpcConnection, ClientCall] | None = field(default=None, init=False)
     _running: Deferred[None] | None = field(default=None, init=False)
     _delay: Cancellable | None = field(default=None, init=False)
     _readable: Condition = field(init=False)
@@ -232,7 +232,7 @@ class EtcdWatch:
 
         keys = cluster.names.key(prefix), cluster.names.key(after(prefix))
         request = m.WatchRequest(m.WatchCreateRequest(*keys, self._start, prev_kv=True))
-        call = Call(received, lambda failure: resolve(ended, failure))
+        call = ClientCall(received, lambda failure: resolve(ended, failure))
         connection, forget_token = await cluster.channel.open_stream(methods.WATCH, request, call)
         self._stream = connection, call
         try:

@@ -7,8 +7,9 @@ from typing import Any
 
 from uring.client import InvalidType
 from uring.client.context import Context
-from uring.client.internal import context_of, core_of, execution_of
+from uring.client.internal import context_of, execution_of
 from uring.client.jobs.tracing import Spans, Tracer, Tracers
+from uring.client.wrappers import core_of
 
 _process_tracers: Tracers = {}
 """The tracers of all instrumented clients in this process, by name."""

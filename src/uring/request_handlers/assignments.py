@@ -8,7 +8,7 @@ from typing import Any
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.recipes import partitions
-from uring.core.recipes.assignments import Failure, ItemRecord, Keys, placement
+from uring.core.recipes.assignments import AssignmentKeys, Failure, ItemRecord, placement
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.named_sets import prefix_range, read_keys
@@ -27,7 +27,7 @@ class GetAssignment(ReadingTask, frozen=True):
     item: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        keys = Keys(self.name)
+        keys = AssignmentKeys(self.name)
         wanted = keys.item(self.item), keys.error(self.item)
         stored, error = await read_keys(engine, wanted, is_stale)
         if stored is None:
@@ -47,8 +47,8 @@ class GetAssignment(ReadingTask, frozen=True):
 
 def counted_prefixes(name: str) -> tuple[str, str, str]:
     """Return the prefixes of a set's items, errors and workers."""
-    keys = Keys(name)
-    return keys.items, keys.errors, partitions.Keys(keys.partitions).workers
+    keys = AssignmentKeys(name)
+    return keys.items, keys.errors, partitions.PartitionKeys(keys.partitions).workers
 
 
 async def count_items(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:

@@ -38,7 +38,7 @@ from uring.core.recipes import routers
 from uring.core.recipes.ephemeral_keys import claims_of, is_running, is_worker_key
 from uring.core.recipes.locks import is_in_queue, is_lock_key, lock_key
 from uring.core.recipes.partitions import kind_of
-from uring.core.recipes.timers import ClaimInfo, Keys
+from uring.core.recipes.timers import ClaimInfo, TimerKeys
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:
@@ -125,7 +125,7 @@ class _Replacement:
             return
         self._delete(item.name)
         set_name = item.key.split(b"/")[1].decode(errors="replace")
-        if (slot := Keys(set_name).slot_key(claim)) is not None:
+        if (slot := TimerKeys(set_name).slot_key(claim)) is not None:
             name = CLIENT + slot.encode()
             if (record := self._transaction.get(name)) is not None:
                 self._delete(name)

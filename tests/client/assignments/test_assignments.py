@@ -4,7 +4,7 @@ from collections import Counter
 
 from tests.client.assignments.base import SETTLED, AssignmentsTestCase
 from uring.client import AssignmentInfo, LockLost, compare, put_op
-from uring.core.recipes.assignments import COUNT_MAX, Keys
+from uring.core.recipes.assignments import COUNT_MAX, AssignmentKeys
 from uring.errors import BadRequest
 
 NAMES = [f"bot/{number}" for number in range(40)]
@@ -118,7 +118,7 @@ class ServingTests(AssignmentsTestCase):
         self.begin("a")
         self.add("user-7")
         for place in ("101111111111/", "000000000000/", "10", ""):
-            put = put_op(f"{Keys('bots').items}{place}user-7", '{"data":1}')
+            put = put_op(f"{AssignmentKeys('bots').items}{place}user-7", '{"data":1}')
             self.done(self.client.txn(then=[put]))
         self.pass_time(0.1)
         self.assertEqual((len(self.starts["user-7"]), len(self.done(self.bots.list()))), (1, 1))

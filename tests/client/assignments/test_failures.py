@@ -15,7 +15,7 @@ from uring.client.assignments.runner import RECOVERED_SECONDS, RETURNED, STUCK, 
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.core.recipes.assignments import Keys
+from uring.core.recipes.assignments import AssignmentKeys
 from uring.errors import Forbidden, Unavailable
 
 
@@ -97,7 +97,7 @@ class FailingWorkTests(AssignmentsTestCase):
         self.assertEqual(self.keys("assignments/"), [])
 
     def test_invalid_value_is_an_error_of_that_item_only(self):
-        self.done(self.client.txn(then=[put_op(Keys("bots").item("bad"), b"\xff")]))
+        self.done(self.client.txn(then=[put_op(AssignmentKeys("bots").item("bad"), b"\xff")]))
         self.add("good")
         self.begin("a", count=1)
         self.assertEqual(list(self.holders), ["good"])
@@ -178,7 +178,7 @@ class LostPartitionTests(AssignmentsTestCase):
         self.assertEqual((self.owners, len(self.starts["acme"])), ({"acme": "b"}, 1))
 
     def test_items_of_a_node_that_is_behind_are_not_served(self):
-        key, stale_reads = Keys("bots").item("removed"), [True]
+        key, stale_reads = AssignmentKeys("bots").item("removed"), [True]
 
         class Behind(FollowedKeys):
             async def _read(self):

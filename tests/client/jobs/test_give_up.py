@@ -11,7 +11,7 @@ from uring.client.internal import limit_shutdown
 from uring.client.jobs.timers.attempts.claim import Claim
 from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, TIMED_OUT
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 
 CALLS = calls_keys("set")
 
@@ -200,7 +200,7 @@ class WithdrawalTests(GiveUpTestCase):
 
     def test_unreadable_timer_keeps_its_call(self):
         self.give_up_without_call(["a"], after=0)
-        self.put(Keys("set").timer + "a", "written by a later release")
+        self.put(TimerKeys("set").timer + "a", "written by a later release")
         self.start(self.process())
         self.clock.run_for(3)
         self.assertEqual(self.called(), ["a"])

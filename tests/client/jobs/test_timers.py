@@ -11,9 +11,9 @@ from uring.client.jobs.timers.queues.due_queue import PAGE
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.problems import PREFIX, ProcessProblems
-from uring.core.recipes.timers import ClaimInfo, Entry, Keys, Record
+from uring.core.recipes.timers import ClaimInfo, Entry, Record, TimerKeys
 
-KEYS = Keys("set")
+KEYS = TimerKeys("set")
 
 
 class TimersTestCase(FleetTestCase):

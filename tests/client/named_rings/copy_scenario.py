@@ -6,7 +6,7 @@ import re
 from twisted.internet.defer import Deferred
 
 from tests.client.named_rings.scenario import SIZE, Scenario
-from uring.client.named_rings.copies.reconciler import Custodian
+from uring.client.named_rings.copies.reconciler import Reconciler
 from uring.client.named_rings.directory import state_file
 from uring.errors import Conflict
 
@@ -49,7 +49,7 @@ class CopyScenario(Scenario):
 
     def hand_over_until_received(self, sender, receiver):
         """Kill a new worker after the sender has dropped its copies.  Return the received ones."""
-        never_serves = self.patch(Custodian, "_serve", lambda *_: Deferred())
+        never_serves = self.patch(Reconciler, "_serve", lambda *_: Deferred())
         self.enter(receiver, parallel=SIZE)
         self.until(lambda: len(self.stored(sender)) == SIZE // 2)
         self.run_for(0.5)

@@ -47,7 +47,7 @@ class DrainTests(Scenario):
         self.start(self.b)
         self.until(lambda: len(self.b.vnodes) == len(MOVING) - 1)
         self.until(lambda: LAST in self.worker._resources.storage.busy)
-        self.assertEqual(len(self.worker._membership.custodian._handoffs._active), 1)
+        self.assertEqual(len(self.worker._membership.reconciler._handoffs._active), 1)
 
     def test_steady_nested_blocks_do_not_keep_their_vnode_from_moving(self):
         self.keep_busy(0.1, 0, 0.01, inner=LAST)
@@ -76,7 +76,7 @@ class DrainTests(Scenario):
         for stream in self.process.streams:
             stream.reset()
         self.run_for(0.02)
-        self.assertFalse(self.worker._membership.custodian._handoffs._drains.goes_alone(LAST))
+        self.assertFalse(self.worker._membership.reconciler._handoffs._drains.goes_alone(LAST))
 
     def test_a_long_drain_does_not_delay_other_handoffs(self):
         for vnode in MOVING:

@@ -173,7 +173,7 @@ class SenderTests(Scenario):
         self.until(lambda: self.a.worker._resources.gates.is_draining(vnode))
         channel.abort()
         self.run_for(0.09)
-        self.assertFalse(self.a.worker._membership.custodian._handoffs._drains.is_postponed(vnode))
+        self.assertFalse(self.a.worker._membership.reconciler._handoffs._drains.is_postponed(vnode))
 
     def test_a_sender_that_has_lost_its_lease_sends_no_commit(self):
         channel, _ = self.first_offer()

@@ -4,12 +4,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client.rate_limits.planning import Round, Waiter
 from uring.client.rate_limits.storage import Now
-from uring.core.recipes.rate_limits import Call, State
+from uring.core.recipes.rate_limits import LimitedCall, State
 
 
 class RoundTests(SynchronousTestCase):
     def test_burst_that_is_late_several_times_gets_all_its_slots(self):
-        waiters = [Waiter(Call(1, 20, 2.0), 0, 0, None) for _ in range(20)]
+        waiters = [Waiter(LimitedCall(1, 20, 2.0), 0, 0, None) for _ in range(20)]
         state = State()
         late = []
         for now in (1, 2, 3, 4):

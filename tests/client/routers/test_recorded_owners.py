@@ -19,26 +19,28 @@ class WorkerTests(Scenario):
         super().setUp()
         self.owners = self.join("a").owners
 
-    def invite(self, **changes):
+    def handler_for(self, **changes):
         own = self.owners.identity._replace(**changes)
         hello = Hello(own.group, Parties("other", 1, own.name, own.lease), b"", b"")
-        return Deferred.fromCoroutine(self.owners._invite(hello))
+        return Deferred.fromCoroutine(self.owners._handler_for(hello))
 
     def test_a_connection_for_this_worker_must_prove_the_secret(self):
-        self.assertEqual(self.successResultOf(self.invite()).secret, self.owners.identity.secret)
+        self.assertEqual(
+            self.successResultOf(self.handler_for()).secret, self.owners.identity.secret
+        )
 
     def test_a_connection_for_another_router_is_refused(self):
-        self.failureResultOf(self.invite(group="other"), StepFailed)
+        self.failureResultOf(self.handler_for(group="other"), StepFailed)
 
     def test_a_connection_for_another_process_is_refused(self):
-        self.failureResultOf(self.invite(name="other"), StepFailed)
+        self.failureResultOf(self.handler_for(name="other"), StepFailed)
 
     def test_a_connection_for_another_lease_is_refused(self):
-        self.failureResultOf(self.invite(lease=1), SessionEnded)
+        self.failureResultOf(self.handler_for(lease=1), SessionEnded)
 
     def test_a_connection_is_refused_until_the_worker_has_the_secret(self):
         self.owners._membership.prepared = None
-        self.failureResultOf(self.invite(), SessionEnded)
+        self.failureResultOf(self.handler_for(), SessionEnded)
 
     def test_only_one_of_two_claims_that_wait_for_a_release_succeeds(self):
         first = Deferred.fromCoroutine(self.owners.claim("x"))

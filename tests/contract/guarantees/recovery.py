@@ -6,7 +6,7 @@ from tests.contract.guarantees.registry import guarantee
 from tests.contract.processes import do
 from tests.contract.sites import DELAYED_TASKS, expect
 from uring.core.recipes.divergence import ALARMS, Counter
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 
 
 def add(site, name):
@@ -22,7 +22,7 @@ def take_row_back(site, timer_set):
     """Make the set's row look as after the restore of a backup from before its first change."""
 
     def has_advanced():
-        counts = [Counter.of(each).count for each in site.client.keys(Keys(timer_set).counter)]
+        counts = [Counter.of(each).count for each in site.client.keys(TimerKeys(timer_set).counter)]
         return any(count >= 2 for count in counts)
 
     site.wait(has_advanced, "the pair advances")

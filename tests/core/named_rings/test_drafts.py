@@ -59,8 +59,8 @@ def statuses(vnode):
     return {"ab"[each.slot]: each.status for each in vnode.copies}
 
 
-def applicant(name, **fields):
-    new = joins.Applicant(name, "new disk", 1, 5, PROCESS, None, (), JoinAttempt(0, ("", "id")))
+def request(name, **fields):
+    new = joins.JoinRequest(name, "new disk", 1, 5, PROCESS, None, (), JoinAttempt(0, ("", "id")))
     return evolve(new, **fields)
 
 
@@ -73,16 +73,16 @@ class NameTests(SynchronousTestCase):
 class JoinTests(SynchronousTestCase):
     def test_a_repeated_join_changes_nothing(self):
         draft = draft_of(OWNED_BY_A)
-        joins.join(draft, applicant("a", instance="disk a", attempt=JoinAttempt(0, ("", "last"))))
+        joins.join(draft, request("a", instance="disk a", attempt=JoinAttempt(0, ("", "last"))))
         self.assertEqual(draft.record(), draft.state.record)
 
     def test_a_new_directory_needs_a_mark_for_each_vnode_if_it_has_any(self):
-        joining = applicant("c", marks=[FOUND] * 2)
+        joining = request("c", marks=[FOUND] * 2)
         self.assertRaises(BadRequest, joins.join, draft_of(OWNED_BY_A), joining)
 
     def test_found_data_needs_an_acceptance_even_if_the_name_owns_nothing(self):
         draft = draft_of(OWNED_BY_A, running="a")
-        restored = applicant("b", marks=[FOUND])
+        restored = request("b", marks=[FOUND])
         joins.accept(draft, "b", "another")
         refusal = self.assertRaises(Conflict, joins.join, draft, restored)
         self.assertRegex(str(refusal), "has 0 of the worker.*uring ring accept --ring users b id$")
@@ -94,30 +94,30 @@ class JoinTests(SynchronousTestCase):
         draft = draft_of(OWNED_BY_A, running="a")
         joins.accept(draft, "b", "id")
         memory = Memory.of(draft.state)
-        joins.join(draft, applicant("b", instance="disk b", memory=memory, marks=[RECEIVED]))
+        joins.join(draft, request("b", instance="disk b", memory=memory, marks=[RECEIVED]))
         self.assertEqual(statuses(draft.vnodes[0]), {"b": "kept"})
 
     def test_without_hold_a_new_directory_starts_its_vnodes_empty(self):
         draft = draft_of(OWNED_BY_A, running="", hold=False, format=1)
-        joins.join(draft, applicant("a", attempt=None))
+        joins.join(draft, request("a", attempt=None))
         self.assertEqual((draft.vnodes[0].phase, draft.vnodes[0].owner), ("new", 0))
 
     def test_a_ring_without_hold_is_never_upgraded(self):
         draft = draft_of(Vnode(base_generation(1)), running="", names="", hold=False, format=1)
         changes.upgrade(draft)
-        joins.join(draft, applicant("a"))
+        joins.join(draft, request("a"))
         self.assertEqual(draft.format, 1)
 
     def test_before_the_upgrade_a_late_worker_suspends_what_it_held_in_the_lost_cluster(self):
         draft = draft_of(OWNED_BY_A, running="a", format=1, predecessors=("lost/1",))
         memory = replace(Memory.of(draft.state), origin="lost/1")
-        joins.join(draft, applicant("b", instance="disk b", memory=memory, held=[0], attempt=None))
+        joins.join(draft, request("b", instance="disk b", memory=memory, held=[0], attempt=None))
         self.assertEqual(draft.suspended(), [0])
 
     def test_a_worker_from_another_ring_of_this_name_disputes_the_used_vnodes(self):
         draft = draft_of(OWNED_BY_A)
         memory = replace(Memory.of(draft.state), origin="lost/2")
-        joins.join(draft, applicant("c", memory=memory, marks=[Mark()]))
+        joins.join(draft, request("c", memory=memory, marks=[Mark()]))
         self.assertTrue(draft.vnodes[0].is_disputed)
 
     def test_a_second_upgrade_changes_nothing(self):

@@ -5,10 +5,10 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.recipes.examples import few
-from uring.core.recipes.assignments import BITS, COUNT_MAX, Keys, group, placement
+from uring.core.recipes.assignments import BITS, COUNT_MAX, AssignmentKeys, group, placement
 from uring.core.recipes.partitions import partition_number
 
-KEYS = Keys("bots")
+KEYS = AssignmentKeys("bots")
 names = st.text("ab/0é ", min_size=1)
 
 
@@ -17,7 +17,7 @@ class KeysTests(SynchronousTestCase):
     @given(names)
     def test_only_the_keys_of_an_item_have_its_name(self, name):
         self.assertEqual({KEYS.name_in(KEYS.item(name)), KEYS.name_in(KEYS.error(name))}, {name})
-        self.assertIsNone(KEYS.name_in(Keys("other").item(name)))
+        self.assertIsNone(KEYS.name_in(AssignmentKeys("other").item(name)))
         self.assertIsNone(KEYS.name_in(f"{KEYS.items}{'2' * BITS}/{name}"))
 
     @few

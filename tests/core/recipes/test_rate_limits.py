@@ -9,7 +9,7 @@ from uring.core.recipes.rate_limits import (
     POSTPONE_SECONDS,
     POSTPONE_SPACING_SECONDS,
     PREFIX,
-    Call,
+    LimitedCall,
     Postponed,
     State,
     portable_value,
@@ -22,7 +22,7 @@ intervals = st.sampled_from([1 / 64, 0.25, 1.0, 8.0, 4096.0])
 times = seconds.map(lambda each: NOW - 50 + each)
 states = st.builds(State, st.just(NOW), times, times, times, intervals, has_horizon=st.just(True))
 calls = st.builds(
-    lambda cost, spare, interval: Call(cost, cost + spare, interval),
+    lambda cost, spare, interval: LimitedCall(cost, cost + spare, interval),
     st.integers(1, 5),
     st.integers(0, 5),
     intervals,
@@ -46,7 +46,7 @@ class CallTests(SynchronousTestCase):
         made = []
         for step, number in steps:
             if step == "call":
-                call = Call(1 + number % burst, burst, 1.0)
+                call = LimitedCall(1 + number % burst, burst, 1.0)
                 state, time = state.reserve(now, call)
                 self.assertGreaterEqual(time, max(now, state.paused_until))
                 made.append((time, call))

@@ -11,9 +11,9 @@ from tests.core.recipes.examples import NOW, few, intervals, seeds
 from uring.core.recipes.due_times import TIME_MAX, Timetable
 from uring.core.recipes.retry_and_crash_rules import Rules
 from uring.core.recipes.timer_history import EVENTS_MAX, TRACEBACKS_MAX, Event, History, add_event
-from uring.core.recipes.timers import Entry, Keys, Record
+from uring.core.recipes.timers import Entry, Record, TimerKeys
 
-KEYS = Keys("set")
+KEYS = TimerKeys("set")
 ONCE = Timetable(None, None, "UTC")
 ENDINGS = {
     "succeed": lambda begun, now: begun.end(now, None, None, exits=False),

@@ -12,7 +12,7 @@ from tests.integrations.asgi.fakes import (
 )
 from tests.integrations.asgi.support import ACCEPT, start, wait_for_disconnect
 from tests.integrations.asgi.thread_support import Blocker, run_in_executor
-from uring.integrations.asgi.call import Call
+from uring.integrations.asgi.call import AppCall
 
 
 class CallTestCase(LoopTestCase):
@@ -20,7 +20,7 @@ class CallTestCase(LoopTestCase):
         self.incoming = asyncio.Queue()
         self.endings = []
         self.key = FakeKey()
-        self.call = Call(scope or http_scope(), self.incoming.get, asyncio.Queue().put)
+        self.call = AppCall(scope or http_scope(), self.incoming.get, asyncio.Queue().put)
         self.call.on_end = self.endings.append
         self.call.task = asyncio.create_task(self.call.run(app, self.key.admit("k", self.call)))
         await settle()

@@ -9,7 +9,7 @@ from uring.integrations.asgi.exchange import (
     BrokenResponse,
     ClientDisconnected,
     Exchange,
-    Progress,
+    ResponseProgress,
     answer,
     refuse_send,
 )
@@ -17,7 +17,7 @@ from uring.integrations.asgi.exchange import (
 
 class ProgressTests(LoopTestCase):
     def test_a_response_with_trailers_ends_with_the_last_of_them(self):
-        progress = Progress()
+        progress = ResponseProgress()
         progress.note({**start(), "trailers": True})
         self.assertFalse(progress.is_last(body()))
         trailers = {"type": "http.response.trailers"}

@@ -11,13 +11,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.integrations.asgi.support import RouterTestCase
 from uring.client.asyncio import Client
 from uring.integrations.asgi import Router
-from uring.integrations.asgi.keys import InvalidKey, Keys
+from uring.integrations.asgi.keys import InvalidKey, KeyExtractor
 
 UUID = "12345678-1234-5678-1234-56781234abcd"
 
 
 def key_of(pattern, path, **fields):
-    return Keys(pattern).of({"path": path, **fields})
+    return KeyExtractor(pattern).of({"path": path, **fields})
 
 
 class KeyTests(SynchronousTestCase):

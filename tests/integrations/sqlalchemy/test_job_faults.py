@@ -16,7 +16,7 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import asyncio as async_client
 from uring.client.sync import Client
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import Record, TimerKeys
 from uring.integrations.sqlalchemy import AsyncDatabase, Database
 
 
@@ -103,7 +103,7 @@ class OutageTests(JobTestCase):
     def test_duplicate_run_is_shown_as_skipped(self):
         self.timers.handler()(self.work)
         self.timers.set(None, "a", after=0)
-        stored = {it.key: it.value for it in self.client.keys(Keys("reminders").prefix)}
+        stored = {it.key: it.value for it in self.client.keys(TimerKeys("reminders").prefix)}
         self.run_timers()
         for key, value in stored.items():  # as after a restore
             self.client.put(key, value)
@@ -114,7 +114,7 @@ class OutageTests(JobTestCase):
     def test_request_runs_the_job_although_the_waiting_retry_is_a_duplicate(self):
         self.timers.handler()(self.work)
         self.timers.set(None, "a", after=0)
-        keys = Keys("reminders")
+        keys = TimerKeys("reminders")
         record = Record.decode(self.client.get(keys.timer + "a"))
         self.run_timers()
         # As if the worker had died between the job's commit and the timer's deletion.

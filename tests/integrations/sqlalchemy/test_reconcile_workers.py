@@ -12,12 +12,12 @@ from tests.integrations.sqlalchemy.test_reconcile import LATER, ReconcileTestCas
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, Snooze
-from uring.core.recipes.timers import ClaimInfo, Keys, Record
+from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
 from uring.integrations.application.reconciliation import repair
 from uring.integrations.application.reconciliation.entries import TimerEntries
 from uring.integrations.sql.backend import digest_of
 
-KEYS = Keys("reminders")
+KEYS = TimerKeys("reminders")
 PAST = datetime(2020, 1, 1, tzinfo=UTC)
 NEW = LATER | {"data": "new"}
 KINDS = ("missing", "changed", "extra", "given_up", "skipped")

@@ -17,7 +17,7 @@ from uring.client import GiveUp, endpoint_override, get_op
 from uring.client.jobs.timers.editing.changes import change_timers
 from uring.client.sync import Client
 from uring.core.recipes.quota_hints import Hint
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import Record, TimerKeys
 from uring.errors import DiskFull
 from uring.integrations.sql import outbox, outbox_guards, outbox_relay
 from uring.integrations.sql.outbox import Outbox
@@ -30,7 +30,7 @@ UNLESS_WAITING = {"after": 60, "replace": "unless_waiting"}
 
 
 def guard_of(name):
-    return guard_key(Keys("reminders"), timer_digest("reminders", name))
+    return guard_key(TimerKeys("reminders"), timer_digest("reminders", name))
 
 
 def neighbours(name, number):

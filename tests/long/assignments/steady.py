@@ -68,7 +68,7 @@ async def add_worker(items):
 
 async def kill_workers(items, kills):
     workers, times, sizes = items.workers, [], []
-    notes = partitions.Keys(assignments.Keys("bots").partitions).notes
+    notes = partitions.PartitionKeys(assignments.AssignmentKeys("bots").partitions).notes
     for _ in range(kills):
         # Each kill counts as a single crash.  The keeper would contain crashes in such a quick row.
         await items.client.delete(f"{notes}crashes")

@@ -16,9 +16,9 @@ from tests.long.recipes import start_worker
 from tests.long.runner import spread
 from tests.support.programs import paused, stop_all
 from tests.support.waiting import wait_until
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 
-KEYS = Keys("reminders")
+KEYS = TimerKeys("reminders")
 WORKERS = 4
 RECURRING, EVERY = 50, 5
 WAITING_EVERY = 100

@@ -13,9 +13,9 @@ from tests.long.upgrade.keyed_program import EVENTS, GO, TIMERS
 from tests.long.upgrade.programs import CURRENT
 from tests.support.programs import environment_for, paused, stop_all
 from tests.support.waiting import wait_until
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 
-KEYS = Keys(TIMERS)
+KEYS = TimerKeys(TIMERS)
 WAITING = "earlier", "later", "cancelled"
 RUNNING = "running-set", "running-cancelled", "running-crashed"
 DRAIN_SECONDS = 60

@@ -5,7 +5,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from uring.core.engine.requests import write
-from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems, Report
+from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProblemReport, ProcessProblems
 from uring.errors import Forbidden
 from uring.request_handlers.cluster import node_status
 from uring.server.api.rest import finding_metrics
@@ -21,7 +21,7 @@ class FindingMetricsTests(SiteTestCase):
         return {"".join(each.labels.values()): each.value for each in family.samples}
 
     async def report(self, process, *kinds):
-        reports = tuple(Report(f"the {kind}", "is stuck", kind) for kind in kinds)
+        reports = tuple(ProblemReport(f"the {kind}", "is stuck", kind) for kind in kinds)
         value = ProcessProblems(str(process), reports).encode()
         await write(self.engine, put(f"{PREFIX}{process}", value))
 

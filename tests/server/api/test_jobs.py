@@ -14,7 +14,7 @@ from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIME
 from uring.core.recipes.schedules.history import history_key
 from uring.core.recipes.schedules.keys import CRASHES, RUN
 from uring.core.recipes.schedules.state import Attempt, Crashes, encode
-from uring.core.recipes.timers import ClaimInfo, Keys
+from uring.core.recipes.timers import ClaimInfo, TimerKeys
 from uring.request_handlers.timers import counts as timer_tasks
 
 
@@ -146,7 +146,7 @@ class ScheduleTests(JobsTestCase):
 class TimerTests(JobsTestCase):
     async def worker(self):
         (lease,) = await write(self.engine, Grant(60_000))
-        await self.store({Keys("mail").worker_key(lease.id): ""}, lease.id)
+        await self.store({TimerKeys("mail").worker_key(lease.id): ""}, lease.id)
         return lease.id
 
     async def test_unhealthy_timers_are_reported(self):

@@ -314,7 +314,7 @@ class ResponseTests(SiteTestCase):
                 owned = [put(*each, 1) for each in router_keys("chats", 1, "a").items()]
                 self.engine.submit(owned, lambda results: None)
             if operation[1].startswith("/assignments"):
-                item = put(assignments.Keys("bots").item("acme"), '{"data":1}')
+                item = put(assignments.AssignmentKeys("bots").item("acme"), '{"data":1}')
                 self.engine.submit([item], lambda results: None)
             if operation[1].startswith(("/jobs", "/schedules", "/timers")):
                 keys = schedule_keys("nightly", 60) | timer_keys("mail", "a", 60)

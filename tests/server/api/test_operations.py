@@ -10,7 +10,7 @@ from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from uring.core.engine.requests import write
 from uring.core.recipes import problems
-from uring.core.recipes.problems import ProcessProblems, Report
+from uring.core.recipes.problems import ProblemReport, ProcessProblems
 from uring.errors import Unavailable
 from uring.request_handlers.cluster.readiness import BEHIND_MAX, ready
 from uring.server.api.dashboard import ASSETS
@@ -158,7 +158,7 @@ class ClusterTests(SiteTestCase):
         self.assertEqual((told["healthy"], told["findings"][0]["name"]), (False, "no-leader"))
 
     async def test_findings_include_work_that_a_process_reports_as_stuck(self) -> None:
-        stuck = ProcessProblems("web-1 7", (Report("the outbox", "cannot be relayed"),))
+        stuck = ProcessProblems("web-1 7", (ProblemReport("the outbox", "cannot be relayed"),))
         await write(self.engine, put(f"{problems.PREFIX}1", stuck.encode()))
         (finding,) = (await self.request("GET", "/cluster/findings")).json()["findings"]
         self.assertEqual((finding["name"], finding["subject"]), ("no-progress", "the outbox"))

@@ -17,7 +17,7 @@ from uring.core.keyspace.records import CLIENT
 from uring.core.named_rings.problem_log import ProblemLog
 from uring.core.named_rings.store import PREFIX
 from uring.core.named_rings.summary import read_summaries
-from uring.core.recipes.problems import ProcessProblems, Report
+from uring.core.recipes.problems import ProblemReport, ProcessProblems
 from uring.core.recipes.rings import FORMAT, Copy, Member, Process, Record, Vnode
 from uring.errors import Conflict, NotFound
 
@@ -42,7 +42,7 @@ class RingProblemTests(SiteTestCase):
 
     async def report(self, *texts, ring="r", topic=""):
         subject = f"the worker 'a' of the ring {ring!r}"
-        reports = tuple(Report(subject, text, topic=topic) for text in texts)
+        reports = tuple(ProblemReport(subject, text, topic=topic) for text in texts)
         await write(self.engine, put("problems/1", ProcessProblems("p", reports).encode()))
 
     async def gauge(self, name, **options):

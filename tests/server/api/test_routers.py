@@ -7,7 +7,7 @@ from tests.server.api.test_router_secret import TokenTestCase
 from tests.support.commands import put
 from tests.support.router_keys import router_keys, worker_key
 from uring.core.keyspace.commands import Grant
-from uring.core.recipes.problems import ProcessProblems, Report
+from uring.core.recipes.problems import ProblemReport, ProcessProblems
 from uring.core.recipes.routers import KEYS_MAX, router_of, worker_subject
 from uring.core.routers import summary
 
@@ -20,7 +20,7 @@ class RouterTests(TokenTestCase):
         return lease
 
     def report(self, name, text):
-        reports = (Report(worker_subject(name), text),)
+        reports = (ProblemReport(worker_subject(name), text),)
         self.do(put(f"problems/{name}", ProcessProblems("web:1", reports).encode()))
 
     async def get(self, path, who=READ, code=200):

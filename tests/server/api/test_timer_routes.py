@@ -10,11 +10,11 @@ from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timer_history import Event, SetOptions, add_event
-from uring.core.recipes.timers import ClaimInfo, Keys, Record
+from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
 from uring.request_handlers.timers import actions as timer_actions
 from uring.request_handlers.timers import search as timer_search
 
-KEYS, DAY_MS = Keys("mail"), 86_400_000
+KEYS, DAY_MS = TimerKeys("mail"), 86_400_000
 FAILED = {"error": "OSError", "failed": True, "attempts": 1, "traceback": "line 7"}
 ODD = "../a b+%41\n\x1b[2J<b>é"
 

@@ -16,10 +16,10 @@ from uring.cli.parameter_types import JSON_DATA, KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import AssignmentInfo
-from uring.client.internal import core_of
 from uring.client.partitions import operator_actions
 from uring.client.sync import Client
-from uring.core.recipes.assignments import Keys, placement
+from uring.client.wrappers import core_of
+from uring.core.recipes.assignments import AssignmentKeys, placement
 from uring.errors import NotFound
 from uring.utils.runtime import threaded
 
@@ -124,7 +124,9 @@ def _with_owners(
 ) -> list[dict[str, Any]]:
     partitions = None
     with suppress(NotFound):  # no worker has started yet
-        partitions = threaded.run(operator_actions.look(core_of(client), Keys(set_name).partitions))
+        partitions = threaded.run(
+            operator_actions.look(core_of(client), AssignmentKeys(set_name).partitions)
+        )
     return [asdict(each, recurse=False) | placement(partitions, each.name) for each in items]
 
 

@@ -13,7 +13,7 @@ import click
 from uring.cli import exit_codes
 from uring.cli.commands.del_ import remove_all
 from uring.cli.exit_codes import Stop
-from uring.cli.load_generator.connection import Connection, Request
+from uring.cli.load_generator.connection import LoadConnection, Request
 from uring.cli.load_generator.generator import PERCENTILES, PROGRESS_STEPS, Connect, Load
 from uring.cli.load_generator.websocket import WebSocketConnection
 from uring.cli.output import show_json, show_table
@@ -21,9 +21,9 @@ from uring.cli.parameter_types import Duration, Size
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.internal import core_of
 from uring.client.sync import Client
 from uring.client.transport.requests import authorization
+from uring.client.wrappers import core_of
 from uring.errors import UringError
 from uring.utils.runtime import threaded
 from uring.utils.runtime.base import Runtime
@@ -123,7 +123,7 @@ def _client(runtime: Runtime, settings: Settings, nodes: Sequence[str]) -> Conne
     headers = authorization(settings.token_for(nodes))
     endpoints = cycle(nodes)
 
-    async def connect(timeout: float) -> Connection:
+    async def connect(timeout: float) -> LoadConnection:
         connection = WebSocketConnection(runtime, next(endpoints))
         await connection.open(network, headers, timeout)
         return connection

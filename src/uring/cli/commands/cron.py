@@ -18,8 +18,8 @@ from uring.cli.output_tail import OutputTail
 from uring.cli.parameter_types import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
-from uring.client.internal import core_of
 from uring.client.sync import Client, Run
+from uring.client.wrappers import core_of
 from uring.core.recipes.schedules.state import Missed
 from uring.utils.inputs.units import parse_duration
 from uring.utils.runtime import threaded

@@ -13,9 +13,9 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import delete_op
 from uring.client.base import BaseClient
-from uring.client.internal import core_of
 from uring.client.sync import Client
 from uring.client.values import key_to_json, to_json
+from uring.client.wrappers import core_of
 from uring.utils.runtime import threaded
 
 _PAGE = 1000

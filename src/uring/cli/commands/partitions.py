@@ -15,9 +15,9 @@ from uring.cli.output import local_time, one_line, show, show_json, show_list, s
 from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.internal import core_of
 from uring.client.partitions import operator_actions, partition_count
 from uring.client.sync import Client
+from uring.client.wrappers import core_of
 from uring.core.diagnosis.partitions_and_rings import as_text, describe_aside, describe_heavy
 from uring.core.recipes.partitions import COUNT_MAX, count_in
 from uring.utils.runtime import threaded

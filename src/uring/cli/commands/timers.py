@@ -66,7 +66,7 @@ from uring.client.sync import Client
 from uring.core.recipes.due_times import find_zone
 from uring.core.recipes.timer_filters import TimerState
 from uring.core.recipes.timer_history import SetOptions, keep_of
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import Record, TimerKeys
 from uring.utils.inputs.files import InputError
 from uring.utils.inputs.units import format_duration, parse_duration
 from uring.utils.runtime import threaded
@@ -169,7 +169,7 @@ def _show_timers(found: list[Timer], unreadable: list[str], workers: Workers) ->
 
 def _failed_timers(client: Client, set_name: str, prefix: str) -> Iterable[Timer]:
     of_set = client.timers(set_name)
-    index = Keys(set_name).failed
+    index = TimerKeys(set_name).failed
     named = (of_set.get(item.key.removeprefix(index)) for item in client.keys(index + prefix))
     return (each for each in named if each and each.error)
 
@@ -190,7 +190,7 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
             show(settings, gone, calls_text.lstrip())
         raise _missing(client, set_name, name, has_history=bool(of_set.history(name)))
     workers = read_workers(client, set_name, name)
-    record = Record.of(client.get(Keys(set_name).timer + name, detail=True))
+    record = Record.of(client.get(TimerKeys(set_name).timer + name, detail=True))
     run_id = record and record.run_id
     lines = {
         "name": found.name,
@@ -242,15 +242,15 @@ def keep(client: Client, settings: Settings, set_name: str, duration: float | No
     """
     warn_if_misspelt(client, set_name)
     if duration == 0:
-        threaded.run(delete_history(context_of(client), Keys(set_name)))
+        threaded.run(delete_history(context_of(client), TimerKeys(set_name)))
     elif duration is not None:
-        client.put(Keys(set_name).options, SetOptions(math.ceil(duration * 1000)).encode())
+        client.put(TimerKeys(set_name).options, SetOptions(math.ceil(duration * 1000)).encode())
     seconds = _stored_keep(client, set_name)
     show(settings, {"keep": seconds}, format_duration(seconds))
 
 
 def _stored_keep(client: Client, set_name: str) -> float:
-    return keep_of(client.get(Keys(set_name).options, detail=True)) / 1000
+    return keep_of(client.get(TimerKeys(set_name).options, detail=True)) / 1000
 
 
 def _parse_time(text: str) -> datetime:
@@ -377,7 +377,7 @@ def retry(
 def trigger(client: Client, settings: Settings, set_name: str, name: str) -> None:
     """Make the timer NAME due now."""
     of_set = client.timers(set_name)
-    if client.get(Keys(set_name).run + name) is not None:
+    if client.get(TimerKeys(set_name).run + name) is not None:
         raise Stop(exit_codes.CONFLICT, f"an attempt of the timer {name!r} has not finished yet")
     if not of_set.trigger(name):
         raise _missing(client, set_name, name)
@@ -409,12 +409,12 @@ def remove_keys_(client: Client, settings: Settings, set_name: str | None) -> No
     count = 0
     for name in names:
         warn_if_unknown(client, name)
-        count += threaded.run(remove_keys(context_of(client), Keys(name)))
+        count += threaded.run(remove_keys(context_of(client), TimerKeys(name)))
     show(settings, {"count": count}, str(count))
 
 
 def _missing(client: Client, set_name: str, name: str, has_history: bool = False) -> Stop:
-    stored = client.get(Keys(set_name).timer + name, detail=True)
+    stored = client.get(TimerKeys(set_name).timer + name, detail=True)
     if stored is not None and Record.of(stored) is None:
         text = f"this release cannot read the timer {name!r}; set it again, or cancel it"
         return Stop(exit_codes.NOT_FOUND, text)

@@ -120,7 +120,9 @@ class TimerImport:
 
     async def store(self, client: BaseClient) -> tuple[int, int]:
         """Store the timers that do not exist yet.  Return (keys written, timers skipped)."""
-        new = [(timers.Keys(set_name), name, it) for (set_name, name), it in self._timers.items()]
+        new = [
+            (timers.TimerKeys(set_name), name, it) for (set_name, name), it in self._timers.items()
+        ]
         total = len(new)
         self.records = []
         self._timers = {}

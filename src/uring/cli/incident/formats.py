@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from importlib.resources import files
 from string import Template
 
-from uring.cli.incident.report import LEVELS, Event, Report, Source, spans
+from uring.cli.incident.report import LEVELS, Event, IncidentReport, Source, spans
 from uring.cli.output import one_line
 from uring.utils.inputs.escaping import printable
 
@@ -20,13 +20,13 @@ def _date(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M:%S")
 
 
-def _time(report: Report, seconds: float) -> str:
+def _time(report: IncidentReport, seconds: float) -> str:
     """Format a time to tenths of a second.  Include the date if the report spans several days."""
     shown = datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-5]
     return shown if _date(report.began)[:10] != _date(report.ended)[:10] else shown[11:]
 
 
-def _describe(report: Report, source: Source) -> str:
+def _describe(report: IncidentReport, source: Source) -> str:
     """Describe any caveats about a node's data: no response, missing history, or clock skew."""
     if source.problem:
         return f"did not answer: {source.problem}"
@@ -40,7 +40,7 @@ def _describe(report: Report, source: Source) -> str:
     return "; ".join(parts) or "answered"
 
 
-def _reporters(report: Report, event: Event) -> str:
+def _reporters(report: IncidentReport, event: Event) -> str:
     """Return a label that lists the nodes that reported ``event``, such as "nodes 1, 3".
 
     The label is empty if every responding node reported the event.  Log messages always get a
@@ -52,12 +52,12 @@ def _reporters(report: Report, event: Event) -> str:
     return f"node{'s' * (len(event.reported_by) > 1)} {', '.join(map(str, event.reported_by))}"
 
 
-def text(report: Report) -> str:
+def text(report: IncidentReport) -> str:
     """Return the report as text, with control characters escaped."""
     return "\n".join(map(one_line, _lines(report)))
 
 
-def _lines(report: Report) -> Iterator[str]:
+def _lines(report: IncidentReport) -> Iterator[str]:
     yield f"{report.title}, from {_date(report.began)} to {_date(report.ended)} UTC"
     yield ""
     for source in report.sources:
@@ -75,7 +75,7 @@ def _lines(report: Report) -> Iterator[str]:
         yield from (f"{each.kind}: {each.subject}: {each.text}" for each in report.findings)
 
 
-def page(report: Report) -> str:
+def page(report: IncidentReport) -> str:
     marks = [report.began + (report.ended - report.began) * part / 4 for part in range(5)]
     findings = [
         _row([each.kind, f"{each.subject}: {each.text}", "; ".join(each.next)])
@@ -109,14 +109,14 @@ def _row(cells: Iterable[str], kind: str = "") -> str:
     return f'<tr class="{kind}">{shown}</tr>'
 
 
-def _event(report: Report, event: Event) -> str:
+def _event(report: IncidentReport, event: Event) -> str:
     kind = LEVELS.get(event.kind, "")
     sign = f"{kind}: " if kind else f"{_SIGNS.get(event.kind, '○')} "
     cells = [_time(report, event.time), sign + event.text]
     return _row([*cells, _reporters(report, event) or "all"], kind)
 
 
-def _lane(report: Report, node: int) -> str:
+def _lane(report: IncidentReport, node: int) -> str:
     """Render a node's states over time as an HTML timeline bar."""
     length = report.ended - report.began
     parts = []

@@ -49,7 +49,7 @@ class Source:
 
 
 @define
-class Report:
+class IncidentReport:
     """The events between the Unix timestamps ``began`` and ``ended``, and the current problems."""
 
     title: str
@@ -85,7 +85,7 @@ class Report:
 
 def make_report(
     settings: Settings, view: ClusterView, findings: list[Finding], last: int
-) -> Report:
+) -> IncidentReport:
     """Build a report of the past ``last`` seconds by querying every node in ``view``."""
     results = [each for cluster in view.named for each in cluster.results]
     answers = threaded.run(gather(*(_ask(settings, result, last) for result in results)))
@@ -98,7 +98,7 @@ def make_report(
     names = [str(result.status.get("cluster_name") or "") for result in results]
     leaders = [cluster.leader.id for cluster in view.named if cluster.leader is not None]
     now = time.time()
-    return Report(
+    return IncidentReport(
         next(filter(None, names), ", ".join(each.name for each in view.named)),
         now - last,
         now,
@@ -164,7 +164,7 @@ class Span:
     ended: float
 
 
-def spans(report: Report, node: int) -> Iterator[Span]:
+def spans(report: IncidentReport, node: int) -> Iterator[Span]:
     """Yield the periods in which a node was leader, unresponsive or faulty.
 
     The periods are based only on events that a majority of the other nodes confirm.
@@ -198,7 +198,7 @@ def spans(report: Report, node: int) -> Iterator[Span]:
         yield Span("leads", report.began, report.ended)
 
 
-def _is_confirmed(report: Report, event: Event) -> bool:
+def _is_confirmed(report: IncidentReport, event: Event) -> bool:
     """Return whether a majority of the nodes, excluding ``event.node``, reported ``event``.
 
     Only nodes whose history covers the event's time are counted.  A single report is not enough,

@@ -19,7 +19,7 @@ Sample: TypeAlias = tuple[Kind | UringError, float, int]
 """A group of responses with the same outcome and latency: (kind or error, seconds, count)."""
 
 
-class Connection(ABC):
+class LoadConnection(ABC):
     """A connection to one server, with the callbacks ``on_samples`` and ``on_lost``.
 
     Responses are parsed only as far as needed to count them, because the load generator may be

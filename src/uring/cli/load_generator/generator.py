@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from attrs import define, field
 
-from uring.cli.load_generator.connection import Connection, Kind, Request, Sample
+from uring.cli.load_generator.connection import Kind, LoadConnection, Request, Sample
 from uring.errors import OutcomeUnknown, UringError
 from uring.utils.runtime.base import Condition, Runtime
 
@@ -19,7 +19,7 @@ PAUSE_SECONDS = 0.1
 """How long a client waits after an error or a lost connection."""
 PROGRESS_STEPS = 1000
 
-Connect: TypeAlias = Callable[[float], Awaitable[Connection]]
+Connect: TypeAlias = Callable[[float], Awaitable[LoadConnection]]
 """Opens a connection with the given timeout.  Each call tries the client's next endpoint."""
 PERCENTILES = (50.0, 90.0, 99.0, 99.9)
 
@@ -62,7 +62,7 @@ class Latencies:
 class _Window:
     """Tracks one connection's requests in flight."""
 
-    connection: Connection
+    connection: LoadConnection
     changed: Condition
     heard_at: float
     waiting: int = 0
@@ -153,7 +153,7 @@ class Load:
                     return
             await self.runtime.sleep(PAUSE_SECONDS)
 
-    async def _use(self, connection: Connection) -> bool:
+    async def _use(self, connection: LoadConnection) -> bool:
         """Keep ``self.window`` requests in flight on ``connection`` until the run ends.
 
         Return False if the connection is lost before then.

@@ -8,7 +8,7 @@ from operator import countOf, itemgetter
 
 import msgspec
 
-from uring.cli.load_generator.connection import Connection, Kind, Request, Sample, SendTimes
+from uring.cli.load_generator.connection import Kind, LoadConnection, Request, Sample, SendTimes
 from uring.client import ProtocolError
 from uring.client.errors import error_from
 from uring.client.transport.websocket_frames import NoWebSocket, WebSocket, frame
@@ -55,7 +55,7 @@ class _Socket(WebSocket):
         super().data_received(data)
 
 
-class WebSocketConnection(Connection):
+class WebSocketConnection(LoadConnection):
     def __init__(self, runtime: Runtime, endpoint: str) -> None:
         super().__init__(runtime, endpoint)
         self._texts: list[bytes] = []

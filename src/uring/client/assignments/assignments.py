@@ -36,9 +36,9 @@ from uring.core.recipes.assignments import (
     COUNT_MAX,
     NAME_BYTES_MAX,
     SET_NAME_BYTES_MAX,
+    AssignmentKeys,
     Failure,
     ItemRecord,
-    Keys,
 )
 from uring.errors import NotFound
 
@@ -87,7 +87,7 @@ class Assignments(Generic[Data]):
             raise InvalidValue(f"{name!r}: a set's name must be printable and contain no /")
         self.name = name
         self._context = context
-        self._keys = Keys(name)
+        self._keys = AssignmentKeys(name)
         # Round the count up to a power of two.  Each partition's items then share a key prefix of
         # their own, so a partition does not have to watch other partitions' items.
         self._count = 1 << (check_number("count", count, 1, COUNT_MAX) - 1).bit_length()

@@ -8,7 +8,7 @@ from uring.client.errors import is_transient
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
-from uring.core.recipes.assignments import Failure, Keys, group
+from uring.core.recipes.assignments import AssignmentKeys, Failure, group
 from uring.errors import UringError
 from uring.utils.runtime.base import Cancellable, Condition
 
@@ -18,7 +18,7 @@ RETRY_SECONDS = 1.0
 class ErrorStore:
     """Writes item errors one at a time, so that a flood of errors cannot delay lease renewals."""
 
-    def __init__(self, keys: Keys, part: Partition) -> None:
+    def __init__(self, keys: AssignmentKeys, part: Partition) -> None:
         self._keys = keys
         self._part = part
         self._calls = part._calls

@@ -11,7 +11,7 @@ from uring.client.errors import RETRY_SECONDS
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.core.recipes.assignments import Keys, group
+from uring.core.recipes.assignments import AssignmentKeys, group
 from uring.core.recipes.partitions import partition_number
 from uring.errors import UringError
 from uring.utils.runtime.base import Cancellable, Condition
@@ -25,7 +25,7 @@ itself raises no error while it waits for a node with spare capacity."""
 
 
 class Follower:
-    def __init__(self, context: Context, keys: Keys, work: Work, part: Partition) -> None:
+    def __init__(self, context: Context, keys: AssignmentKeys, work: Work, part: Partition) -> None:
         self._context = context
         self._runtime = context.runtime
         self._keys = keys

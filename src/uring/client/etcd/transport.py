@@ -13,7 +13,7 @@ from uring.client.etcd.engine import EngineHost
 from uring.client.transport import failover
 from uring.client.transport.commands import Command
 from uring.client.transport.node_transport import COMMAND_BYTES_MAX
-from uring.client.transport.requests import Answer, Call
+from uring.client.transport.requests import Answer, Sendable
 from uring.client.transport.rest_operations import Operation
 from uring.client.values import from_json, value_bytes
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
@@ -60,7 +60,7 @@ class EtcdTransport(failover.Transport):
         self._is_closed = False
 
     def ask_once(
-        self, request: Call, limits: failover.Limits, read_stamp: Call
+        self, request: Sendable, limits: failover.Limits, read_stamp: Sendable
     ) -> Coroutine[Any, Any, Answer]:
         return self.ask(request, limits)  # etcd does not use stamps to detect duplicates
 
@@ -74,7 +74,7 @@ class EtcdTransport(failover.Transport):
         for conversation in [*self._own, *(each.socket for each in self._connections)]:
             conversation.discard(REPLACED)
 
-    def _note_success(self, request: Call, answer: Answer) -> None:
+    def _note_success(self, request: Sendable, answer: Answer) -> None:
         """Note only leases.  The engine reports what it sees of the cluster by itself."""
         if isinstance(request, Command):
             self.leases.note(request, answer)
@@ -110,7 +110,7 @@ class EtcdTransport(failover.Transport):
         self._own = {each for each in self._own if each.is_connected} | {conversation}
         return conversation
 
-    async def _deliver(self, request: Call, endpoint: str, limit: float) -> Answer:
+    async def _deliver(self, request: Sendable, endpoint: str, limit: float) -> Answer:
         assert isinstance(request, Command)
         if len(request.text) > COMMAND_BYTES_MAX and _is_too_large(request):
             raise TooLarge(

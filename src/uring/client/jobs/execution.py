@@ -55,7 +55,7 @@ LACKED_SPACE = f"{INTERRUPTION}the cluster is full"
 LOST = Result(0, INTERRUPTED)
 
 
-class Progress(NamedTuple):
+class AttemptCounts(NamedTuple):
     """How many attempts a run has had so far, and how many of them failed or crashed."""
 
     attempts: int
@@ -98,7 +98,7 @@ class Execution:
         job: Job,
         run: Run,
         lease: HeldLease,
-        progress: Progress,
+        progress: AttemptCounts,
         on_result: Callable[[Result], None],
     ) -> None:
         self.run = run

@@ -6,13 +6,13 @@ from typing import Any, Protocol
 
 from uring.client.named_rings.transfers.drains import DrainPolicy
 from uring.client.workers.channel import Hello
-from uring.client.workers.port import Invitation
+from uring.client.workers.port import ConnectionHandler
 
 
 class RouterHooks(Protocol):
     """Lets ``RingRouter`` use the worker's port, and end its keys before their vnode moves."""
 
-    async def invite(self, hello: Hello) -> Invitation:
+    async def handler_for(self, hello: Hello) -> ConnectionHandler:
         """Answer a connection for forwarding; see :data:`Service`."""
 
     def note_opened(self) -> None:

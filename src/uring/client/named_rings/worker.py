@@ -202,9 +202,9 @@ class RingWorker:
         )
         self._resources = resources
         self._port = Port(runtime, resources.network, self._options.port, resources.subject, "ring")
-        self._port.services[TRANSFER] = Reception(resources, self._get_session).invite
+        self._port.services[TRANSFER] = Reception(resources, self._get_session).handler_for
         if self._router_hooks is not None:
-            self._port.services[FORWARDING] = self._router_hooks.invite
+            self._port.services[FORWARDING] = self._router_hooks.handler_for
         try:
             await self._join(self._port)
         except GeneratorExit:

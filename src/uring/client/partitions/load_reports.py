@@ -32,7 +32,7 @@ _GOLDEN = 0x9E3779B97F4A7C15
 
 
 @define(eq=False)
-class Report:
+class LoadReporter:
     """Maintains a worker's ``reports/ID`` key, which is attached to the worker's lease."""
 
     _calls: KeyCalls

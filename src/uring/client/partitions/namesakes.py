@@ -11,7 +11,7 @@ import msgspec
 from uring.client.problems import Problem
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.core.recipes.partitions import Keys
+from uring.core.recipes.partitions import PartitionKeys
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -28,7 +28,7 @@ class _Worker(msgspec.Struct):
 
 
 async def report_namesake(
-    context: Context, keys: Keys, worker_id: int, name: str, problem: Problem
+    context: Context, keys: PartitionKeys, worker_id: int, name: str, problem: Problem
 ) -> None:
     """Report ``problem`` whenever a newer worker replaces this one.  Runs until cancelled."""
     await context.runtime.sleep(IDLE_SECONDS)

@@ -10,7 +10,7 @@ from attrs import define, field, frozen
 
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.core.recipes.partitions import Keys, partition_number
+from uring.core.recipes.partitions import PartitionKeys, partition_number
 from uring.errors import NotFound, Unavailable
 from uring.utils.runtime.base import Condition, Task
 
@@ -88,7 +88,7 @@ class OwnerMap:
     async def count(self) -> int:
         while self._keys is None:
             await self._until_read(self.start())
-        count = self._keys.get(Keys(self.name).count)
+        count = self._keys.get(PartitionKeys(self.name).count)
         if count is None:
             raise NotFound(
                 f"there are no partitions {self.name!r}; the first worker creates them by "
@@ -110,7 +110,7 @@ class OwnerMap:
 
     def _owner(self, number: int, key: str) -> Owner | None:
         assert self._keys is not None
-        names = Keys(self.name)
+        names = PartitionKeys(self.name)
         worker = key.removeprefix(names.owners).partition("/")[0]
         found = self._keys.get(names.workers + worker)
         if found is None:
@@ -119,13 +119,15 @@ class OwnerMap:
         return Owner(number, about["value"], self._keys[key].created, about["name"], about["zone"])
 
     async def _follow(self) -> None:
-        async with FollowedKeys(self._context, Keys(self.name).prefix + self._part) as changes:
+        async with FollowedKeys(
+            self._context, PartitionKeys(self.name).prefix + self._part
+        ) as changes:
             async for keys, changed in changes:
                 self._keys = keys
-                count = keys.get(Keys(self.name).count)
+                count = keys.get(PartitionKeys(self.name).count)
                 self.last_count = 0 if count is None else int(count.value)
                 for key in changed:
-                    if key.startswith(Keys(self.name).owners):
+                    if key.startswith(PartitionKeys(self.name).owners):
                         self._update(key, keys.get(key))
                 self._changed.notify()
 

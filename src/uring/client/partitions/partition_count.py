@@ -8,7 +8,7 @@ from uring.client.argument_checks import check_number
 from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, get_op, put_op
 from uring.core.recipes.assignments import count_max
-from uring.core.recipes.partitions import COUNT_MAX, Keys
+from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys
 from uring.errors import BadRequest, Conflict, NotFound
 
 
@@ -18,7 +18,7 @@ def check_count(count: int | None) -> int | None:
 
 async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
     """Return the stored number of partitions, first storing ``wanted`` if the set is new."""
-    key = Keys(name).count
+    key = PartitionKeys(name).count
     then = [] if wanted is None else [put_op(key, str(wanted))]
     done = await calls.txn([compare(key, "created", 0)], then, [get_op(key)], repeatable=True)
     found = None if done.succeeded else done.results[0]
@@ -48,7 +48,7 @@ def advice(name: str, current: int, wanted: int) -> str:
 
 
 async def resize(calls: KeyCalls, name: str, count: int) -> None:
-    key = Keys(name).count
+    key = PartitionKeys(name).count
     present = await calls.get(key, detail=True)
     if present is None:
         raise NotFound(f"there are no partitions {name!r}; the first worker creates them")

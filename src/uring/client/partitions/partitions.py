@@ -23,7 +23,7 @@ from uring.client.partitions.work_restarts import Work, serve
 from uring.client.partitions.worker import RETRY_SECONDS, Membership
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.partitions.worker_problems import WorkerProblems
-from uring.core.recipes.partitions import COUNT_MAX, Keys, partition_number
+from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys, partition_number
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, Task
 
@@ -43,7 +43,9 @@ for this long."""
 def check_name(name: str) -> str:
     if not check_text("the name of a partition set", name) or "/" in name or not name.isprintable():
         raise InvalidValue(f"{name!r}: a partition set's name must be printable and contain no /")
-    return check_length("the name of a partition set", name, len(Keys("").owner(2**53, COUNT_MAX)))
+    return check_length(
+        "the name of a partition set", name, len(PartitionKeys("").owner(2**53, COUNT_MAX))
+    )
 
 
 def _check_grace(grace: float | timedelta) -> float:

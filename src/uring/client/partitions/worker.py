@@ -14,7 +14,7 @@ from attrs import define, field
 from uring.client.abandoned_leases import LeaseCalls
 from uring.client.lease_renewal import RENEWALS, HeldLease
 from uring.client.partitions.load_meter import LoadMeter
-from uring.client.partitions.load_reports import Report
+from uring.client.partitions.load_reports import LoadReporter
 from uring.client.partitions.namesakes import report_namesake
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.worker_options import State, WorkerOptions
@@ -23,7 +23,7 @@ from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.known_cluster import REPLACED
-from uring.core.recipes.partitions import Keys
+from uring.core.recipes.partitions import PartitionKeys
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
 
@@ -57,7 +57,7 @@ class Membership:
     parts: dict[int, Partition] = field(factory=dict, init=False)
     """The partitions whose work may still be running, by partition number."""
     _lease: HeldLease = field(init=False)
-    _report: Report = field(init=False)
+    _report: LoadReporter = field(init=False)
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
     """Notified when the membership ends, work finishes, or partitions are released."""
@@ -98,8 +98,8 @@ class Membership:
         )
 
     @property
-    def _keys(self) -> Keys:
-        return Keys(self._partitions)
+    def _keys(self) -> PartitionKeys:
+        return PartitionKeys(self._partitions)
 
     @property
     def id(self) -> int:
@@ -109,7 +109,9 @@ class Membership:
         try:
             await self._lease.begin()
             lease = self._lease.id
-            self._report = Report(self._calls, self._runtime, f"{self._keys.reports}{lease}", lease)
+            self._report = LoadReporter(
+                self._calls, self._runtime, f"{self._keys.reports}{lease}", lease
+            )
             state: State = "drained" if self.is_drained else "active"
             joined = await self._store_worker(state, self._report.put_op())
         except UringError:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from attrs import define
 
 from uring.client.rate_limits.storage import Now
-from uring.core.recipes.rate_limits import ROUNDING_SECONDS, Call, State
+from uring.core.recipes.rate_limits import ROUNDING_SECONDS, LimitedCall, State
 from uring.utils.runtime.base import Condition
 
 BACKDATE_SECONDS_MAX = 0.1
@@ -23,7 +23,7 @@ retried."""
 class TimeSlot(NamedTuple):
     """A reservation for one call, which has been counted against the rate limit."""
 
-    call: Call
+    call: LimitedCall
     wall: float
     due: float
     """The time at which the call is allowed, on the monotonic clock."""
@@ -35,7 +35,7 @@ class TimeSlot(NamedTuple):
 class Waiter:
     """A caller that is waiting in ``acquire``.  All its times are on the monotonic clock."""
 
-    call: Call
+    call: LimitedCall
     wait: float
     since: float
     changed: Condition

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from uring.client.rate_limits.errors import RETRY_SECONDS_MAX, RateLimited
 from uring.client.rate_limits.planning import Plan, Round, TimeSlot, Waiter
 from uring.client.rate_limits.storage import Storage
-from uring.core.recipes.rate_limits import ROUNDING_SECONDS, Call, State
+from uring.core.recipes.rate_limits import ROUNDING_SECONDS, LimitedCall, State
 from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ class Queue:
 
     # -- in the caller's task --------------------------------------------------------------------
 
-    async def acquire(self, call: Call, wait: float) -> TimeSlot:
+    async def acquire(self, call: LimitedCall, wait: float) -> TimeSlot:
         """Wait until the limit allows ``call``, and return its slot.
 
         Raises RateLimited if that would take more than ``wait`` seconds.

@@ -21,7 +21,7 @@ from uring.client.rate_limits.errors import RateLimited as RateLimited
 from uring.client.rate_limits.planning import TimeSlot
 from uring.client.rate_limits.queue import Queue
 from uring.client.rate_limits.storage import Now, Storage
-from uring.core.recipes.rate_limits import POSTPONE_SECONDS, PREFIX, Call, State
+from uring.core.recipes.rate_limits import POSTPONE_SECONDS, PREFIX, LimitedCall, State
 from uring.errors import UringError
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ class RateLimit:
         granted.add(self.name)
 
     async def _acquire(self, cost: int, wait: float) -> TimeSlot:
-        call = Call(cost, self._burst, self._interval)
+        call = LimitedCall(cost, self._burst, self._interval)
         return await Queue.of(self._context, self.name).acquire(call, wait)
 
     def _refund(self, slot: TimeSlot) -> None:
@@ -83,7 +83,7 @@ class RateLimit:
 
     async def _exhausted_until(self) -> float:
         """Return the time on the monotonic clock from which the limit allows another call."""
-        call = Call(1, self._burst, self._interval)
+        call = LimitedCall(1, self._burst, self._interval)
 
         def read(state: State, now: Now) -> tuple[State, float]:
             slot = state.at_rate(now.wall, call.interval).slot(now.wall, call)

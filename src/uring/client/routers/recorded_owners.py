@@ -21,7 +21,7 @@ from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use, UseKind
 from uring.client.workers.channel import Channel, Hello
 from uring.client.workers.handshake import FORWARDING
-from uring.client.workers.port import WRONG_ADDRESS, Invitation, Port
+from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler, Port
 from uring.client.workers.port_options import PortOptions
 from uring.core.recipes.routers import Worker, worker_subject
 from uring.errors import Conflict, Unavailable
@@ -77,7 +77,7 @@ class RecordedOwners:
         self._ttl = ttl
         self._silent_for = silent_for
         self._port = Port(context.runtime, self.network, port, self.subject, self.kind)
-        self._port.services[FORWARDING] = self._invite
+        self._port.services[FORWARDING] = self._handler_for
 
     @property
     def identity(self) -> Identity | None:
@@ -103,7 +103,7 @@ class RecordedOwners:
             self.table.lose_all()
         self._forwarding.cut(lease)
 
-    async def _invite(self, hello: Hello) -> Invitation:
+    async def _handler_for(self, hello: Hello) -> ConnectionHandler:
         async def serve(channel: Channel) -> None:
             self._forwarding.accept(channel, hello.parties)
 
@@ -112,7 +112,7 @@ class RecordedOwners:
             raise StepFailed(WRONG_ADDRESS)
         if membership.prepared is None or membership.prepared.id != hello.parties.receiver_lease:
             raise SessionEnded
-        return Invitation(membership.secret, serve)
+        return ConnectionHandler(membership.secret, serve)
 
     async def route(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
         membership = self._membership

@@ -28,7 +28,7 @@ from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use
 from uring.client.routers.vnode_keys import NOT_SERVED, VnodeKeys
 from uring.client.workers.channel import HANDSHAKE_SECONDS, Channel, Hello
-from uring.client.workers.port import WRONG_ADDRESS, Invitation
+from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.problems import ring_worker_subject
 from uring.errors import OutcomeUnknown, Unavailable
@@ -170,7 +170,7 @@ class RingOwners:
                 self._forwarding.cut(lease, is_still_entry=member is None or not member.weight)
         self._changed.notify()
 
-    async def invite(self, hello: Hello) -> Invitation:
+    async def handler_for(self, hello: Hello) -> ConnectionHandler:
         async def serve(channel: Channel) -> None:
             self._forwarding.accept(channel, hello.parties)
 
@@ -181,7 +181,7 @@ class RingOwners:
         identity = self.identity
         if identity is None or not identity.lease or identity.lease != hello.parties.receiver_lease:
             raise SessionEnded
-        return Invitation(identity.secret, serve)
+        return ConnectionHandler(identity.secret, serve)
 
     # -- requests ----------------------------------------------------------------------------------
 

@@ -7,7 +7,7 @@ from operator import attrgetter
 from uring.client.named_rings.errors import NotOwner
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.serving.blocks import Admission
-from uring.client.named_rings.serving.gates import Gates, Tenure
+from uring.client.named_rings.serving.gates import Gates, Ownership
 from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey, Stage
@@ -26,14 +26,14 @@ def keys_of(gates: Gates, vnode: int) -> list[LiveKey]:
 
 
 class _Hold:
-    """A tenure, as :meth:`LiveKey.serve` needs it."""
+    """An ownership, as :meth:`LiveKey.serve` needs it."""
 
-    def __init__(self, tenure: Tenure) -> None:
-        self._tenure = tenure
+    def __init__(self, ownership: Ownership) -> None:
+        self._ownership = ownership
 
     @property
     def seconds_left(self) -> float:
-        return 0.0 if self._tenure.is_revoked else self._tenure.lease.seconds_left
+        return 0.0 if self._ownership.is_revoked else self._ownership.lease.seconds_left
 
 
 class VnodeKeys:
@@ -56,19 +56,19 @@ class VnodeKeys:
         """Serve a key inside a block of its vnode; see :data:`Operation`."""
         vnode = partition_number(live.key, self._admission.size)
         live.vnode = vnode
-        tenure = None
-        while tenure is None:
+        ownership = None
+        while ownership is None:
             if refusal := await self._wait_for_gate(vnode, deadline):
                 return refusal
             if self._stopping.is_closed:
                 return STOPPING
             if len(self._served) < self._table.shared.options.max_keys:
-                tenure = self._gates.enter(vnode, live, is_urgent=False)
+                ownership = self._gates.enter(vnode, live, is_urgent=False)
             elif not await self._make_room(deadline):
                 return Refusal("full", "the key's worker is full")
         self._served[live] = None
         try:
-            await live.serve(_Hold(tenure), tenure.token)
+            await live.serve(_Hold(ownership), ownership.token)
             if "move" in live.closed_for and live.has_failed_to_end:
                 # The lifespan may not have saved its state, or closed its files.
                 self._gates.reopen(vnode)

@@ -11,7 +11,7 @@ from uring.client.errors import TlsFailed, Unreachable
 from uring.client.transport.commands import Command
 from uring.client.transport.lease_ledger import LeaseLedger, depends_on_cluster
 from uring.client.transport.multiplexer import Channel
-from uring.client.transport.requests import Answer, Call, Subscriber
+from uring.client.transport.requests import Answer, Sendable, Subscriber
 from uring.client.transport.token_source import TokenSource
 from uring.core.recipes.known_cluster import REPLACED, KnownCluster
 from uring.errors import (
@@ -120,7 +120,7 @@ class Transport(ABC):
         self._stamp_until = float("-inf")
 
     @abstractmethod
-    def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
+    def _deliver(self, request: Sendable, endpoint: str, limit: float) -> Awaitable[Answer]:
         """Send a call to one node, and wait at most ``limit`` seconds for the complete response.
 
         On failure, raises Unavailable if the call certainly had no effect, and OutcomeUnknown if it
@@ -154,11 +154,11 @@ class Transport(ABC):
         A call made after this opens a temporary connection.
         """
 
-    def _has_node(self, request: Call) -> bool:
+    def _has_node(self, request: Sendable) -> bool:
         """Return whether ``request`` can be sent without first calling :meth:`_find_node`."""
         return True
 
-    async def _find_node(self, request: Call, limits: Limits) -> Mapping[str, UringError]:
+    async def _find_node(self, request: Sendable, limits: Limits) -> Mapping[str, UringError]:
         """Switch to a node that responds.
 
         Returns an empty mapping on success, and otherwise the error for each endpoint.
@@ -244,11 +244,11 @@ class Transport(ABC):
     def _short_attempt(self, ttl: float) -> float:
         return min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
 
-    def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
+    def renew(self, command: Sendable, limits: Limits) -> Awaitable[Answer]:
         """Like :meth:`ask`, but for a lease renewal, which subclasses may handle specially."""
         return self.ask(command, limits)
 
-    async def ask_once(self, request: Command, limits: Limits, read_stamp: Call) -> Answer:
+    async def ask_once(self, request: Command, limits: Limits, read_stamp: Sendable) -> Answer:
         """Like :meth:`ask`, but ensure that the write is applied only once, even after retries.
 
         Every attempt carries the same stamp, a value that lets nodes detect even very late
@@ -272,7 +272,7 @@ class Transport(ABC):
             if self.seconds() - began >= limits.timeout:
                 raise Overloaded("the cluster is too busy to recognise this call; try again later")
 
-    async def _read_stamp(self, request: Call, limits: Limits) -> None:
+    async def _read_stamp(self, request: Sendable, limits: Limits) -> None:
         answer = await self.ask(request, limits)
         if answer.code in (Unauthorized.status, TooManyFailures.status):
             raise answer.exception()
@@ -282,7 +282,7 @@ class Transport(ABC):
         self._stamp = found if type(found) is int else None
         self._stamp_until = self.seconds() + STAMP_SECONDS
 
-    async def ask(self, request: Call, limits: Limits | None = None) -> Answer:
+    async def ask(self, request: Sendable, limits: Limits | None = None) -> Answer:
         """Send ``request``, and return the response.
 
         Raises UringError if no node serves the request in time.
@@ -353,7 +353,9 @@ class Transport(ABC):
         self.reload_token()
         return self._authorization != used
 
-    def _refuse_outdated(self, request: Call, generation: int, is_in_doubt: bool) -> Answer | None:
+    def _refuse_outdated(
+        self, request: Sendable, generation: int, is_in_doubt: bool
+    ) -> Answer | None:
         """Keep a request that belongs to a previous cluster from reaching the current one.
 
         ``generation`` is that of the cluster when the call began.  Returns the reply to a command
@@ -377,7 +379,7 @@ class Transport(ABC):
         await self._runtime.sleep(seconds)
 
     async def _attempt(
-        self, request: Call, endpoint: str, limit: float
+        self, request: Sendable, endpoint: str, limit: float
     ) -> tuple[Answer | None, UringError | None]:
         """Send ``request`` to one node, and return a (response, error) pair.
 
@@ -403,7 +405,7 @@ class Transport(ABC):
             self.note_failure(endpoint, failure, generation)
         return answer, failure
 
-    def _note_success(self, request: Call, answer: Answer) -> None:
+    def _note_success(self, request: Sendable, answer: Answer) -> None:
         if isinstance(request, Command):
             self.leases.note(request, answer)
             # A node of any cluster answers questions about itself, and those have no revision.
@@ -431,7 +433,7 @@ def _is_worth_another_round(
     return limits.retry and (limits.wait_for_ready or not is_down)
 
 
-def _is_from_node(request: Call, answer: Answer) -> bool:
+def _is_from_node(request: Sendable, answer: Answer) -> bool:
     """Return whether ``answer`` appears to come from a uring node rather than from a proxy.
 
     A proxy's own response does not show whether the request reached a node.
@@ -441,7 +443,7 @@ def _is_from_node(request: Call, answer: Answer) -> bool:
     return answer.code >= 400 or request.is_read or not isinstance(answer.data, str)
 
 
-def _may_try_elsewhere(request: Call, error: UringError) -> bool:
+def _may_try_elsewhere(request: Sendable, error: UringError) -> bool:
     """Return whether to retry on another node: the request had no effect, or is safe to resend."""
     may_repeat = request.is_read or request.repeatable
     return isinstance(error, Unavailable) or (not error.definite and may_repeat)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from uring.client.transport.keepalive import Liveness
 from uring.client.transport.rest import RestConnections
-from uring.client.transport.websocket_connection import STAMPED, UNSTAMPED, Connection
+from uring.client.transport.websocket_connection import STAMPED, UNSTAMPED, SharedWebSocket
 from uring.client.transport.websocket_frames import NoWebSocket
 from uring.core.recipes.known_cluster import REPLACED, KnownCluster
 from uring.errors import TooManyFailures, Unauthorized, Unavailable, UringError
@@ -31,7 +31,7 @@ class Node:
         self.route = route
         self.on_change = partial(on_change, self)
         self.rest = RestConnections(runtime, endpoint, route, self.on_change)
-        self.connection: Connection | None = None
+        self.connection: SharedWebSocket | None = None
 
     @property
     def is_silent(self) -> bool:
@@ -90,9 +90,9 @@ class Finder:
         on_change: Callable[[Node], None],
         on_refusal: Callable[[str, UringError, int], None],
     ) -> None:
-        self.connections: set[Connection] = set()
+        self.connections: set[SharedWebSocket] = set()
         """All connections that are still open."""
-        self._opening: set[Connection] = set()
+        self._opening: set[SharedWebSocket] = set()
         self.fallbacks: dict[str, Fallback] = {}
         self.addresses = 0
         """About how many IP addresses the endpoints had in the last search."""
@@ -157,13 +157,15 @@ class Finder:
         found: Node = await first_of([partial(at_endpoint, each) for each in plan.endpoints])
         return found
 
-    async def _open(self, node: Node, timeout: float) -> Connection | None:
+    async def _open(self, node: Node, timeout: float) -> SharedWebSocket | None:
         """Open a WebSocket to ``node``, or return None if commands must use REST instead.
 
         Raises UringError if the node is unreachable or rejects the client.
         """
         endpoint = node.endpoint
-        connection = Connection(self._runtime, endpoint, self.connections.discard, node.on_change)
+        connection = SharedWebSocket(
+            self._runtime, endpoint, self.connections.discard, node.on_change
+        )
         self._opening.add(connection)
         generation = self._cluster.generation
         headers = {**self._headers(), "Sec-WebSocket-Protocol": f"{STAMPED}, {UNSTAMPED}"}

@@ -16,10 +16,10 @@ from uring.client.transport.commands import Command
 from uring.client.transport.failover import Limits, Transport
 from uring.client.transport.json_text import encode
 from uring.client.transport.node_search import Finder, Node, Plan
-from uring.client.transport.requests import Answer, Call, Request
+from uring.client.transport.requests import Answer, Request, Sendable
 from uring.client.transport.rest_operations import Operation
 from uring.client.transport.token_source import TokenSource
-from uring.client.transport.websocket_connection import STAMPED, Connection
+from uring.client.transport.websocket_connection import STAMPED, SharedWebSocket
 from uring.client.transport.websocket_frames import NoWebSocket, WebSocket
 from uring.core.recipes.known_cluster import HEADER, MEMBERS_HEADER, REPLACED, KnownCluster
 from uring.errors import NotSupported, OtherCluster, Unavailable, UringError
@@ -156,7 +156,7 @@ class NodeTransport(Transport):
         if answer is not None and isinstance(error := answer.exception(), OtherCluster):
             self.cluster.refused(endpoint, error, generation)
 
-    async def connection(self) -> Connection | None:
+    async def connection(self) -> SharedWebSocket | None:
         node = await self._require_node(True, self.limits.timeout)
         return None if node is None else node.connection
 
@@ -177,7 +177,7 @@ class NodeTransport(Transport):
             return limits
         return limits._replace(attempt_timeout=self.attempt_seconds)
 
-    def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
+    def renew(self, command: Sendable, limits: Limits) -> Awaitable[Answer]:
         """Renew a lease, and resend the request on a spare connection if the reply is late.
 
         The first request may be stuck behind a large transfer on the shared connection.
@@ -187,7 +187,7 @@ class NodeTransport(Transport):
         attempts = [partial(each, command, limits) for each in (self.ask, self._ask_spare)]
         return race(self._runtime, attempts, limits.delay)
 
-    def _ask_spare(self, command: Call, limits: Limits) -> Awaitable[Answer]:
+    def _ask_spare(self, command: Sendable, limits: Limits) -> Awaitable[Answer]:
         spare = self._spare = self._spare or self._new_spare()
         spare._closes_when_idle = True
         spare.leases = self.leases
@@ -195,13 +195,13 @@ class NodeTransport(Transport):
             spare.move_on()
         return spare.ask(command, limits._replace(attempt_timeout=self._short_attempt(limits.ttl)))
 
-    def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
+    def _deliver(self, request: Sendable, endpoint: str, limit: float) -> Awaitable[Answer]:
         connection = None if self._node is None else self._node.connection
         if connection and isinstance(request, Command) and type(request) is not Operation:
             return self._command(connection, request, limit)
         return self._send(request.for_http(), endpoint, limit)
 
-    async def _command(self, connection: Connection, command: Command, limit: float) -> Answer:
+    async def _command(self, connection: SharedWebSocket, command: Command, limit: float) -> Answer:
         if not connection.socket.is_open:
             raise Unavailable(f"the connection to {connection.endpoint} was closed")
         has_stamps = connection.socket.subprotocol == STAMPED
@@ -230,7 +230,7 @@ class NodeTransport(Transport):
 
     # -- the choice of the node ------------------------------------------------------------------
 
-    def _has_node(self, request: Call) -> bool:
+    def _has_node(self, request: Sendable) -> bool:
         return self._serves(_needs_websocket(request))
 
     def _serves(self, needs_websocket: bool) -> bool:
@@ -246,7 +246,7 @@ class NodeTransport(Transport):
         is_open = connection.socket.is_open
         return (is_open or not needs_websocket) and not connection.liveness.is_silent
 
-    async def _find_node(self, request: Call, limits: Limits) -> Mapping[str, UringError]:
+    async def _find_node(self, request: Sendable, limits: Limits) -> Mapping[str, UringError]:
         return await self._wait_for_search(_needs_websocket(request), limits)
 
     async def _require_node(self, needs_websocket: bool, timeout: float) -> Node | None:
@@ -337,7 +337,7 @@ class NodeTransport(Transport):
                     search.task.cancel()
 
 
-def _needs_websocket(request: Call) -> bool:
+def _needs_websocket(request: Sendable) -> bool:
     return isinstance(request, Command) and type(request) is not Operation
 
 

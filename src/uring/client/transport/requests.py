@@ -54,7 +54,7 @@ class Answer(Status):
         return answer
 
 
-class Call(Protocol):
+class Sendable(Protocol):
     """Anything that a transport can send: a :class:`Request` or a ``Command``."""
 
     @property

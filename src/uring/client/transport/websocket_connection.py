@@ -20,7 +20,7 @@ UNREAD_FROM = 2048
 a node does not see pings, so it would wrongly appear to be down."""
 
 
-class Connection(Multiplexer):
+class SharedWebSocket(Multiplexer):
     """A shared WebSocket to one node, which exchanges JSON messages.
 
     ``on_change`` is called when the node stops responding or recovers; see :class:`Liveness`.

@@ -27,14 +27,14 @@ CLOSING_SECONDS = 1.0
 WRONG_ADDRESS = "its address leads to another worker; check advertise="
 
 
-class Invitation(NamedTuple):
+class ConnectionHandler(NamedTuple):
     """The secret that a connection must prove, and what serves it afterwards."""
 
     secret: bytes
     serve: Callable[[Channel], Awaitable[None]]
 
 
-Service: TypeAlias = Callable[[Hello], Awaitable[Invitation]]
+Service: TypeAlias = Callable[[Hello], Awaitable[ConnectionHandler]]
 """Raises StepFailed or SessionEnded if the connection is not meant for this worker."""
 
 
@@ -94,10 +94,10 @@ class Port:
             hello, nonce = await challenge(self._runtime, channel)
             if hello.purpose not in self.services:
                 raise StepFailed("it does not offer that; do all workers run the same program?")
-            invitation = await self.services[hello.purpose](hello)
-            welcome(channel, hello, nonce, invitation.secret)
+            handler = await self.services[hello.purpose](hello)
+            welcome(channel, hello, nonce, handler.secret)
             self._strangers.pop(channel, None)
-            await invitation.serve(channel)
+            await handler.serve(channel)
         except (StepFailed, SessionEnded, UringError) as error:
             reason = str(error) or "it has lost its lease"
             if channel in self._strangers:

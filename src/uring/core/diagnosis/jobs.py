@@ -10,7 +10,7 @@ from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.recipes import routers
 from uring.core.recipes.celery_names import ACTIVE_BEAT, DELAYED_TASKS
 from uring.core.recipes.give_up_calls import calls_keys
-from uring.core.recipes.problems import PROCESSES_MAX, ProcessProblems, Report
+from uring.core.recipes.problems import PROCESSES_MAX, ProblemReport, ProcessProblems
 from uring.core.recipes.timer_status import GIVEN_UP
 
 _PROCESSES_MAX = 5
@@ -264,7 +264,7 @@ def _advice(kind: Kind, subject: str) -> list[str]:
     ]
 
 
-def _kind_of(report: Report) -> Kind:
+def _kind_of(report: ProblemReport) -> Kind:
     if report.topic == "kept":  # the ring's own finding, which has this kind, then replaces it
         return Kind.KEPT_COPIES
     return Kind.DIVERGENCE if report.kind == "divergence" else Kind.NO_PROGRESS

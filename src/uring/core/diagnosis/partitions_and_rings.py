@@ -8,7 +8,7 @@ from math import ceil
 from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
-from uring.core.recipes.assignments import PARTITIONS_PREFIX, Keys, count_max
+from uring.core.recipes.assignments import PARTITIONS_PREFIX, AssignmentKeys, count_max
 from uring.core.recipes.partitions import count_in
 
 STOP_SECONDS = 10.0
@@ -49,7 +49,7 @@ def check_assignments(found: Mapping[str, Any], started: Container[str]) -> Iter
             next=[f"uring assignments list {shlex.quote(name)} --failing  # shows the errors"],
         )
     # Once the partitions exist, their own checks report a missing worker.
-    if not found["workers"] and Keys(name).partitions not in started:
+    if not found["workers"] and AssignmentKeys(name).partitions not in started:
         yield Finding(
             Kind.UNSERVED,
             subject,

@@ -30,7 +30,7 @@ class Refused(Conflict):
 
 
 @frozen
-class Applicant:
+class JoinRequest:
     """A process that wants to join."""
 
     name: str
@@ -48,35 +48,35 @@ class Applicant:
     """All of its marks, if it has sent an ``attempt``.  A new directory may have none."""
 
 
-def join(draft: Draft, applicant: Applicant) -> None:
+def join(draft: Draft, request: JoinRequest) -> None:
     """Admit a worker.  A running one repeats its join once after the ring's upgrade."""
-    name = applicant.name
-    memory = applicant.memory
-    is_running = draft.state.has_lease(name, applicant.process.lease)
-    if is_running and not _is_unrecorded(draft, applicant):
+    name = request.name
+    memory = request.memory
+    is_running = draft.state.has_lease(name, request.process.lease)
+    if is_running and not _is_unrecorded(draft, request):
         return
-    _check_directory(draft, applicant)
-    _choose_format(draft, applicant)
-    is_accepted = _is_accepted(draft, applicant)
+    _check_directory(draft, request)
+    _choose_format(draft, request)
+    is_accepted = _is_accepted(draft, request)
     if not is_accepted:
-        _check_last_join(draft, applicant)
+        _check_last_join(draft, request)
     if name in draft.processes and not is_running:
         raise Conflict(f"another process has joined as {name!r}; stop it, or use another name")
     is_foreign = memory is not None and not memory.leads_to(draft.state)
-    if memory is not None and (is_foreign or _is_ahead(draft, applicant)):
+    if memory is not None and (is_foreign or _is_ahead(draft, request)):
         is_foreign = True
-        _distrust(draft, memory, applicant)
+        _distrust(draft, memory, request)
     if is_running:
         draft.relies_on.append(name)
     else:
-        _admit(draft, applicant, is_foreign, is_accepted)
-        if _has_missed_upgrade(draft, applicant):
+        _admit(draft, request, is_foreign, is_accepted)
+        if _has_missed_upgrade(draft, request):
             # Their senders may have dropped their own.  Served copies lead to a dispute instead.
-            _keep_unusable_copies(draft, applicant, lambda mark: mark.kind == "received")
-    _record_join(draft, applicant)
+            _keep_unusable_copies(draft, request, lambda mark: mark.kind == "received")
+    _record_join(draft, request)
     if is_accepted:
         # Restored files can be newer than their marks, so even a received copy may be the last.
-        _keep_unusable_copies(draft, applicant, lambda mark: mark.has_data)
+        _keep_unusable_copies(draft, request, lambda mark: mark.has_data)
     # The recovery places the vnodes once it knows where they are, so that none moves needlessly.
     if not (is_running or (is_foreign and draft.suspended())):
         draft.place()
@@ -94,44 +94,44 @@ def accept(draft: Draft, name: str, directory_id: str) -> None:
     draft.members[name] = replace(member, last_join=last_join)
 
 
-def _check_directory(draft: Draft, applicant: Applicant) -> None:
-    memory = applicant.memory
+def _check_directory(draft: Draft, request: JoinRequest) -> None:
+    memory = request.memory
     afresh = "to start afresh, delete both its data and its directory"
-    if applicant.instance in draft.abandoned:
+    if request.instance in draft.abandoned:
         raise Refused(
-            f"the worker {applicant.name!r} was abandoned, so its data is never served again.  "
+            f"the worker {request.name!r} was abandoned, so its data is never served again.  "
             f"Save what you need of it; {afresh}"
         )
     if memory is None:
-        if applicant.marks:
-            _check_marks(draft, applicant)
+        if request.marks:
+            _check_marks(draft, request)
         return
     if creation(memory.origin) in draft.deleted:
         raise Refused(
-            f"the directory of {applicant.name!r} belongs to a deleted ring.  To keep its data, "
+            f"the directory of {request.name!r} belongs to a deleted ring.  To keep its data, "
             f"let the first worker of a new ring adopt it with a new directory; {afresh}"
         )
     check_definition(draft, memory.size, memory.hold, "this directory belongs to another ring")
-    draft.check_numbers(applicant.held)
-    if applicant.attempt is not None:
-        _check_marks(draft, applicant)
+    draft.check_numbers(request.held)
+    if request.attempt is not None:
+        _check_marks(draft, request)
 
 
-def _check_marks(draft: Draft, applicant: Applicant) -> None:
-    if len(applicant.marks) != len(draft.vnodes):
+def _check_marks(draft: Draft, request: JoinRequest) -> None:
+    if len(request.marks) != len(draft.vnodes):
         raise BadRequest(f"a join must have a mark for each of the {len(draft.vnodes)} vnodes")
 
 
-def _choose_format(draft: Draft, applicant: Applicant) -> None:
+def _choose_format(draft: Draft, request: JoinRequest) -> None:
     """Give an unused ring the format of its first worker.  Raise Refused for a worker too old."""
-    attempt = applicant.attempt
+    attempt = request.attempt
     if draft.lists_copies and attempt is None:
         raise Refused(f"the ring {draft.state.name!r} needs uring 0.11.0; upgrade this worker")
     if draft.lists_copies or attempt is None or not draft.hold:
         return
     is_used = draft.members or any(has_had_owner(each.generation) for each in draft.vnodes)
     # A directory with a count has outlived the upgrade that this cluster has forgotten.
-    if attempt.count or not (is_used or applicant.memory):
+    if attempt.count or not (is_used or request.memory):
         draft.format = FORMAT
         draft.processes = {}  # they must join again, which only upgraded workers can do
 
@@ -139,70 +139,70 @@ def _choose_format(draft: Draft, applicant: Applicant) -> None:
 # -- copies of a directory -------------------------------------------------------------------------
 
 
-def _last_join(draft: Draft, applicant: Applicant) -> LastJoin | None:
+def _last_join(draft: Draft, request: JoinRequest) -> LastJoin | None:
     """Return None if the ring does not record joins, or does not know this directory."""
-    member = draft.members.get(applicant.name)
-    if not draft.lists_copies or member is None or member.instance != applicant.instance:
+    member = draft.members.get(request.name)
+    if not draft.lists_copies or member is None or member.instance != request.instance:
         return None
     return member.last_join or LastJoin()
 
 
-def _is_unrecorded(draft: Draft, applicant: Applicant) -> bool:
-    last = _last_join(draft, applicant)
-    return last is not None and applicant.attempt is not None and applicant.attempt.id != last.id
+def _is_unrecorded(draft: Draft, request: JoinRequest) -> bool:
+    last = _last_join(draft, request)
+    return last is not None and request.attempt is not None and request.attempt.id != last.id
 
 
-def _is_accepted(draft: Draft, applicant: Applicant) -> bool:
-    member = draft.members.get(applicant.name)
-    attempt = applicant.attempt
+def _is_accepted(draft: Draft, request: JoinRequest) -> bool:
+    member = draft.members.get(request.name)
+    attempt = request.attempt
     if member is None or member.last_join is None or attempt is None:
         return False
-    is_needed = member.is_other_directory(applicant.instance, attempt)
+    is_needed = member.is_other_directory(request.instance, attempt)
     return is_needed and member.last_join.accepted == attempt.directory_id
 
 
-def _check_last_join(draft: Draft, applicant: Applicant) -> None:
+def _check_last_join(draft: Draft, request: JoinRequest) -> None:
     """Refuse a directory that another copy has superseded."""
-    last = _last_join(draft, applicant)
-    attempt = applicant.attempt
+    last = _last_join(draft, request)
+    attempt = request.attempt
     if last is None or attempt is None or not attempt.is_superseded_by(last):
         return
-    command = ring_command("accept", draft.state.name, applicant.name, attempt.directory_id)
+    command = ring_command("accept", draft.state.name, request.name, attempt.directory_id)
     mistake = f"  The ID {last.accepted} was accepted instead." if last.accepted else ""
     raise Refused(
-        f"this copy of the directory of {applicant.name!r} is outdated, because the worker has "
+        f"this copy of the directory of {request.name!r} is outdated, because the worker has "
         f"since joined with another copy; use that one.{mistake}  If it is lost, give up its "
         f"writes, and start this worker again: {command}"
     )
 
 
-def _is_ahead(draft: Draft, applicant: Applicant) -> bool:
+def _is_ahead(draft: Draft, request: JoinRequest) -> bool:
     """Return whether the ring has forgotten one of this directory's joins."""
-    last = _last_join(draft, applicant)
-    attempt = applicant.attempt
+    last = _last_join(draft, request)
+    attempt = request.attempt
     return last is not None and attempt is not None and attempt.count > last.count
 
 
-def _record_join(draft: Draft, applicant: Applicant) -> None:
-    last = _last_join(draft, applicant)
-    attempt = applicant.attempt
+def _record_join(draft: Draft, request: JoinRequest) -> None:
+    last = _last_join(draft, request)
+    attempt = request.attempt
     if last is not None and attempt is not None:
         recorded = LastJoin(max(last.count, attempt.count) + 1, attempt.id)
-        draft.members[applicant.name] = replace(draft.members[applicant.name], last_join=recorded)
+        draft.members[request.name] = replace(draft.members[request.name], last_join=recorded)
 
 
-def _has_missed_upgrade(draft: Draft, applicant: Applicant) -> bool:
+def _has_missed_upgrade(draft: Draft, request: JoinRequest) -> bool:
     """Return whether this directory comes from a history in which the ring was not upgraded."""
-    attempt = applicant.attempt
-    is_recorded = draft.members[applicant.name].last_join is not None
+    attempt = request.attempt
+    is_recorded = draft.members[request.name].last_join is not None
     return attempt is not None and not attempt.count and not is_recorded
 
 
 def _keep_unusable_copies(
-    draft: Draft, applicant: Applicant, is_wanted: Callable[[Mark], bool]
+    draft: Draft, request: JoinRequest, is_wanted: Callable[[Mark], bool]
 ) -> None:
-    slot = draft.members[applicant.name].slot
-    for number, mark in enumerate(applicant.marks):
+    slot = draft.members[request.name].slot
+    for number, mark in enumerate(request.marks):
         if is_wanted(mark) and not draft.vnodes[number].is_usable(slot, mark):
             draft.list_copy(number, Copy(slot, "kept", mark.copy_id))
 
@@ -210,9 +210,9 @@ def _keep_unusable_copies(
 # -- other histories of the ring -------------------------------------------------------------------
 
 
-def _distrust(draft: Draft, memory: Memory, applicant: Applicant) -> None:
+def _distrust(draft: Draft, memory: Memory, request: JoinRequest) -> None:
     """Stop relying on the ring's state where a returning worker may know better."""
-    cause = f"the worker {applicant.name!r} remembers a history that the cluster has lost"
+    cause = f"the worker {request.name!r} remembers a history that the cluster has lost"
     remembered_ttl = max((each.ttl for each in memory.members), default=0.0)
     is_known = memory.origin in draft.predecessors
     if not is_known or remembered_ttl > draft.longest_ttl():
@@ -223,11 +223,11 @@ def _distrust(draft: Draft, memory: Memory, applicant: Applicant) -> None:
         return
     if not is_known and creation(memory.origin) != creation(draft.state.origin):
         used = [it for it, vnode in enumerate(draft.vnodes) if has_had_owner(vnode.generation)]
-        draft.dispute(used, f"the worker {applicant.name!r} comes from another ring of this name")
+        draft.dispute(used, f"the worker {request.name!r} comes from another ring of this name")
     # A held copy could change the outcome of a recovery that has already taken place.  In a ring
     # that lists copies, the worker disputes it, unless an operator has already decided.
     if not draft.lists_copies:
-        draft.suspend(applicant.held, cause)
+        draft.suspend(request.held, cause)
     if draft.suspended():
         for each in memory.members:
             if each.name not in draft.members and each.instance not in draft.abandoned:
@@ -238,29 +238,29 @@ def _distrust(draft: Draft, memory: Memory, applicant: Applicant) -> None:
 # -- members ---------------------------------------------------------------------------------------
 
 
-def _admit(draft: Draft, applicant: Applicant, is_foreign: bool, is_accepted: bool) -> None:
-    name = applicant.name
+def _admit(draft: Draft, request: JoinRequest, is_foreign: bool, is_accepted: bool) -> None:
+    name = request.name
     previous = draft.members.get(name)
     slot = draft.free_slot() if previous is None else previous.slot
-    member = Member(name, applicant.instance, slot, applicant.weight, applicant.ttl)
+    member = Member(name, request.instance, slot, request.weight, request.ttl)
     if previous is not None:
-        is_other = previous.instance != applicant.instance
+        is_other = previous.instance != request.instance
         if not draft.hold and (is_other or is_foreign):
             draft.release(draft.owned_by(previous))
         if is_other:
             if not is_accepted:
-                _check_replacement(draft, previous, applicant, is_foreign)
+                _check_replacement(draft, previous, request, is_foreign)
             _replace_directory(draft, previous)
         else:
             member = _resume(member, previous)
             _await_new_confirmations(draft, member)
     draft.reports.pop(name, None)  # it may describe another copy of the directory
     draft.members[name] = member
-    draft.processes[name] = applicant.process
+    draft.processes[name] = request.process
 
 
 def _check_replacement(
-    draft: Draft, previous: Member, applicant: Applicant, is_foreign: bool
+    draft: Draft, previous: Member, request: JoinRequest, is_foreign: bool
 ) -> None:
     """Raise Conflict unless another directory can take a worker's name without an operator."""
     if owned := draft.owned_by(previous):
@@ -271,30 +271,30 @@ def _check_replacement(
     elif listed := draft.copies_of(previous):
         problem = f"has copies of {len(listed)} vnodes in another directory"
     else:
-        has_found = any(mark.found for mark in applicant.marks)
+        has_found = any(mark.found for mark in request.marks)
         problem = "has data that this directory does not know" if has_found else ""
     if problem:
         raise Conflict(
             f"the worker {previous.name!r} {problem}; start it with its own data and directory.  "
-            f"If they are lost, {_advice_after_loss(draft, previous, applicant)}"
+            f"If they are lost, {_advice_after_loss(draft, previous, request)}"
         )
 
 
-def _advice_after_loss(draft: Draft, previous: Member, applicant: Applicant) -> str:
+def _advice_after_loss(draft: Draft, previous: Member, request: JoinRequest) -> str:
     ring = draft.state.name
-    attempt = applicant.attempt
-    stored = [draft.vnodes[it] for it, mark in enumerate(applicant.marks) if mark.has_data]
+    attempt = request.attempt
+    stored = [draft.vnodes[it] for it, mark in enumerate(request.marks) if mark.has_data]
     if stored and attempt is not None and draft.lists_copies:
         own = sum(previous.slot in (each.owner, each.last_owner) for each in stored)
         return (
             f"check that this is the right backup: it has {own} of the worker's vnodes, and "
             f"{len(stored) - own} others.  Then accept it, start the worker again, and force a "
             "recovery.  To accept it, run: "
-            f"{ring_command('accept', ring, applicant.name, attempt.directory_id)}"
+            f"{ring_command('accept', ring, request.name, attempt.directory_id)}"
         )
     return (
         "restore a backup.  If there is none, give the data up, and start the worker again: "
-        f"{ring_command('abandon', ring, applicant.name)}"
+        f"{ring_command('abandon', ring, request.name)}"
     )
 
 

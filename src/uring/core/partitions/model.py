@@ -20,7 +20,7 @@ from uring.core.keyspace.commands import Put, Range
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT, SYSTEM, KeyValue
 from uring.core.recipes import partitions
-from uring.core.recipes.partitions import COUNT_MAX, Keys
+from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys
 
 PREFIX = CLIENT + partitions.PREFIX.encode()
 _ID = re.compile(rb"[1-9]\d*")
@@ -56,7 +56,7 @@ class WorkerRecord(Struct, frozen=True):
     """The worker's previous ID if it has rejoined, for example after an outage; otherwise 0."""
 
 
-class Report(Struct, frozen=True):
+class WorkerReport(Struct, frozen=True):
     """A worker's status report, stored in ``reports/ID``.  Workers of older releases send none."""
 
     seen: int = 0
@@ -128,7 +128,7 @@ class Owned(Struct, frozen=True, gc=False):
 _OWNERSHIP = Decoder(Ownership)
 _WORKER = Decoder(WorkerRecord)
 _STOPPED = Decoder(Stopped)
-_REPORT = Decoder(Report)
+_REPORT = Decoder(WorkerReport)
 _COUNT = Decoder(int)
 _PAUSED = Decoder(Paused)
 
@@ -144,7 +144,7 @@ class Partitions:
     workers: dict[int, WorkerRecord] = field(factory=dict)
     """The running workers by ID, in the order in which they joined."""
     worker_keys: dict[int, KeyValue] = field(factory=dict)
-    reports: dict[int, Report] = field(factory=dict)
+    reports: dict[int, WorkerReport] = field(factory=dict)
     owned: list[Owned] = field(factory=list)
     stopped: dict[int, str] = field(factory=dict)
     """The names, by ID, of workers that were told to stop and are expected to restart."""
@@ -155,8 +155,8 @@ class Partitions:
     """The keys below ``keeper/``, in which the partition keeper saves its own state."""
 
     @property
-    def keys(self) -> Keys:
-        return Keys(self.name)
+    def keys(self) -> PartitionKeys:
+        return PartitionKeys(self.name)
 
     def owner_key(self, worker: int, number: int) -> bytes:
         return stored(self.keys.owner(worker, number))
@@ -235,13 +235,13 @@ class Partitions:
 
 
 def stored(key: str) -> bytes:
-    """Return the internal key for a client-visible key from :class:`Keys`."""
+    """Return the internal key for a client-visible key from :class:`PartitionKeys`."""
     return CLIENT + key.encode()
 
 
 def partitions_range(name: str) -> Range:
     """Return a range query for all keys of the partition set ``name``."""
-    prefix = stored(Keys(name).prefix)
+    prefix = stored(PartitionKeys(name).prefix)
     return Range(prefix, after(prefix))
 
 

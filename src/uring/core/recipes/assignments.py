@@ -47,7 +47,7 @@ class Failure(Stored, frozen=True):
     error: str
 
 
-class Keys:
+class AssignmentKeys:
     """The key prefixes of the assignment set ``name``, and the name of its partition set."""
 
     def __init__(self, name: str) -> None:

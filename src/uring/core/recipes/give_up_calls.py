@@ -17,7 +17,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from uring.core.recipes.due_times import Timetable
-from uring.core.recipes.timers import GivenUp, Keys, Record
+from uring.core.recipes.timers import GivenUp, Record, TimerKeys
 
 FOLDER = "give_up"
 ANY_SET = f"[^/]+(?:/{FOLDER})?"
@@ -29,8 +29,8 @@ def calls_name(set_name: str) -> str:
     return f"{set_name}/{FOLDER}"
 
 
-def calls_keys(set_name: str) -> Keys:
-    return Keys(calls_name(set_name))
+def calls_keys(set_name: str) -> TimerKeys:
+    return TimerKeys(calls_name(set_name))
 
 
 def timer_of(call_name: str) -> str:

@@ -44,7 +44,7 @@ _KEY = re.compile(
 )
 
 
-class Keys:
+class PartitionKeys:
     """The keys and key prefixes of the partition set ``name``."""
 
     def __init__(self, name: str) -> None:

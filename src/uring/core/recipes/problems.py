@@ -25,7 +25,7 @@ Topic: TypeAlias = Literal["", "stuck", "kept"]
 ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
 
 
-class Report(Stored, frozen=True):
+class ProblemReport(Stored, frozen=True):
     """One problem.  ``subject`` followed by ``text`` forms a sentence."""
 
     subject: str
@@ -45,7 +45,7 @@ class ProcessProblems(Stored, frozen=True):
     """The problems of one process, stored in ``problems/LEASE``."""
 
     process: str
-    reports: tuple[Report, ...] = ()
+    reports: tuple[ProblemReport, ...] = ()
 
 
 def ring_worker_subject(ring: str, worker: str) -> str:

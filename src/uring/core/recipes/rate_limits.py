@@ -43,7 +43,7 @@ A postponed job may need this long to start and to reach its rate-limited call.
 """
 
 
-class Call(NamedTuple):
+class LimitedCall(NamedTuple):
     """The cost of one rate-limited call, and the limit's settings as the caller configured them."""
 
     cost: int
@@ -139,18 +139,18 @@ class State(Stored, frozen=True):
 
     # -- calls -----------------------------------------------------------------------------------
 
-    def slot(self, now: float, call: Call) -> float:
+    def slot(self, now: float, call: LimitedCall) -> float:
         """Return the earliest time at which the limit allows ``call``."""
         has_room = self.busy_until - (call.burst - call.cost) * call.interval
         return max(now, self.paused_until, has_room)
 
-    def reserve(self, now: float, call: Call) -> tuple[Self, float]:
+    def reserve(self, now: float, call: LimitedCall) -> tuple[Self, float]:
         """Reserve a slot for ``call``.  Return the new state and the slot's time."""
         busy_until = max(self.busy_until, now, self.paused_until) + call.seconds
         after = replace(self, busy_until=busy_until, interval=call.interval, has_horizon=True)
         return after, self.slot(now, call)
 
-    def reservable_from(self, now: float, call: Call, waiting_since: float) -> float:
+    def reservable_from(self, now: float, call: LimitedCall, waiting_since: float) -> float:
         """Return the earliest time at which a caller may reserve the next slot.
 
         The longer a caller has waited, the further ahead it may reserve, so that the
@@ -166,7 +166,7 @@ class State(Stored, frozen=True):
         seniority = waited / (waited + 4 * call.interval) if waited else 0
         return slot - HORIZON_SECONDS_MAX * (1 + seniority) / 2
 
-    def refund(self, now: float, call: Call, slot: float) -> Self:
+    def refund(self, now: float, call: LimitedCall, slot: float) -> Self:
         """Return the state after cancelling an unused reservation for the time ``slot``.
 
         The call occupied the period from ``slot`` to ``slot + call.seconds``.  Later reservations
@@ -185,14 +185,14 @@ class State(Stored, frozen=True):
         is_last = latest <= max(slot, now) + ROUNDING_SECONDS
         return refunded if is_last else replace(refunded, reserved_until=latest)
 
-    def refund_all(self, now: float, reservations: Iterable[tuple[float, Call]]) -> Self:
+    def refund_all(self, now: float, reservations: Iterable[tuple[float, LimitedCall]]) -> Self:
         """Return the state after cancelling unused reservations, each given as a slot and a call.
 
         The calls of a burst share one slot, but occupy consecutive periods.  Once their slots have
         passed, they are refunded as one call.  Otherwise, each would lose the time since its slot,
         and a short stall would use up the whole burst.
         """
-        merged: list[tuple[float, Call]] = []
+        merged: list[tuple[float, LimitedCall]] = []
         for slot, call in sorted(reservations):
             if merged:
                 start, earlier = merged[-1]
@@ -247,7 +247,9 @@ class State(Stored, frozen=True):
             )
         return replace(self, queue_end=time + spacing, postponed=jobs), time
 
-    def gives_way_until(self, now: float, call: Call, wait: float, deadline: float) -> float | None:
+    def gives_way_until(
+        self, now: float, call: LimitedCall, wait: float, deadline: float
+    ) -> float | None:
         """Return the time until which a caller must leave the slots to postponed jobs.
 
         Return None if the caller does not have to wait for them.

@@ -16,7 +16,7 @@ from uring.core.recipes.timer_store import (
     Versioned,
     get_many,
 )
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import Record, TimerKeys
 from uring.errors import DiskFull, Overloaded
 
 BATCH_SIZES = (OPERATIONS_MAX, 8, 1)
@@ -39,7 +39,7 @@ class Cancellation:
     """Cancels the timers that match ``filter``.  The history names ``caller`` as the author."""
 
     store: TimerStore
-    keys: Keys
+    keys: TimerKeys
     filter: TimerFilter
     caller: str
     now: int

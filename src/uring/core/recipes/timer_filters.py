@@ -12,7 +12,7 @@ from attrs import frozen
 from uring.core.recipes.errors import InvalidValue
 from uring.core.recipes.stored_json import HasValue
 from uring.core.recipes.timer_store import Scan, Scanned, TimerStore, Versioned, get_many
-from uring.core.recipes.timers import Failure, Keys, Record
+from uring.core.recipes.timers import Failure, Record, TimerKeys
 
 TimerState: TypeAlias = Literal["given_up", "due"]
 TIMER_STATES: Final = ("given_up", "due")
@@ -81,7 +81,7 @@ class TimerSearch:
     """
 
     store: TimerStore
-    keys: Keys
+    keys: TimerKeys
     filter: TimerFilter
 
     async def page(self, after: str, limit: int) -> TimerPage:

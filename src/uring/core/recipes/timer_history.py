@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from uring.core.recipes.retry_and_crash_rules import Outcome
 from uring.core.recipes.stored_json import HasValue, Stored
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import Record, TimerKeys
 
 EVENTS_MAX = 20
 """The maximum number of events that are kept for each timer name."""
@@ -79,7 +79,7 @@ class History(Stored, frozen=True):
 
 
 def add_event(
-    keys: Keys, name: str, stored: HasValue | None, event: Event, keep: int
+    keys: TimerKeys, name: str, stored: HasValue | None, event: Event, keep: int
 ) -> dict[str, str | None]:
     """Return the key changes that add ``event`` to the timer history in ``stored``.
 
@@ -94,7 +94,7 @@ def add_event(
 
 
 def add_cancellation(
-    keys: Keys,
+    keys: TimerKeys,
     name: str,
     stored: HasValue | None,
     record: Record | None,

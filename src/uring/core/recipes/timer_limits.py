@@ -11,7 +11,7 @@ from attrs import frozen
 
 from uring.core.recipes.errors import InvalidValue
 from uring.core.recipes.stored_json import Stored
-from uring.core.recipes.timers import Keys, WorkerInfo
+from uring.core.recipes.timers import TimerKeys, WorkerInfo
 
 BACKLOGS_SHOWN = 5
 EXCEPTIONS_MAX = 100
@@ -87,7 +87,7 @@ class PublishedLimits:
     @classmethod
     def of(
         cls,
-        keys: Keys,
+        keys: TimerKeys,
         workers: Mapping[str, WorkerInfo | None],
         full: Mapping[str, str | bytes],
         slots: Iterable[str],

@@ -367,7 +367,7 @@ class Record(Stored, frozen=True):
         return max(time, now + pause) if pause else time
 
 
-class Keys:
+class TimerKeys:
     """The keys of one timer set, which all begin with ``timers/SET/``.
 
     - ``timer/NAME``: the timer, its data, trace and last error, as JSON.

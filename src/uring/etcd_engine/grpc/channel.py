@@ -16,7 +16,7 @@ from uring.core.recipes.known_cluster import REPLACED, KnownCluster
 from uring.errors import OtherCluster, OutcomeUnknown, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.grpc import errors
-from uring.etcd_engine.grpc.connection import Call, Connection, Dialer
+from uring.etcd_engine.grpc.connection import ClientCall, Dialer, GrpcConnection
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import AUTHENTICATE, RANGE, Method, R
 from uring.etcd_engine.translation import Translation
@@ -62,7 +62,7 @@ class Channel:
         self.endpoints = list(dict.fromkeys(address.endpoints))
         self.cluster = cluster or KnownCluster(runtime, len(self.endpoints))
         self.cluster.followers[self] = None
-        self._verified: WeakSet[Connection] = WeakSet()
+        self._verified: WeakSet[GrpcConnection] = WeakSet()
         """The connections that are known to lead to :attr:`cluster`."""
         self._probe = encode(Translation(address.prefix).range(Range(AUTH), False))
         self.dialer = Dialer(network, address.ca, address.certificate)
@@ -72,7 +72,7 @@ class Channel:
         self._wait_for_ready = wait_for_ready
         self._current = 0
         self._moves = 0
-        self._connections: dict[str, list[Connection]] = {each: [] for each in self.endpoints}
+        self._connections: dict[str, list[GrpcConnection]] = {each: [] for each in self.endpoints}
         self._openings: dict[str, Task[None]] = {}
         self._token: str | None = None if self._login else ""
         """The etcd auth token: None if a login is needed, and empty if no token is used."""
@@ -186,8 +186,8 @@ class Channel:
             raise kind(str(failure)) from None
 
     async def open_stream(
-        self, method: Method[Any], request: Message, call: Call
-    ) -> tuple[Connection, Callable[[], None]]:
+        self, method: Method[Any], request: Message, call: ClientCall
+    ) -> tuple[GrpcConnection, Callable[[], None]]:
         """Start a long-lived streaming call on the current endpoint.
 
         Return the call's connection, and a function to call if etcd rejects the auth token.  That
@@ -269,7 +269,7 @@ class Channel:
         raise CallFailed(f"it does not accept a new token ({failure})", Kind.NOT_STARTED)
 
     async def _verify(
-        self, connection: Connection, endpoint: str, token: str, limit: float
+        self, connection: GrpcConnection, endpoint: str, token: str, limit: float
     ) -> CallFailed | None:
         """Return why ``connection`` may lead to another cluster, or None if it does not."""
         cluster = self.cluster
@@ -297,7 +297,7 @@ class Channel:
             self._note(connection, header, 0)
         return None
 
-    def _note(self, connection: Connection, header: m.ResponseHeader, known: int) -> None:
+    def _note(self, connection: GrpcConnection, header: m.ResponseHeader, known: int) -> None:
         """Record a response to a request that was sent when the revision ``known`` had been seen.
 
         A connection to a proxy outlives the cluster behind it, so any doubt causes another check.
@@ -312,7 +312,7 @@ class Channel:
 
     async def _exchange(
         self,
-        connection: Connection,
+        connection: GrpcConnection,
         method: Method[R],
         token: str,
         data: bytes,
@@ -327,7 +327,9 @@ class Channel:
             messages.append(message)
             connection.half_close(call)
 
-        call = Call(received, partial(resolve, ended), self._runtime.seconds() + limit, can_move)
+        call = ClientCall(
+            received, partial(resolve, ended), self._runtime.seconds() + limit, can_move
+        )
         try:
             connection.start(call, method.name, token, data, is_last=not method.is_stream)
             failure = await ended
@@ -339,13 +341,13 @@ class Channel:
 
     # -- connections -----------------------------------------------------------------------------
 
-    def _usable(self, endpoint: str) -> Connection | None:
+    def _usable(self, endpoint: str) -> GrpcConnection | None:
         for connection in self._connections[endpoint]:
             if connection.has_room:
                 return connection
         return None
 
-    async def _connect(self, endpoint: str, limit: float) -> Connection:
+    async def _connect(self, endpoint: str, limit: float) -> GrpcConnection:
         """Return a connection that can take another call, opening one if needed.
 
         Raise Unavailable if no connection is ready within ``limit`` seconds.
@@ -364,7 +366,7 @@ class Channel:
         return connection
 
     async def _open(self, endpoint: str) -> None:
-        connection = Connection(self._runtime, endpoint)
+        connection = GrpcConnection(self._runtime, endpoint)
         await connection.open(self.dialer, self._timeout)
         others = [each for each in self._connections[endpoint] if each.is_connected]
         self._connections[endpoint] = [*others, connection]

@@ -104,11 +104,11 @@ def _header_block(endpoint: str, method: str, token: str) -> bytes:
     return hpack.Encoder().encode([(*each, True) for each in headers.items()], huffman=False)
 
 
-class Call:
+class ClientCall:
     """One gRPC call, which is one HTTP/2 stream.
 
     When the call ends, ``on_end`` receives the failure, or None on success.  ``on_end`` is not
-    called after :meth:`Connection.cancel`.
+    called after :meth:`GrpcConnection.cancel`.
     """
 
     def __init__(
@@ -124,7 +124,7 @@ class Call:
         self.can_move = can_move
         """Whether the call can safely be abandoned and retried on another member."""
         self.is_paused = False
-        """If True, received messages are buffered until :meth:`Connection.resume` is called."""
+        """If True, received messages are buffered until :meth:`GrpcConnection.resume` is called."""
         self.number = 0
         self.window = 0
         self.unsent = memoryview(b"")
@@ -134,7 +134,7 @@ class Call:
         self.unacknowledged = 0
 
 
-class Connection:
+class GrpcConnection:
     """An HTTP/2 client connection.  Implements :class:`uring.utils.runtime.network.Receiver`."""
 
     _stream: Stream
@@ -146,7 +146,7 @@ class Connection:
         self.is_connected = False
         self._runtime = runtime
         self._changed = Condition(runtime)
-        self._calls: dict[int, Call] = {}
+        self._calls: dict[int, ClientCall] = {}
         self._number = -1
         self._streams_max = h2.NUMBER_MAX
         self._window = self._stream_window = _FIRST_WINDOW
@@ -211,7 +211,9 @@ class Connection:
 
     # -- calls -----------------------------------------------------------------------------------
 
-    def start(self, call: Call, method: str, token: str, message: bytes, is_last: bool) -> None:
+    def start(
+        self, call: ClientCall, method: str, token: str, message: bytes, is_last: bool
+    ) -> None:
         self._number = call.number = self._number + 2
         self._calls[call.number] = call
         call.window = self._stream_window
@@ -222,7 +224,7 @@ class Connection:
         self._check_soon()
         self.send(call, message, is_last)
 
-    def send(self, call: Call, message: bytes, is_last: bool = False) -> None:
+    def send(self, call: ClientCall, message: bytes, is_last: bool = False) -> None:
         if call.number in self._calls:
             call.unsent = memoryview(
                 b"".join((call.unsent, _PREFIX.pack(0, len(message)), message))
@@ -231,19 +233,19 @@ class Connection:
             self._frame(call)
             self._flush()
 
-    def half_close(self, call: Call) -> None:
+    def half_close(self, call: ClientCall) -> None:
         """Close the request side of a call.  All its request data must already have been sent."""
         if call.number in self._calls and not call.is_last:
             call.is_last = True
             self._unsent.append(frame(_DATA, h2.END_STREAM, call.number, b""))
             self._flush()
 
-    def resume(self, call: Call) -> None:
+    def resume(self, call: ClientCall) -> None:
         if call.is_paused:
             call.is_paused = False
             self._deliver(call)
 
-    def cancel(self, call: Call) -> None:
+    def cancel(self, call: ClientCall) -> None:
         if self._calls.pop(call.number, None) is not None:
             self._reset(call)
             self._close_if_idle()
@@ -266,19 +268,19 @@ class Connection:
     async def until_closed(self) -> None:
         await self._changed.until(lambda: not self.is_connected)
 
-    def _give_up(self, call: Call, reason: str) -> None:
+    def _give_up(self, call: ClientCall, reason: str) -> None:
         if call.number in self._calls:
             self.cancel(call)
             call.on_end(CallFailed(reason, Kind.IN_DOUBT))
 
-    def _end(self, call: Call, failure: CallFailed | None) -> None:
+    def _end(self, call: ClientCall, failure: CallFailed | None) -> None:
         if self._calls.pop(call.number, None) is not None:
             if call.unsent or not call.is_last:
                 self._reset(call)
             self._close_if_idle()
             call.on_end(failure)
 
-    def _reset(self, call: Call) -> None:
+    def _reset(self, call: ClientCall) -> None:
         self._send_later(frame(h2.Kind.RST_STREAM, 0, call.number, NUMBER.pack(h2.Reason.CANCEL)))
 
     def _close_if_idle(self) -> None:
@@ -312,7 +314,7 @@ class Connection:
 
     # -- sending ---------------------------------------------------------------------------------
 
-    def _frame(self, call: Call) -> None:
+    def _frame(self, call: ClientCall) -> None:
         """Queue as much of the call's unsent data as the flow control windows allow."""
         while (size := min(len(call.unsent), h2.FRAME_BYTES, call.window, self._window)) > 0:
             piece = call.unsent[:size]
@@ -417,7 +419,7 @@ class Connection:
             self._end(call, CallFailed("it is stopping", Kind.NOT_STARTED))
         self.interrupt("it is stopping")
 
-    def _data(self, call: Call | None, flags: int, payload: bytes) -> None:
+    def _data(self, call: ClientCall | None, flags: int, payload: bytes) -> None:
         self._unacknowledged += len(payload)
         if self._unacknowledged >= h2.UPDATE_BYTES:
             self._open_window(0, self._unacknowledged)
@@ -432,7 +434,7 @@ class Connection:
         if flags & h2.END_STREAM:
             self._end(call, CallFailed("the response has no gRPC status", Kind.IN_DOUBT))
 
-    def _deliver(self, call: Call) -> None:
+    def _deliver(self, call: ClientCall) -> None:
         unread = call.unread
         while not call.is_paused and call.number in self._calls:
             end = _PREFIX.size + (_PREFIX.unpack_from(unread)[1] if len(unread) > 4 else 0)
@@ -449,7 +451,7 @@ class Connection:
         self._unsent.append(frame(h2.Kind.WINDOW_UPDATE, 0, number, NUMBER.pack(size)))
         self._flush()
 
-    def _headers(self, call: Call | None, kind: int, flags: int, payload: bytes) -> None:
+    def _headers(self, call: ClientCall | None, kind: int, flags: int, payload: bytes) -> None:
         if kind == _HEADERS:
             self._block_flags = flags
             payload = h2.without_padding(payload) if flags & h2.PADDED else payload

@@ -6,8 +6,9 @@ from collections.abc import Callable
 from typing import Any
 
 from uring.client.context import Context
-from uring.client.internal import core_of, serve_items
+from uring.client.internal import serve_items
 from uring.client.jobs.background import BackgroundWorker
+from uring.client.wrappers import core_of
 from uring.integrations.application.options import ItemHandlerOptions
 
 

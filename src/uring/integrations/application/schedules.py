@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from attrs import frozen
 
-from uring.client.internal import core_of
+from uring.client.wrappers import core_of
 from uring.integrations.application.base import Application
 from uring.integrations.application.jobs import Caller, Job
 from uring.integrations.application.options import ScheduleOptions, check_timetable, dotted_path

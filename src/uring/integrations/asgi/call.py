@@ -15,7 +15,7 @@ from uring.integrations.asgi.exchange import (
     BURST_MESSAGES,
     SERVICE_RESTART,
     Exchange,
-    Progress,
+    ResponseProgress,
     disconnect_message,
     refuse_send,
 )
@@ -27,7 +27,7 @@ from uring.utils.runtime.asyncio import AsyncioRuntime
 _runtime = AsyncioRuntime()
 
 
-class Call(Exchange, Use):
+class AppCall(Exchange, Use):
     """A use of a key, which lasts until the application returns.
 
     An interrupted call receives a disconnect, and its messages are discarded.  ``endings.py`` in
@@ -42,7 +42,7 @@ class Call(Exchange, Use):
     """Whether the application has returned without an interruption."""
     _live: LiveKey | None = None
     _threads: Threads
-    _unsent: Progress | None = None
+    _unsent: ResponseProgress | None = None
     """After an interruption, how far the response has come in the application's eyes."""
     _is_uploading = False
     _is_running = False

@@ -35,7 +35,7 @@ class BrokenResponse(RuntimeError):
     """Makes the server close the connection, so that the response does not look complete."""
 
 
-class Progress:
+class ResponseProgress:
     """How far the response has come."""
 
     __slots__ = ("_has_trailers", "_headers", "is_complete", "start")
@@ -112,7 +112,7 @@ async def answer(scope: Scope, send: Send, status: int, detail: str) -> None:
 class Exchange:
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
         self.scope = scope
-        self.progress = Progress()
+        self.progress = ResponseProgress()
         self.is_cut = False
         """Whether the router has ended the conversation."""
         self._receive = receive

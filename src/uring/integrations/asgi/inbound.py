@@ -12,7 +12,7 @@ from uring.client.routers.live_key import LiveKey
 from uring.client.routers.owners import Owners
 from uring.client.routers.refusal import Refusal
 from uring.integrations.asgi.bodies import in_pieces, may_have_body
-from uring.integrations.asgi.call import Call, log_unless_disconnected
+from uring.integrations.asgi.call import AppCall, log_unless_disconnected
 from uring.integrations.asgi.exchange import BURST_MESSAGES, disconnect_message, refuse_send
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import Message, Scope
@@ -64,7 +64,7 @@ class Inbound:
             self.link.send(links.Goodbye())
 
 
-class _ForwardedCall(Call):
+class _ForwardedCall(AppCall):
     def _unless_cut(self, operation: Awaitable[T]) -> Awaitable[T]:  # type: ignore[override]
         """Skip the costly cancellation: an interruption detaches the link, which ends each wait."""
         return operation

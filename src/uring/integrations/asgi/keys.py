@@ -48,7 +48,7 @@ def route_path(scope: Scope, own_roots: tuple[str, ...] = ()) -> str:
     return path
 
 
-class Keys:
+class KeyExtractor:
     """The ``key`` option of a router."""
 
     def __init__(self, key: str | KeyFunction) -> None:

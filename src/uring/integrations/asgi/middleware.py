@@ -20,7 +20,7 @@ from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.exchange import answer
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import App, Receive, Scope, Send
-from uring.integrations.asgi.keys import InvalidKey, KeyFunction, Keys
+from uring.integrations.asgi.keys import InvalidKey, KeyExtractor, KeyFunction
 from uring.integrations.asgi.lifespan import Lifespan
 from uring.integrations.asgi.owned import Owned, owned_of
 from uring.integrations.asgi.root_paths import root_paths
@@ -69,7 +69,7 @@ class Middleware(ABC):
         self.client = Client() if client is None else client
         self._closes_client = client is None
         self._context = context_of(self.client)
-        self._keys = Keys(key)
+        self._keys = KeyExtractor(key)
         self._keys.roots = root_paths(app, {})
         self._workers: dict[asyncio.AbstractEventLoop, Worker] = {}
 

@@ -17,7 +17,7 @@ from uring.client.routers.pools import Pools
 from uring.client.routers.refusal import UNREACHABLE, Refusal
 from uring.client.workers.channel import Channel
 from uring.core.recipes.rings import Parties
-from uring.integrations.asgi.call import Call
+from uring.integrations.asgi.call import AppCall
 from uring.integrations.asgi.exchange import CLOSING_SECONDS, Exchange, answer
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.inbound import Inbound
@@ -43,7 +43,7 @@ class Worker:
     # -- requests ----------------------------------------------------------------------------------
 
     async def handle(self, key: str, scope: Scope, receive: Receive, send: Send) -> None:
-        call = Call(scope, receive, send)
+        call = AppCall(scope, receive, send)
         began = self._host.seconds()
         live = self._table.admit(key, call)
         if live is not None:
@@ -78,7 +78,7 @@ class Worker:
             text = f"the request was not executed: {refusal.text}"
             await answer(scope, send, HTTPStatus.SERVICE_UNAVAILABLE, text)
 
-    async def _call_here(self, call: Call, live: LiveKey, began: float) -> None:
+    async def _call_here(self, call: AppCall, live: LiveKey, began: float) -> None:
         """Run the call in its own task, so that the server's cancellation cannot reach it."""
         loop = self._host.loop
         ended: asyncio.Future[BaseException | None] = loop.create_future()

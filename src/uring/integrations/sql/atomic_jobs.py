@@ -19,7 +19,7 @@ from uring.client import GiveUp, Snooze
 from uring.client.internal import give_up_call_of
 from uring.client.jobs.results import RolledBack
 from uring.core.recipes.schedules.keys import STATE
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.database_errors import (
     is_conflict,
@@ -74,7 +74,7 @@ class AtomicJob:
     def _job_key(self) -> str:
         """The schedule's or timer's cluster key, which exists while the run can be retried."""
         run = self.run
-        return STATE + run.name if run.timer is None else Keys(run.name).timer + run.timer
+        return STATE + run.name if run.timer is None else TimerKeys(run.name).timer + run.timer
 
     @property
     def _key(self) -> str:

@@ -18,7 +18,7 @@ from attrs import frozen
 
 from uring.client import Item, LockLost
 from uring.client.errors import RETRY_SECONDS, is_transient
-from uring.client.internal import core_of
+from uring.client.wrappers import core_of
 from uring.errors import UringError
 from uring.integrations.sql.backend import (
     DURABLE,

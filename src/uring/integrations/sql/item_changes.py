@@ -15,11 +15,12 @@ import msgspec
 
 from uring.client import Item, compare, delete_op, get_op, put_op
 from uring.client.assignments.assignments import check_item_name, encode_item
-from uring.client.internal import context_of, core_of, data_type_of, tries_of
+from uring.client.internal import context_of, data_type_of, tries_of
 from uring.client.jobs.timers.editing.changes import Changed, TimerChange
 from uring.client.key_calls import KeyCalls
 from uring.client.transactions import holds
-from uring.core.recipes.assignments import Keys
+from uring.client.wrappers import core_of
+from uring.core.recipes.assignments import AssignmentKeys
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timer_store import CHARACTERS_MAX, OPERATIONS_MAX
 from uring.core.recipes.timers import Record
@@ -69,7 +70,7 @@ def _row(assignments: Any, name: str, value: str | None) -> Row:
 
 
 async def change_items(
-    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]
+    calls: KeyCalls, keys: AssignmentKeys, changes: Sequence[TimerChange]
 ) -> list[Changed]:
     """Apply each change whose conditions hold.  Each change must be for a different item."""
     results: dict[str, Changed] = {}
@@ -92,7 +93,9 @@ def _take_batch(queue: deque[TimerChange]) -> list[TimerChange]:
     return batch
 
 
-async def _apply(calls: KeyCalls, keys: Keys, batch: Sequence[TimerChange]) -> dict[str, Changed]:
+async def _apply(
+    calls: KeyCalls, keys: AssignmentKeys, batch: Sequence[TimerChange]
+) -> dict[str, Changed]:
     """Apply ``batch`` in one cluster transaction, and return the result for each item by name.
 
     To save a round trip, the first attempt assumes that the items being added do not exist yet.  A
@@ -118,7 +121,7 @@ async def _apply(calls: KeyCalls, keys: Keys, batch: Sequence[TimerChange]) -> d
 
 
 def _comparisons(
-    keys: Keys, change: TimerChange, found: Mapping[str, Item]
+    keys: AssignmentKeys, change: TimerChange, found: Mapping[str, Item]
 ) -> list[dict[str, Any]]:
     if change.is_cancellation:
         return [*change.conditions]
@@ -129,7 +132,9 @@ def _comparisons(
     ]
 
 
-def _writes(keys: Keys, change: TimerChange, found: Mapping[str, Item]) -> list[dict[str, Any]]:
+def _writes(
+    keys: AssignmentKeys, change: TimerChange, found: Mapping[str, Item]
+) -> list[dict[str, Any]]:
     key = keys.item(change.name)
     value = _value(change)
     # Do not rewrite an unchanged item, because any write restarts the item's handler.  An item that

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
 
-from uring.client.internal import core_of
+from uring.client.wrappers import core_of
 from uring.integrations.sql.backend import Backend
 from uring.integrations.sql.fence_table import require_held
 from uring.utils.runtime.base import Condition

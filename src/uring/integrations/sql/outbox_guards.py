@@ -25,7 +25,7 @@ from uring.core.recipes.stored_json import Stored
 from uring.integrations.sql.item_backend import item_set_name
 from uring.integrations.sql.outbox_table import Row
 
-Keys: TypeAlias = timers.Keys | assignments.Keys
+Keys: TypeAlias = timers.TimerKeys | assignments.AssignmentKeys
 GUARDS = 64
 """The number of guard keys per timer set.  This must not change between releases."""
 RECEIPTS_MAX = 100
@@ -122,7 +122,7 @@ class Guard:
 def keys_of(name: str) -> Keys:
     """Return the cluster key layout of a timer set or assignment set, given its outbox name."""
     items = item_set_name(name)
-    return timers.Keys(name) if items is None else assignments.Keys(items)
+    return timers.TimerKeys(name) if items is None else assignments.AssignmentKeys(items)
 
 
 def guard_key(keys: Keys, digest: str) -> str:

@@ -250,13 +250,13 @@ class Relay:
     def _change(self, keys: Keys, changes: Sequence[TimerChange]) -> list[Changed]:
         if not changes:
             return []
-        if isinstance(keys, assignments.Keys):
+        if isinstance(keys, assignments.AssignmentKeys):
             return self.ask(partial(change_items, keys=keys, changes=changes))
         now = now_ms(self.table.backend.context)
         return self.ask(partial(change_timers, keys=keys, changes=changes, now=now))
 
     def _store_keep(self, keys: Keys, rows: Iterable[Row]) -> None:
-        if isinstance(keys, assignments.Keys):
+        if isinstance(keys, assignments.AssignmentKeys):
             return
         if (keep := next((row.keep for row in rows if row.keep is not None), None)) is not None:
             self.ask(lambda _: store_keep(self.table.backend.context, keys, keep))

@@ -16,7 +16,7 @@ from uring.client.internal import context_of
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.editing.filters import KeyFilter, make_filter
 from uring.core.recipes.timer_filters import TimerFilter, TimerState
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import Record, TimerKeys
 from uring.errors import DiskFull
 from uring.integrations.sql.backend import Connection, unquoted
 from uring.integrations.sql.fence_table import look
@@ -37,7 +37,7 @@ class Trigger:
         return name == self.name
 
     def prepare(self, outbox: Outbox, access: Access) -> int:
-        """Relay the timer's committed change.  Like all preparations, count what it cancels."""
+        """Relay the timer's committed change.  Return 0, because a trigger cancels no timers."""
         outbox.flush_if_used([row.digest for row in rows_to_cancel(self.timers, self.name)], access)
         return 0
 
@@ -145,7 +145,7 @@ def _unless_failed(connection: Connection) -> Iterator[None]:
 def _records(outbox: Outbox, row: Row) -> tuple[Record | None, Record | None]:
     """Return the timer as it is stored, and as it would be stored if ``row`` were relayed now."""
     backend = outbox.backend
-    keys = Keys(row.set_name)
+    keys = TimerKeys(row.set_name)
     key = guard_key(keys, row.digest)
     change = Guard.of(key, backend.wait(look(backend, key))).unrelayed(row)
     stored = Record.of(backend.wait(look(backend, keys.timer + unquoted(row.name))))

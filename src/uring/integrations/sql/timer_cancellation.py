@@ -8,7 +8,7 @@ from functools import partial
 
 from attrs import define, field, frozen
 
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import Record, TimerKeys
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import Run, look, while_held
 from uring.integrations.sql.outbox_guards import Guard, guard_key
@@ -43,7 +43,7 @@ def current_record(backend: Backend, run: Run, rows: Collection[Row | None]) -> 
         them before this function reads the cluster.  In the opposite order, a change that is
         relayed between the two reads would be missed.
     """
-    keys = Keys(run.name)
+    keys = TimerKeys(run.name)
     key = guard_key(keys, timer_digest(run.name, str(run.timer)))
     guard = while_held(backend, run, partial(look, backend, key)) if any(rows) else None
     timer = while_held(backend, run, partial(look, backend, keys.timer + str(run.timer)))

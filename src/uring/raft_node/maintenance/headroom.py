@@ -108,7 +108,7 @@ def _of_put(put: Put, branch: _Branch, state: Readable) -> float:
     if key.startswith(timers.PREFIX):
         return _of_timers(key, value, branch, state)
     if key.startswith(assignments.PREFIX):
-        is_error = key.startswith(assignments.Keys(key.split("/")[1]).errors)
+        is_error = key.startswith(assignments.AssignmentKeys(key.split("/")[1]).errors)
         return RESULTS if is_error else NONE
     for prefix, fraction in _PREFIXES:
         if key.startswith(prefix):
@@ -121,7 +121,7 @@ def _of_put(put: Put, branch: _Branch, state: Readable) -> float:
 
 def _of_timers(key: str, value: bytes, branch: _Branch, state: Readable) -> float:
     set_name = key.split("/")[1]
-    keys = timers.Keys(set_name)
+    keys = timers.TimerKeys(set_name)
     calls = calls_keys(set_name)
     if key.startswith(keys.timer):
         return _of_timer(keys, key.removeprefix(keys.timer), value, branch, state)
@@ -141,7 +141,7 @@ def _of_timers(key: str, value: bytes, branch: _Branch, state: Readable) -> floa
 
 
 def _of_timer(
-    keys: timers.Keys, name: str, value: bytes, branch: _Branch, state: Readable
+    keys: timers.TimerKeys, name: str, value: bytes, branch: _Branch, state: Readable
 ) -> float:
     if Hint.FROM_JOB in branch.hints:
         return RESULTS

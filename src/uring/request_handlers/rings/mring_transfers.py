@@ -1,7 +1,7 @@
 """Requests for vnode handoffs that use explicit transfers (:mod:`uring.core.mring.transfers`).
 
-A class with the same name as one in :mod:`uring.request_handlers.rings.mring` extends that request and
-replaces it in the protocol.
+A class with the same name as one in ``mring.py`` extends that request, and replaces it in the
+protocol.
 """
 
 from __future__ import annotations

@@ -238,7 +238,7 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
             _require_format_support(draft)
         if sum(length for length, _ in self.marks) > SIZE_MAX:
             raise BadRequest(f"a ring has at most {SIZE_MAX} vnodes")
-        applicant = joins.Applicant(
+        request = joins.JoinRequest(
             name=self.worker,
             instance=self.instance,
             weight=self.weight,
@@ -249,7 +249,7 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
             attempt=self.attempt,
             marks=expand(self.marks),
         )
-        joins.join(draft, applicant)
+        joins.join(draft, request)
 
     async def run(self, engine: Engine) -> Outcome:
         engine.require(CHANGE)

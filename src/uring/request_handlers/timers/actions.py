@@ -18,7 +18,7 @@ from uring.core.keyspace.records import CLIENT
 from uring.core.recipes.timer_cancellation import Cancellation
 from uring.core.recipes.timer_filters import TimerFilter, TimerSearch, TimerState
 from uring.core.recipes.timer_store import SCANNED_MAX, get_many
-from uring.core.recipes.timers import Keys, Pause, Record, ignoring_pause
+from uring.core.recipes.timers import Pause, Record, TimerKeys, ignoring_pause
 from uring.errors import BadRequest, Conflict, NotFound, Overloaded
 from uring.request_handlers.arguments import Arguments, ChangingTask, Outcome
 from uring.request_handlers.named_sets import prefix_range
@@ -60,7 +60,7 @@ class SteerTimer(ChangingTask, frozen=True):
             raise
         return 200, {"name": self.timer}, None
 
-    async def _cancel(self, store: EngineStore, keys: Keys) -> int:
+    async def _cancel(self, store: EngineStore, keys: TimerKeys) -> int:
         cancellation = Cancellation(
             store, keys, TimerFilter(), self.caller, int(time.time() * 1000)
         )
@@ -69,7 +69,7 @@ class SteerTimer(ChangingTask, frozen=True):
     def _missing(self) -> NotFound:
         return NotFound(f"the set {self.name!r} has no timer {self.timer!r}")
 
-    def _changes(self, keys: Keys, stored: StoredTimer) -> Changes:
+    def _changes(self, keys: TimerKeys, stored: StoredTimer) -> Changes:
         name = self.timer
         old = Record.of(stored.timer)
         now = int(time.time() * 1000)
@@ -180,18 +180,18 @@ class CancelTimers(ChangingTask, frozen=True):
         return 200, {"count": count, "cursor": cursor_for(cursor)}, None
 
 
-def _writable(engine: Engine, name: str) -> Keys:
+def _writable(engine: Engine, name: str) -> TimerKeys:
     """Return the set's key layout, or raise Forbidden if the client may not write to the set.
 
     Checking up front rejects an unauthorized action even if it would have changed nothing.
     """
-    keys = Keys(name)
+    keys = TimerKeys(name)
     engine.require(Permission("write", ((CLIENT + keys.prefix.encode(), b""),)))
     return keys
 
 
 async def _update(
-    engine: Engine, keys: Keys, names: Sequence[str], plan: Callable[[StoredTimer], Changes]
+    engine: Engine, keys: TimerKeys, names: Sequence[str], plan: Callable[[StoredTimer], Changes]
 ) -> int:
     """Commit the changes that ``plan`` returns for each timer, retrying on conflicts.
 
@@ -210,6 +210,6 @@ async def _update(
     raise Overloaded("the timers are changing too often; try again later")
 
 
-def _revisions(keys: Keys, stored: StoredTimer) -> dict[str, int]:
+def _revisions(keys: TimerKeys, stored: StoredTimer) -> dict[str, int]:
     items = {keys.timer: stored.timer, keys.run: stored.claim}
     return {kind + stored.name: item.mod_revision if item else 0 for kind, item in items.items()}

@@ -14,7 +14,7 @@ from twisted.logger import Logger
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.engine.timer_activity import CHARTED_SETS_MAX, STEP_SECONDS, TimerActivity
-from uring.core.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, Keys
+from uring.core.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, TimerKeys
 from uring.errors import NotFound, UringError
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.named_sets import key_range, prefix_range, set_names
@@ -36,7 +36,7 @@ class GetTimerChart(ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         # Read one of the set's keys, only to check that the client may see the set.  The chart
         # itself is held in memory, so reading it involves no permission check.
-        await read(engine, prefix_range(Keys(self.name).prefix, limit=1), stale=is_stale)
+        await read(engine, prefix_range(TimerKeys(self.name).prefix, limit=1), stale=is_stale)
         activities = engine.measures.timers
         if engine.is_remote:
             raise NotFound("only uring's own nodes keep charts of timers; a gateway does not")
@@ -141,7 +141,7 @@ class ChartSteps:
         activity = self._engine.measures.timers.add(name.encode())
         if activity is None:
             return
-        keys = Keys(name)
+        keys = TimerKeys(name)
         bounds = (
             (keys.due, keys.due_before(before)),
             (keys.keyed.by_time, keys.keyed.period_of(before)),

@@ -33,9 +33,9 @@ from uring.core.recipes.timer_status import is_late
 from uring.core.recipes.timers import (
     ClaimInfo,
     Failure,
-    Keys,
     Pause,
     Record,
+    TimerKeys,
     WorkerInfo,
     ignoring_pause,
 )
@@ -73,7 +73,7 @@ async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, A
 
     Raises NotFound if the set has no timers, workers, history or calls, and is not paused.
     """
-    keys = Keys(name)
+    keys = TimerKeys(name)
     now = int(time.time() * 1000)
     late_before = now - OVERDUE_SECONDS * 1000
     limits = await read_limits(engine, keys, is_stale)
@@ -163,7 +163,7 @@ def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
 
 
 async def _pause(
-    engine: Engine, keys: Keys, workers: RangeResult, is_stale: bool
+    engine: Engine, keys: TimerKeys, workers: RangeResult, is_stale: bool
 ) -> dict[str, Any]:
     (found,) = await read_keys(engine, [keys.paused], is_stale)
     pause = Pause.of(found)
@@ -178,14 +178,14 @@ def _name(item: KeyValue, prefix: str) -> str:
     return item.key.decode(errors="replace").removeprefix(prefix)
 
 
-def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
+def _due_times(keys: TimerKeys, index: RangeResult) -> Iterator[tuple[int, str]]:
     for item in index.items:
         with suppress(ValueError):  # Skip keys that uring did not write.
             yield keys.parse_due(item.key.decode())
 
 
 def _claims(
-    keys: Keys, runs: RangeResult, workers: RangeResult
+    keys: TimerKeys, runs: RangeResult, workers: RangeResult
 ) -> tuple[list[tuple[ClaimInfo, str]], list[tuple[int, str]]]:
     """Split the timers that workers have claimed into running and interrupted timers.
 
@@ -206,7 +206,7 @@ def _claims(
 
 
 async def _not_cancelled(
-    engine: Engine, keys: Keys, orphans: Sequence[tuple[int, str]], is_stale: bool
+    engine: Engine, keys: TimerKeys, orphans: Sequence[tuple[int, str]], is_stale: bool
 ) -> list[tuple[int, str]]:
     """Return those (start time, name) pairs of dead workers' claims whose timers still exist."""
     found = []
@@ -217,7 +217,9 @@ async def _not_cancelled(
     return found
 
 
-def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], dict[str, str]]:
+def _failures(
+    keys: TimerKeys, failed: RangeResult
+) -> tuple[dict[str, dict[str, str]], dict[str, str]]:
     """Classify the recorded failures as "crashing", "hanging" or "failed".
 
     Return ``{category: {timer name: detail}}``, and a map of each timer's name to "retrying" or
@@ -243,7 +245,11 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
 
 
 async def _delaying_next_run(
-    engine: Engine, keys: Keys, running: Sequence[tuple[ClaimInfo, str]], now: int, is_stale: bool
+    engine: Engine,
+    keys: TimerKeys,
+    running: Sequence[tuple[ClaimInfo, str]],
+    now: int,
+    is_stale: bool,
 ) -> dict[str, str]:
     """Find recurring timers that have been running so long that their next run is late.
 
@@ -265,7 +271,7 @@ async def _delaying_next_run(
 
 
 def _without_time_limit(
-    keys: Keys, running: Sequence[tuple[ClaimInfo, str]], workers: RangeResult, now: int
+    keys: TimerKeys, running: Sequence[tuple[ClaimInfo, str]], workers: RangeResult, now: int
 ) -> dict[str, str]:
     """Describe the timers whose jobs have no time limit, and have been running for a long time.
 

@@ -14,7 +14,7 @@ from uring.core.keyspace.commands import RangeResult
 from uring.core.recipes.give_up_calls import calls_keys, is_withdrawn, timer_of
 from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.core.recipes.timer_status import RUNNING, is_late
-from uring.core.recipes.timers import ClaimInfo, Keys, Record
+from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
 from uring.request_handlers.named_sets import prefix_range, read_keys
 from uring.request_handlers.timers.stored_timers import NAMES_PER_READ, StoredTimer, read_timers
 from uring.utils.batching import batched
@@ -73,7 +73,7 @@ async def _read_calls(
     calls = []
     for names in batched(_names(keys, found), NAMES_PER_READ):
         stored = await read_timers(engine, keys, names, is_stale)
-        timer_keys = (Keys(set_name).timer + timer_of(name) for name in names)
+        timer_keys = (TimerKeys(set_name).timer + timer_of(name) for name in names)
         timers = await read_keys(engine, timer_keys, is_stale)
         for call, item in zip(stored, timers, strict=True):
             record = Record.of(call.timer)
@@ -87,7 +87,7 @@ async def _read_calls(
     return sorted(calls, key=lambda each: each["since"])
 
 
-def _names(keys: Keys, found: RangeResult) -> Sequence[str]:
+def _names(keys: TimerKeys, found: RangeResult) -> Sequence[str]:
     names = []
     for item in found.items:
         with suppress(UnicodeError):  # Skip keys that uring did not write.

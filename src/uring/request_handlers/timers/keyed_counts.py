@@ -24,7 +24,7 @@ from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.core.recipes.timer_limits import PublishedLimits
-from uring.core.recipes.timers import Keys, WorkerInfo
+from uring.core.recipes.timers import TimerKeys, WorkerInfo
 from uring.request_handlers.named_sets import key_range, prefix_range
 from uring.utils.batching import batched
 
@@ -48,7 +48,7 @@ visited 20,000 keys.  With this many ranges, a repeated request is not started t
 """
 
 
-async def read_limits(engine: Engine, keys: Keys, is_stale: bool) -> PublishedLimits:
+async def read_limits(engine: Engine, keys: TimerKeys, is_stale: bool) -> PublishedLimits:
     paused, workers, full, slots = await read(
         engine,
         Range(CLIENT + keys.paused.encode()),

@@ -12,7 +12,7 @@ from uring.core.engine.interface import Engine
 from uring.core.recipes.timer_history import Event
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt, is_late
-from uring.core.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Keys, Record
+from uring.core.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Record, TimerKeys
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Arguments, Outcome, ReadingTask
 from uring.request_handlers.timers.give_up_calls import calls_of_timer
@@ -30,7 +30,7 @@ class GetTimer(ReadingTask, frozen=True):
     timer: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        keys = Keys(self.name)
+        keys = TimerKeys(self.name)
         limits = await read_limits(engine, keys, is_stale)
         (stored,) = await read_timers(engine, keys, [self.timer], is_stale)
         now = int(time.time() * 1000)

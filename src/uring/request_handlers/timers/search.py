@@ -26,7 +26,7 @@ from uring.core.recipes.timer_filters import TIMER_STATES, TimerFilter, TimerSea
 from uring.core.recipes.timer_history import History
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP
-from uring.core.recipes.timers import NAME_BYTES_MAX, Keys
+from uring.core.recipes.timers import NAME_BYTES_MAX, TimerKeys
 from uring.request_handlers.arguments import PAGE_BYTES, Arguments, Outcome, ReadingTask
 from uring.request_handlers.named_sets import prefix_range
 from uring.request_handlers.timers.keyed_counts import FEW_KEYS, read_limits
@@ -86,7 +86,7 @@ class ListTimers(ReadingTask, frozen=True):
     search: Search
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        keys = Keys(self.name)
+        keys = TimerKeys(self.name)
         now = int(time.time() * 1000)
         limits = await read_limits(engine, keys, is_stale)
         search = self.search
@@ -123,7 +123,7 @@ def _passes(search: Search, timer: dict[str, Any]) -> bool:
 
 async def find_names(
     engine: Engine,
-    keys: Keys,
+    keys: TimerKeys,
     search: Search,
     limits: PublishedLimits | None = None,
     is_stale: bool = False,
@@ -148,7 +148,7 @@ class _Scan:
     without.  One cursor serves for both, because all their keys start with a time.
     """
 
-    keys: Keys
+    keys: TimerKeys
     search: Search
     limits: PublishedLimits | None
     now: int

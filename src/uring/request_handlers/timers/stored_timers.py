@@ -14,7 +14,7 @@ from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.timer_history import Event, History, keep_of
-from uring.core.recipes.timers import ClaimInfo, Keys
+from uring.core.recipes.timers import ClaimInfo, TimerKeys
 from uring.request_handlers.named_sets import prefix_range
 from uring.utils.batching import batched
 
@@ -48,7 +48,7 @@ class StoredTimer:
 
 
 async def read_timers(
-    engine: Engine, keys: Keys, names: Sequence[str], is_stale: bool = False
+    engine: Engine, keys: TimerKeys, names: Sequence[str], is_stale: bool = False
 ) -> list[StoredTimer]:
     found = []
     for batch in batched(names, NAMES_PER_READ):
@@ -72,7 +72,7 @@ def _item(result: RangeResult) -> KeyValue | None:
     return result.items[0] if result.items else None
 
 
-def is_held(keys: Keys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
+def is_held(keys: TimerKeys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
     """Return whether the worker that is running a timer is still alive.
 
     ``item`` is the key that marks the timer as running, and ``claim`` is its decoded value.

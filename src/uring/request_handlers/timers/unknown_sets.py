@@ -6,7 +6,7 @@ from functools import partial
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read
-from uring.core.recipes.timers import PREFIX, Keys
+from uring.core.recipes.timers import PREFIX, TimerKeys
 from uring.errors import Forbidden, NotFound
 from uring.request_handlers.named_sets import prefix_range, set_names
 from uring.request_handlers.timers.keyed_counts import FEW_KEYS
@@ -26,7 +26,7 @@ async def similar_set(engine: Engine, name: str, is_stale: bool = False) -> str:
 async def unknown_set(engine: Engine, name: str, is_stale: bool = False) -> str | None:
     """Return an error message if nothing is stored for the set, otherwise None."""
     if "/" not in name:
-        anything = prefix_range(Keys(name).prefix, limit=1, keys_only=True)
+        anything = prefix_range(TimerKeys(name).prefix, limit=1, keys_only=True)
         try:
             (found,) = await read(engine, anything, stale=is_stale)
         except Forbidden:  # The token may not read the whole set, so assume that the set exists.

@@ -14,7 +14,7 @@ from uring.request_handlers.auth.authorization import WHO, Guard
 from uring.request_handlers.auth.token_guards import TokenGuards
 from uring.request_handlers.client_limits import Limits
 from uring.server.api.dashboard import ASSETS
-from uring.server.api.rest.single_key import Keys
+from uring.server.api.rest.single_key import KeyResource
 
 PUBLIC = frozenset(
     (
@@ -47,7 +47,7 @@ _ABOUT_THE_NODE = PUBLIC | {
     b"/warnings",
 }
 
-MakeRoutes: TypeAlias = Callable[[Engine], tuple[Keys, Any]]
+MakeRoutes: TypeAlias = Callable[[Engine], tuple[KeyResource, Any]]
 
 
 def is_about_the_node(request: Any) -> bool:
@@ -68,7 +68,7 @@ class TokenRoutes:
     """
 
     guard: Guard
-    keys: Keys
+    keys: KeyResource
     rest: Any
 
 
@@ -159,7 +159,7 @@ class Authenticator:
         given = request.requestHeaders.getRawHeaders(b"authorization", [b""])
         return self.keys_of(given[0], request.transport) is None
 
-    def keys_of(self, authorization: bytes, transport: Any = None) -> Keys | None:
+    def keys_of(self, authorization: bytes, transport: Any = None) -> KeyResource | None:
         """Return the single-key routes for a request on the HTTP fast path.
 
         The client is identified by the ``authorization`` header, or by its certificate if the

@@ -33,7 +33,7 @@ from uring.server.api.http.refused_connections import OverflowFactory
 from uring.server.api.http.request import UringRequest
 from uring.server.api.rest.base_routes import refuse
 from uring.server.api.rest.resource import Rest
-from uring.server.api.rest.single_key import PREFIXES, Keys
+from uring.server.api.rest.single_key import PREFIXES, KeyResource
 from uring.server.api.websocket.protocol import SessionFactory
 from uring.utils.reactor.fair_share import FairShare
 
@@ -299,7 +299,7 @@ def make_site(
     turns = FairShare(reactor) if turns is None else turns
     passes = JobPasses(engine, reactor)
 
-    def make_routes(engine: Engine) -> tuple[Keys, Any]:
+    def make_routes(engine: Engine) -> tuple[KeyResource, Any]:
         rest = Rest(
             engine,
             limits,
@@ -308,7 +308,7 @@ def make_site(
             counts=lambda: (len(site.channels), len(sessions.open)),
             bounds=bounds or {},
         )
-        return Keys(engine), rest.app.resource()
+        return KeyResource(engine), rest.app.resource()
 
     authenticator = Authenticator(engine, limits, reactor, make_routes)
     sessions = SessionFactory(authenticator, limits, reactor, version, turns)

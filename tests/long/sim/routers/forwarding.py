@@ -65,10 +65,10 @@ class SimForwarding:
         own = self._process.owners.identity
         parties = Parties(own.name, own.lease, peer.name, peer.lease)
         try:
-            invitation = await target.owners._invite(Hello(own.group, parties, b"", b""))
+            handler = await target.owners._handler_for(Hello(own.group, parties, b"", b""))
         except SessionEnded:
             return False
-        return invitation.secret == own.secret
+        return handler.secret == own.secret
 
     def _send(self, receiver, arrive, reply):
         process = self._process

@@ -13,7 +13,7 @@ from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.batching import Operations
 from uring.client.jobs.crash_isolation import Mark
-from uring.client.jobs.execution import Execution, Progress
+from uring.client.jobs.execution import AttemptCounts, Execution
 from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.results import Result
@@ -245,7 +245,7 @@ class Runner:
         run = Run(
             self._context, lease, RUN + name, name, identity, due, attempt.attempt, claim.token
         )
-        progress = Progress(
+        progress = AttemptCounts(
             state.counted_attempts,
             state.failures,
             crashes.crashes,

@@ -26,7 +26,7 @@ from uring.client.results import Item
 from uring.client.transactions import compare
 from uring.client.wrappers import core_of
 from uring.core.recipes.give_up_calls import calls_name, is_withdrawn, timer_of
-from uring.core.recipes.timers import Keys, Record
+from uring.core.recipes.timers import Record, TimerKeys
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -97,7 +97,7 @@ class _CallClaim(Claim):
 
     @property
     def _timer_key(self) -> str:
-        return Keys(self._set_name).timer + timer_of(self.name)
+        return TimerKeys(self._set_name).timer + timer_of(self.name)
 
     def plan(self) -> bool:
         is_wanted = super().plan()

@@ -12,14 +12,14 @@ from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timer_history import Event, History, SetOptions, keep_of
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 from uring.errors import DiskFull
 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
 
-async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
+async def store_keep(context: Context, keys: TimerKeys, keep: int | None) -> None:
     """Store the set's ``keep`` option, unless this client has already stored the same value."""
     known = context.state.shared(SetOptions)
     place = keys.options, context.transport.cluster.generation
@@ -37,7 +37,7 @@ async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
         known[place] = options
 
 
-async def read_history(calls: KeyCalls, keys: Keys, name: str, now: int) -> list[PastRun]:
+async def read_history(calls: KeyCalls, keys: TimerKeys, name: str, now: int) -> list[PastRun]:
     reads = [get_op(keys.options), get_op(keys.history + name)]
     options, stored = (await calls.txn(then=reads, repeatable=True)).results
     history = History.of(stored) or History()

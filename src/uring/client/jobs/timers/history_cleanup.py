@@ -14,7 +14,7 @@ from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op
 from uring.client.transport.rest_operations import Operation
 from uring.core.recipes.timer_history import NAMES_MAX, History
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 from uring.errors import NotFound
 from uring.utils.runtime.base import Condition
 
@@ -29,7 +29,7 @@ COUNT_SECONDS = 30.0
 """How often the size of a growing history is checked."""
 
 
-async def delete_history(context: Context, keys: Keys) -> None:
+async def delete_history(context: Context, keys: TimerKeys) -> None:
     """Turn off a timer set's history, and delete all of it.
 
     This function does not leave the deletion to a worker, because workers may be unable to start
@@ -107,7 +107,9 @@ async def count_histories(context: Context, name: str) -> int:
     return 0
 
 
-async def delete_oldest(calls: KeyCalls, keys: Keys, before: int, at_least: int = 0) -> int | None:
+async def delete_oldest(
+    calls: KeyCalls, keys: TimerKeys, before: int, at_least: int = 0
+) -> int | None:
     """Delete one batch of the oldest timer histories.
 
     The batch includes the histories whose last entry is older than ``before``, and the ``at_least``
@@ -127,7 +129,7 @@ async def delete_oldest(calls: KeyCalls, keys: Keys, before: int, at_least: int 
     return min((time for time, _ in index.values()), default=None)
 
 
-def _parse(keys: Keys, item: Item) -> tuple[int, str]:
+def _parse(keys: TimerKeys, item: Item) -> tuple[int, str]:
     with suppress(InvalidValue):
         return keys.parse_due(item.key, keys.expiry)
     return 0, ""

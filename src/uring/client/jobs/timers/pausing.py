@@ -10,7 +10,7 @@ from uring.client.jobs.time_arguments import now_ms
 from uring.client.results import Item
 from uring.client.transactions import compare, put_op
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.core.recipes.timers import Keys, Pause, ignoring_pause
+from uring.core.recipes.timers import Pause, TimerKeys, ignoring_pause
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
 
 async def store_pause(context: Context, name: str) -> list[str]:
     """Pause the timer set ``name``.  Return the process names of workers too old to obey that."""
-    keys = Keys(name)
+    keys = TimerKeys(name)
     value = Pause(now_ms(context), process_name()).encode()
     await context.calls.txn([compare(keys.paused, "revision", 0)], [put_op(keys.paused, value)])
     return ignoring_pause([each async for each in context.calls.keys(keys.worker)])
 
 
 async def pause_set(context: Context, name: str) -> None:
-    found = await context.calls.page(Keys(name).prefix, None, 2)
-    if all(each.key == Keys(name).paused for each in found.items):
+    found = await context.calls.page(TimerKeys(name).prefix, None, 2)
+    if all(each.key == TimerKeys(name).paused for each in found.items):
         text = "the set {name!r} has no timers and no workers; check its name"
         context.runtime.log.warn(text, name=name)
     if older := await store_pause(context, name):
@@ -44,7 +44,7 @@ class PauseFollower:
     :attr:`check`, a transaction condition that every claim includes.
     """
 
-    def __init__(self, context: Context, keys: Keys, on_news: Callable[[], None]) -> None:
+    def __init__(self, context: Context, keys: TimerKeys, on_news: Callable[[], None]) -> None:
         self.key = keys.paused
         self.check = compare(self.key, "revision", 0)
         self.is_paused = False

@@ -10,7 +10,7 @@ from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.key_calls import KeyCalls
 from uring.core.recipes.keyed_timers import PERIOD_MS
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -20,7 +20,7 @@ class TimerService(Service):
     def __init__(self, context: Context, name: str, ttl: float, data_type: DataType) -> None:
         super().__init__(context)
         self.name = name
-        self._keys = Keys(name)
+        self._keys = TimerKeys(name)
         self._ttl = ttl
         self._data_type = data_type
         self._worker: TimerWorker | None = None

@@ -39,7 +39,7 @@ from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.timer_history import keep_of
 from uring.core.recipes.timer_limits import Capacity
-from uring.core.recipes.timers import ClaimInfo, Keys, WorkerInfo
+from uring.core.recipes.timers import ClaimInfo, TimerKeys, WorkerInfo
 from uring.utils.runtime.base import Condition
 from uring.utils.runtime.thread_pool import InThread, ReusedThreads
 
@@ -67,7 +67,7 @@ class TimerWorker(JobSession):
         data_type: DataType,
         claim_class: type[Claim] = Claim,
     ) -> None:
-        keys = Keys(name)
+        keys = TimerKeys(name)
         super().__init__(context, keys.worker, ttl, job.options.silent_for)
         self._layout = keys
         self._job = job

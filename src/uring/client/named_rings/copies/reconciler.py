@@ -17,7 +17,7 @@ from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.rules import Action, Situation
 from uring.client.named_rings.tasks.retries import Retries
-from uring.client.named_rings.tasks.worker_tasks import Chores
+from uring.client.named_rings.tasks.worker_tasks import WorkerTasks
 from uring.client.named_rings.transfers.handoffs import Handoffs
 from uring.core.recipes.problems import FAILING_STEP
 from uring.core.recipes.rings import FORMAT, Mark, RingState, compress
@@ -27,7 +27,7 @@ DROP_SECONDS = 8.0
 """How long a ``drop`` may hold up those of other vnodes."""
 
 
-class Custodian:
+class Reconciler:
     """Starts the tasks that bring a worker in line with the ring's state.
 
     The watched state only shows that a vnode needs attention.  Before a task opens or drops the
@@ -43,7 +43,7 @@ class Custodian:
         self._listing = Listing(resources)
         self._handoffs = Handoffs(resources)
         self._search = DataSearch(resources)
-        self.chores = Chores(resources.claims, self._retries)
+        self.worker_tasks = WorkerTasks(resources.claims, self._retries)
         self._opening = 0
         """The number of tasks that are opening vnodes."""
 
@@ -89,7 +89,7 @@ class Custodian:
             resources.claims.start(group, partial(self._act, session, action, group))
         self._handoffs.start(session)
         listing_at = self._start_listing(session, now)  # first, because other workers wait for it
-        self._start_chores(session)
+        self._start_worker_tasks(session)
         resources.changes.wake()
         return min(self._retries.next_retry(now), self._handoffs.next_retry(now), listing_at)
 
@@ -196,27 +196,31 @@ class Custodian:
 
     # -- tasks for the whole worker ----------------------------------------------------------------
 
-    def _start_chores(self, session: Session) -> None:
+    def _start_worker_tasks(self, session: Session) -> None:
         resources = self._resources
         state = session.state
-        chores = self.chores
+        worker_tasks = self.worker_tasks
         if not resources.claims:  # otherwise, a task is about to sync it
-            chores.review(
+            worker_tasks.start_if_due(
                 "its directory", not resources.directory.is_synced, resources.directory.sync
             )
         is_unreported = state.needs_reports and resources.name not in state.reported
         if not (is_unreported and self._may_change_suspended_marks(state)):
             report = partial(self._report_marks, session, state.record.epoch)
-            chores.review("its report", is_unreported, report)
+            worker_tasks.start_if_due("its report", is_unreported, report)
         progress = self._new_progress(state)
-        chores.review("its progress", bool(progress), partial(self._announce, session, progress))
+        worker_tasks.start_if_due(
+            "its progress", bool(progress), partial(self._announce, session, progress)
+        )
 
     def _start_listing(self, session: Session, now: float) -> float:
         """Update the list of copies if that is due.  Return when to look again."""
         due_at = self._listing.due_at(session.state, now)
         if now < due_at < math.inf:
             return due_at
-        self.chores.review("its copies", due_at <= now, partial(self._listing.send, session))
+        self.worker_tasks.start_if_due(
+            "its copies", due_at <= now, partial(self._listing.send, session)
+        )
         return math.inf
 
     def _may_change_suspended_marks(self, state: RingState) -> bool:

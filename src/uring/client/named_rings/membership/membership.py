@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 
 from uring.client.errors import RETRY_SECONDS, is_transient
-from uring.client.named_rings.copies.reconciler import Custodian
+from uring.client.named_rings.copies.reconciler import Reconciler
 from uring.client.named_rings.errors import JoinRefused, SessionEnded
 from uring.client.named_rings.membership.joining import Joining
 from uring.client.named_rings.membership.session import Session
@@ -27,7 +27,7 @@ TAKEOVER_SECONDS = 2.0
 
 class Membership:
     def __init__(self, resources: Resources, address: str) -> None:
-        self.custodian = Custodian(resources)
+        self.reconciler = Reconciler(resources)
         self.session: Session | None = None
         self.is_leaving = False
         self.has_left = False
@@ -48,7 +48,7 @@ class Membership:
         await self._join()
 
     def has_opened(self) -> bool:
-        return self.session is None or self.custodian.has_opened()
+        return self.session is None or self.reconciler.has_opened()
 
     async def _join(self) -> None:
         weight = 0 if self.is_leaving else self._resources.options.weight
@@ -80,7 +80,7 @@ class Membership:
         elif state is None or not self._continues(session, state):
             self.end_session("" if self.is_leaving else "the ring no longer has its lease")
         else:
-            self.custodian.observe(session, state)
+            self.reconciler.observe(session, state)
 
     def _continues(self, session: Session, state: RingState) -> bool:
         if not self._joining.is_current(session.lease, state):
@@ -122,9 +122,9 @@ class Membership:
             self._report_suspension(session.state)
             is_unrecorded = self._joining.is_unrecorded(session.state)
             record = partial(self._joining.record, session)
-            self.custodian.chores.review("its join", is_unrecorded, record)
+            self.reconciler.worker_tasks.start_if_due("its join", is_unrecorded, record)
             wake_at = min(
-                self.custodian.review(session),
+                self.reconciler.review(session),
                 self._take_over(session.state),
                 self._redirect_departure(session),
                 self._report_hanging_calls(),
@@ -160,7 +160,7 @@ class Membership:
         self._hanging.clear()
         self._refusal.withdraw()
         self._suspension.withdraw()
-        self.custodian.withdraw_problems()
+        self.reconciler.withdraw_problems()
 
     def _take_over(self, state: RingState) -> float:
         """Without ``hold``, abandon the dead workers.  Return when the next one is due."""
@@ -228,7 +228,7 @@ class Membership:
             return True
         is_reported = not state.suspended or resources.name in state.reported
         marks = resources.directory.marks
-        has_dropped = all(marks[number].kind == "received" for number in self.custodian.waiting)
+        has_dropped = all(marks[number].kind == "received" for number in self.reconciler.waiting)
         is_done = not (resources.claims or state.count_owned(resources.name))
         copies = (vnode.copy_of(session.slot) for _, vnode in state.record.runs)
         has_leftovers = any(each is not None and each.status != "kept" for each in copies)
@@ -237,7 +237,7 @@ class Membership:
     async def _depart(self, session: Session) -> None:
         """Take the next step out of the ring."""
         is_placed = session.state.members[self._resources.name].weight > 0
-        if self.custodian.waiting and not is_placed:
+        if self.reconciler.waiting and not is_placed:
             # A received copy is kept while its sender could commit it.  A new lease rules that out.
             self.end_session("")
             return

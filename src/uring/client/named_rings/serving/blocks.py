@@ -16,7 +16,7 @@ from uring.client.fencing import LockLost
 from uring.client.named_rings.errors import NotOwner
 from uring.client.named_rings.membership.membership import Membership, recovery_advice
 from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.serving.gates import Gates, Tenure
+from uring.client.named_rings.serving.gates import Gates, Ownership
 from uring.core.recipes.rings import ring_command
 from uring.errors import Unavailable, UringError
 
@@ -93,7 +93,7 @@ class Admission:
             if self.is_closed:
                 return self._exited()
             if (
-                self._membership.custodian.unusable.missing.get(vnode)
+                self._membership.reconciler.unusable.missing.get(vnode)
                 == state.vnodes[vnode].generation
             ):
                 return Unavailable(f"the data of vnode {vnode} is missing; see uring doctor")
@@ -128,24 +128,26 @@ class Admission:
 class Block:
     """One use of ``serving``.  Subclasses wait in the way that their kind of code does."""
 
-    __slots__ = ("_admission", "_gates", "_outer", "_tenure", "_timeout", "_vnode")
+    __slots__ = ("_admission", "_gates", "_outer", "_ownership", "_timeout", "_vnode")
 
     def __init__(self, admission: Admission, vnode: int, timeout: float | None) -> None:
         self._admission = admission
         self._gates: Gates = admission.gates
         self._vnode = vnode
         self._timeout = timeout
-        self._tenure: Tenure | None = None
+        self._ownership: Ownership | None = None
         self._outer: tuple[Block, ...] = ()
 
     def _enter(self) -> bool:
-        if self._tenure is not None:
+        if self._ownership is not None:
             raise RuntimeError("this block is open; call serving() again")
         latest = _latest.get()
-        may_be_nested = latest is not None and (latest._tenure is not None or latest._outer)
+        may_be_nested = latest is not None and (latest._ownership is not None or latest._outer)
         outer = _enclosing_blocks() if may_be_nested else ()
-        self._tenure = self._gates.enter(self._vnode, self, bool(outer) and _delay_handoff(outer))
-        if self._tenure is None:
+        self._ownership = self._gates.enter(
+            self._vnode, self, bool(outer) and _delay_handoff(outer)
+        )
+        if self._ownership is None:
             return False
         self._outer = outer
         _latest.set(self)
@@ -161,11 +163,11 @@ class Block:
         )
 
     def _exit(self, has_failed: bool) -> None:
-        tenure = self._tenure
-        if tenure is None:
+        ownership = self._ownership
+        if ownership is None:
             return
-        is_valid = tenure.lease.seconds_left and not tenure.is_revoked
-        self._tenure = None
+        is_valid = ownership.lease.seconds_left and not ownership.is_revoked
+        self._ownership = None
         self._gates.exit(self._vnode, self)
         if not (is_valid or has_failed):
             raise LockLost(
@@ -177,11 +179,11 @@ class Block:
 def _enclosing_blocks() -> tuple[Block, ...]:
     latest = _latest.get()
     blocks = () if latest is None else (*latest._outer, latest)
-    return tuple(each for each in blocks if each._tenure is not None)
+    return tuple(each for each in blocks if each._ownership is not None)
 
 
 def _delay_handoff(blocks: tuple[Block, ...]) -> bool:
-    return any(it._tenure is not None and it._gates.is_draining(it._vnode) for it in blocks)
+    return any(it._ownership is not None and it._gates.is_draining(it._vnode) for it in blocks)
 
 
 class AsyncBlock(Block):

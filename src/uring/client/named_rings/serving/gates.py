@@ -14,7 +14,7 @@ from uring.client.context_managers import InLoop
 from uring.client.lease_renewal import HeldLease
 
 
-class Tenure:
+class Ownership:
     """A period in which this worker may serve one vnode."""
 
     __slots__ = ("is_revoked", "lease", "token")
@@ -36,26 +36,26 @@ class Gates:
         self.on_revoke: Callable[[int], None] = lambda vnode: None
         self._in_loop = in_loop
         self._on_idle = on_idle
-        self._open: dict[int, Tenure] = {}
-        self._draining: dict[int, Tenure] = {}
+        self._open: dict[int, Ownership] = {}
+        self._draining: dict[int, Ownership] = {}
         self._blocks: dict[int, set[object]] = {}
 
     # -- in any thread -----------------------------------------------------------------------------
 
-    def admitting(self, vnode: int, is_urgent: bool) -> Tenure | None:
-        """Return the tenure under which a block could enter now."""
-        tenure = self._open.get(vnode)
-        if tenure is None and is_urgent:
-            tenure = self._draining.get(vnode)
-        return tenure if tenure is not None and tenure.lease.seconds_left else None
+    def admitting(self, vnode: int, is_urgent: bool) -> Ownership | None:
+        """Return the ownership under which a block could enter now."""
+        ownership = self._open.get(vnode)
+        if ownership is None and is_urgent:
+            ownership = self._draining.get(vnode)
+        return ownership if ownership is not None and ownership.lease.seconds_left else None
 
-    def enter(self, vnode: int, block: object, is_urgent: bool) -> Tenure | None:
-        tenure = self.admitting(vnode, is_urgent)
-        if tenure is None:
+    def enter(self, vnode: int, block: object, is_urgent: bool) -> Ownership | None:
+        ownership = self.admitting(vnode, is_urgent)
+        if ownership is None:
             return None
         self._blocks[vnode].add(block)
-        if self._open.get(vnode) is tenure or self._draining.get(vnode) is tenure:
-            return tenure
+        if self._open.get(vnode) is ownership or self._draining.get(vnode) is ownership:
+            return ownership
         self.exit(vnode, block)
         return None
 
@@ -69,8 +69,10 @@ class Gates:
         return vnode in self._draining
 
     def served(self) -> frozenset[int]:
-        tenures = self._draining | self._open
-        return frozenset(vnode for vnode, tenure in tenures.items() if tenure.lease.seconds_left)
+        ownerships = self._draining | self._open
+        return frozenset(
+            vnode for vnode, ownership in ownerships.items() if ownership.lease.seconds_left
+        )
 
     # -- in the event loop -------------------------------------------------------------------------
 
@@ -78,7 +80,7 @@ class Gates:
         return vnode in self._open
 
     def is_idle(self, vnode: int) -> bool:
-        """Return whether no block is open, not even one whose tenure has ended."""
+        """Return whether no block is open, not even one whose ownership has ended."""
         return not self._blocks.get(vnode)
 
     def blocks(self, vnode: int) -> frozenset[object]:
@@ -90,7 +92,7 @@ class Gates:
 
     def open(self, vnode: int, lease: HeldLease, token: int = 0) -> None:
         self._blocks.setdefault(vnode, set())
-        self._open.setdefault(vnode, Tenure(lease, token))
+        self._open.setdefault(vnode, Ownership(lease, token))
 
     def drain(self, vnode: int) -> None:
         if vnode in self._open:
@@ -106,17 +108,17 @@ class Gates:
     def close_if_drained(self, vnode: int) -> bool:
         if vnode not in self._draining or not self.is_idle(vnode):
             return False
-        tenure = self._draining.pop(vnode)
+        ownership = self._draining.pop(vnode)
         if self.is_idle(vnode):
             return True
-        self._draining[vnode] = tenure  # another thread has just entered
+        self._draining[vnode] = ownership  # another thread has just entered
         return False
 
     def revoke(self, vnode: int) -> None:
         """Close a gate immediately.  Its open blocks will fail."""
-        tenure = self._open.pop(vnode, None) or self._draining.pop(vnode, None)
-        if tenure is not None:
-            tenure.is_revoked = True
+        ownership = self._open.pop(vnode, None) or self._draining.pop(vnode, None)
+        if ownership is not None:
+            ownership.is_revoked = True
             self.on_revoke(vnode)
 
     def revoke_all(self) -> None:

@@ -26,7 +26,7 @@ class Changes(Condition):
         super().notify()
 
     def touch(self, vnodes: Iterable[int]) -> None:
-        """Make the custodian look at these vnodes again."""
+        """Make the reconciler look at these vnodes again."""
         self._touched.update(vnodes)
         self.notify()
 

@@ -10,14 +10,16 @@ from uring.client.named_rings.tasks.retries import Retries
 from uring.errors import UringError
 
 
-class Chores:
+class WorkerTasks:
     def __init__(self, claims: Claims, retries: Retries) -> None:
         self._claims = claims
         self._retries = retries
         self._running: set[str] = set()
 
-    def review(self, title: str, is_needed: bool, work: Callable[[], Awaitable[None]]) -> None:
-        """Start ``work`` if it is needed and due.  ``title`` names what it stores."""
+    def start_if_due(
+        self, title: str, is_needed: bool, work: Callable[[], Awaitable[None]]
+    ) -> None:
+        """Start ``work`` if it is needed and due.  ``title`` names the task in error messages."""
 
         async def run() -> None:
             try:

@@ -23,7 +23,7 @@ from uring.client.workers.channel import (
     Received,
     frame_size,
 )
-from uring.client.workers.port import WRONG_ADDRESS, Invitation
+from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler
 from uring.core.recipes.rings import Mark, Parties
 from uring.utils.runtime.base import Task
 
@@ -40,7 +40,7 @@ class Reception:
         self._attempts: dict[int, tuple[int, int]] = {}
         """For each vnode, the sender's lease and the number of its newest attempt."""
 
-    async def invite(self, hello: Hello) -> Invitation:
+    async def handler_for(self, hello: Hello) -> ConnectionHandler:
         resources = self._resources
         parties = hello.parties
         if (hello.ring, parties.receiver) != (resources.ring, resources.name):
@@ -50,7 +50,7 @@ class Reception:
         session = self._get_session()
         if session is None or session.lease.id != parties.receiver_lease:
             raise SessionEnded
-        return Invitation(session.secret, partial(self._receive, session, parties))
+        return ConnectionHandler(session.secret, partial(self._receive, session, parties))
 
     async def _receive(self, session: Session, parties: Parties, channel: Channel) -> None:
         await Arrival(self._resources, session, parties, channel, self._attempts).run()

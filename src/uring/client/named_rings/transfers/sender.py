@@ -20,7 +20,7 @@ from uring.errors import UringError
 class Transfer:
     """One attempt to hand over vnodes that the caller has claimed, and that are being served.
 
-    A gate that has closed stays closed.  The custodian then opens or drops the vnode, depending on
+    A gate that has closed stays closed.  The reconciler then opens or drops the vnode, depending on
     who owns it.
     """
 

@@ -24,7 +24,7 @@ CHUNK_NAMES = 50_000
 PROGRESS_SECONDS = 2.0
 
 
-class Progress:
+class ProgressLog:
     """Reports the first step of each phase, and then one step every few seconds."""
 
     def __init__(self, entries: Entries, write: Callable[[str], object]) -> None:
@@ -47,7 +47,7 @@ class Difference(NamedTuple):
     stored: Stored
 
 
-def find_suspects(entries: Entries, progress: Progress) -> list[str]:
+def find_suspects(entries: Entries, progress: ProgressLog) -> list[str]:
     expected = read_expected(entries, progress)
     suspects = []
     count = 0
@@ -62,7 +62,7 @@ def find_suspects(entries: Entries, progress: Progress) -> list[str]:
     return suspects
 
 
-def confirm(entries: Entries, progress: Progress, suspects: Collection[str]) -> dict[str, Kind]:
+def confirm(entries: Entries, progress: ProgressLog, suspects: Collection[str]) -> dict[str, Kind]:
     """Return how the suspects really differ."""
     found: dict[str, Kind] = {}
     for chunk in batched(sorted(suspects), CHUNK_NAMES):
@@ -81,7 +81,7 @@ def confirm(entries: Entries, progress: Progress, suspects: Collection[str]) -> 
 
 def read_expected(
     entries: Entries,
-    progress: Progress,
+    progress: ProgressLog,
     names: Collection[str] | None = None,
     on_entry: Callable[[str, Any], object] = lambda name, value: None,
 ) -> dict[str, Expectation]:
@@ -123,7 +123,7 @@ class Confirmation:
     def __init__(
         self,
         entries: Entries,
-        progress: Progress,
+        progress: ProgressLog,
         names: Collection[str],
         on_entry: Callable[[str, Any], object] = lambda name, value: None,
         *,

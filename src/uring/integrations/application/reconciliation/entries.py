@@ -132,8 +132,8 @@ class TimerEntries(Entries):
         return str(self.in_client.name)
 
     @property
-    def _keys(self) -> timers.Keys:
-        return timers.Keys(self.outbox_name)
+    def _keys(self) -> timers.TimerKeys:
+        return timers.TimerKeys(self.outbox_name)
 
     def expectation(self, name: str, value: Any) -> Expectation:
         if not isinstance(value, Mapping):
@@ -236,8 +236,8 @@ class ItemEntries(Entries):
         return outbox_name(self.in_client.name)
 
     @property
-    def _keys(self) -> assignments.Keys:
-        return assignments.Keys(self.in_client.name)
+    def _keys(self) -> assignments.AssignmentKeys:
+        return assignments.AssignmentKeys(self.in_client.name)
 
     def expectation(self, name: str, value: Any) -> Expectation:
         check_item_name(name)

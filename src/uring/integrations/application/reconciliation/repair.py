@@ -22,7 +22,7 @@ from uring.integrations.application.reconciliation.comparison import (
     ROUNDS,
     Confirmation,
     Difference,
-    Progress,
+    ProgressLog,
     read_expected,
 )
 from uring.integrations.application.reconciliation.entries import Entries
@@ -48,7 +48,9 @@ class _Round:
 
 
 class Repair:
-    def __init__(self, entries: Entries, progress: Progress, *, removes: bool, force: bool) -> None:
+    def __init__(
+        self, entries: Entries, progress: ProgressLog, *, removes: bool, force: bool
+    ) -> None:
         self.repaired: dict[str, Kind] = {}
         """How each repaired entry had differed."""
         self.left: dict[str, Kind] = {}

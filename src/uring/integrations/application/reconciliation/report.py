@@ -11,7 +11,7 @@ from uring.client.argument_checks import check_flag
 from uring.integrations.application.base import Application
 from uring.integrations.application.reconciliation.alarms import clear_alarms, unchecked_sets
 from uring.integrations.application.reconciliation.comparison import (
-    Progress,
+    ProgressLog,
     confirm,
     find_suspects,
 )
@@ -90,9 +90,9 @@ def reconcile_sets(
     left = Reconciliation(unchecked=found.unchecked)
     unfinished = []
     # Call every function before the first change, so that nothing is removed if one of them raises.
-    suspects = [find_suspects(entries, Progress(entries, write)) for entries in sets]
+    suspects = [find_suspects(entries, ProgressLog(entries, write)) for entries in sets]
     for entries, names in zip(sets, suspects, strict=True):
-        progress = Progress(entries, write)
+        progress = ProgressLog(entries, write)
         if not apply:
             _add(found, entries, confirm(entries, progress, names))
             continue

@@ -9,7 +9,7 @@ from uring.client.jobs.timers.editing.store import ClientStore
 from uring.client.key_calls import KeyCalls
 from uring.core.recipes.give_up_calls import calls_keys, is_withdrawn, timer_of
 from uring.core.recipes.timer_store import Scan
-from uring.core.recipes.timers import ClaimInfo, Keys, Record, is_creator_registered
+from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys, is_creator_registered
 from uring.integrations.application.reconciliation.rules import State
 
 
@@ -28,7 +28,7 @@ def state_of(record: Record | None, claim: Claim | None) -> State:
     return "retrying" if record.error is not None and record.past_attempts else "waiting"
 
 
-async def read_claims(calls: KeyCalls, keys: Keys) -> dict[str, Claim]:
+async def read_claims(calls: KeyCalls, keys: TimerKeys) -> dict[str, Claim]:
     items = [item async for item in calls.keys(keys.run)]
     if not items:
         return {}

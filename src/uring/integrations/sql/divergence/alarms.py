@@ -11,7 +11,7 @@ from uring.client import put_op
 from uring.client.context import process_name
 from uring.client.problems import Problem
 from uring.core.recipes.divergence import ALARMS, Alarm, Store
-from uring.core.recipes.problems import Report
+from uring.core.recipes.problems import ProblemReport
 from uring.errors import DiskFull, Forbidden
 from uring.integrations.sql.divergence.pairs import Loss, Pair, Pairs
 from uring.integrations.sql.item_backend import item_set_name
@@ -86,7 +86,7 @@ class Alarms:
         if (loss := self._loss_of(pair)) is None:
             return
         text = self._describe(loss.store, {pair.name: loss})
-        report = Report(f"the {loss.store}", text, "divergence")
+        report = ProblemReport(f"the {loss.store}", text, "divergence")
         alarm = Alarm(
             process_name(), (report,), store=loss.store, since=loss.since, alias=loss.alias
         )

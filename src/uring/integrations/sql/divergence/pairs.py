@@ -137,7 +137,7 @@ class Pairs:
 
         async def is_in_use(name: str) -> bool:
             keys = keys_of(name)
-            prefix = keys.items if isinstance(keys, assignments.Keys) else keys.timer
+            prefix = keys.items if isinstance(keys, assignments.AssignmentKeys) else keys.timer
             with suppress(Forbidden):
                 return bool((await self.calls.page(prefix, limit=1)).items)
             return False

@@ -32,7 +32,7 @@ from uring.server.api.etcd.grpc_messages import (
     error_trailers,
     timeout_seconds,
 )
-from uring.server.api.etcd.http2_stream import Connection, Stream
+from uring.server.api.etcd.http2_stream import Stream, StreamConnection
 from uring.server.api.etcd.kv import SingleCommand, bounds, encode_found
 from uring.server.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.server.api.etcd.method_table import BY_NAME, unsupported
@@ -87,7 +87,7 @@ class GrpcCall(Stream):
     def __init__(
         self,
         client: GrpcClient,
-        connection: Connection,
+        connection: StreamConnection,
         number: int,
         headers: dict[bytes, bytes],
     ) -> None:

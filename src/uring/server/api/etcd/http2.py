@@ -20,7 +20,7 @@ from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol.http2_frames import Http2Error, Kind, Reason, frame, without_padding
 from uring.request_handlers.client_limits import Limits
 from uring.server.api.etcd.http2_headers import HeaderDecoder, Headers
-from uring.server.api.etcd.http2_stream import Connection, Stream
+from uring.server.api.etcd.http2_stream import Stream, StreamConnection
 from uring.server.api.site import UringSite
 from uring.utils.reactor.sockets import write_now
 
@@ -42,14 +42,14 @@ reduces the number of pings."""
 
 @implementer(IPushProducer)
 class Http2Protocol(Protocol):
-    """One client's HTTP/2 connection.  :class:`Connection` documents its public attributes."""
+    """One client's HTTP/2 connection.  ``StreamConnection`` documents its public attributes."""
 
     transport: Any
 
     def __init__(
         self,
         site: UringSite,
-        make_stream: Callable[[Connection, int, Headers], Stream],
+        make_stream: Callable[[StreamConnection, int, Headers], Stream],
     ) -> None:
         self.site = site
         self.limits: Limits = site.limits

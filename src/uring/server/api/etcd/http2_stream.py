@@ -14,7 +14,7 @@ _HEADERS = int(Kind.HEADERS)
 _DATA = int(Kind.DATA)
 
 
-class Connection(Protocol):
+class StreamConnection(Protocol):
     """The interface that a connection provides to its streams."""
 
     limits: Limits
@@ -69,7 +69,7 @@ class Stream:
     """The number of bytes received since the last WINDOW_UPDATE for this stream."""
     _trailers = b""
 
-    def __init__(self, connection: Connection, number: int) -> None:
+    def __init__(self, connection: StreamConnection, number: int) -> None:
         self.connection = connection
         self.number = number
         self.window = connection.initial_window

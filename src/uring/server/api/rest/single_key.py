@@ -72,7 +72,7 @@ class CasBody(Arguments, frozen=True):
     check: Value | None = None
 
 
-class Keys(Resource):
+class KeyResource(Resource):
     isLeaf = True
 
     def __init__(self, engine: Engine) -> None:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import SHARED_CONDITIONS, Found, Step, all_hold
-from uring.client.jobs.execution import Execution, Progress
+from uring.client.jobs.execution import AttemptCounts, Execution
 from uring.client.jobs.results import Result
 from uring.client.jobs.run import TimerRun
 from uring.client.jobs.timers.attempts.release import OwnRelease
@@ -146,7 +146,7 @@ class Claim(Step):
         run.data = data
         run._data_type = state.data_type
         self._describe(run, begun)
-        progress = Progress(
+        progress = AttemptCounts(
             begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes, begun.disconnects
         )
         execution = Execution(

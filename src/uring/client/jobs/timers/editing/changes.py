@@ -23,7 +23,7 @@ from uring.client.transport.json_text import encode_trusted
 from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.timer_history import add_cancellation, keep_of
 from uring.core.recipes.timer_store import CHARACTERS_MAX, OPERATIONS_MAX
-from uring.core.recipes.timers import ClaimInfo, Keys, Record
+from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
 from uring.errors import DiskFull, UringError
 from uring.utils.batching import batched
 from uring.utils.runtime.base import Task
@@ -147,7 +147,7 @@ class Changed(NamedTuple):
 
 async def change_timers(
     calls: KeyCalls,
-    keys: Keys,
+    keys: TimerKeys,
     changes: Sequence[TimerChange],
     now: int,
     expects_new: bool = False,
@@ -210,7 +210,11 @@ def _drop_history(batch: Sequence[_Pending]) -> bool:
 
 
 async def change_in_bulk(
-    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange], now: int, space: JobSpace | None
+    calls: KeyCalls,
+    keys: TimerKeys,
+    changes: Sequence[TimerChange],
+    now: int,
+    space: JobSpace | None,
 ) -> None:
     """Like :func:`change_timers`, but send several batches concurrently, in no fixed order.
 
@@ -253,7 +257,7 @@ def name_unconfirmed(error: UringError, names: list[str]) -> None:
 class _Pending:
     """A TimerChange that is being applied, with the last known state of the timer's keys."""
 
-    keys: Keys
+    keys: TimerKeys
     change: TimerChange
     now: int
     timer: Item | None = None

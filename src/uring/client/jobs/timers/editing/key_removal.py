@@ -15,7 +15,7 @@ from uring.client.jobs.timers.editing.changes import BULK_BATCH, TimerUpdate, ch
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
-from uring.core.recipes.timers import ClaimInfo, Keys, Record
+from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -33,7 +33,7 @@ class _KeyRemoval(TimerUpdate):
         return old and replace(old, concurrency_key=None)
 
 
-async def remove_keys(context: Context, keys: Keys) -> int:
+async def remove_keys(context: Context, keys: TimerKeys) -> int:
     """Remove the concurrency key from every timer in a set, and return how many had one.
 
     Each timer is changed atomically, so it is safe to call this function again after an error.
@@ -63,7 +63,7 @@ async def _pages(calls: KeyCalls, prefix: str) -> AsyncIterator[Sequence[Item]]:
             return
 
 
-async def _delete_if_stale(calls: KeyCalls, keys: Keys, entry: Item) -> None:
+async def _delete_if_stale(calls: KeyCalls, keys: TimerKeys, entry: Item) -> None:
     """Delete a timer's keyed index entries if it no longer exists or has no concurrency key.
 
     A process older than 0.6 leaves such entries behind when it sets or cancels a timer.

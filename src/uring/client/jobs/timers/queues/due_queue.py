@@ -22,7 +22,7 @@ from uring.client.watches.recipe_watch import Raises, RecipeWatch
 from uring.client.watches.watch import Change
 from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.core.recipes.timer_status import is_late
-from uring.core.recipes.timers import Entry, Keys
+from uring.core.recipes.timers import Entry, TimerKeys
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
 
@@ -80,7 +80,11 @@ class DueQueue:
     """
 
     def __init__(
-        self, context: Context, keys: Keys, unusable: UnusableTimers, on_news: Callable[[], None]
+        self,
+        context: Context,
+        keys: TimerKeys,
+        unusable: UnusableTimers,
+        on_news: Callable[[], None],
     ) -> None:
         self.next_turn: int | None = None
         """After :meth:`take` has returned None, the time to call it again, if that is known."""

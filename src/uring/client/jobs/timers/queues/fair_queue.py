@@ -14,7 +14,7 @@ from uring.client.jobs.timers.queues.due_queue import Due, DueQueue
 from uring.client.jobs.timers.queues.keyed_queue import KeyedQueue, OnKeyChange
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.results import Item
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import TimerKeys
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -30,7 +30,7 @@ class FairQueue:
         self,
         context: Context,
         session: JobSession,
-        keys: Keys,
+        keys: TimerKeys,
         limits: Limits,
         unusable: UnusableTimers,
         on_news: Callable[[], None],
