@@ -8,7 +8,8 @@ import time
 import traceback
 from concurrent.futures import Future
 from itertools import count
-from threading import Event
+from queue import SimpleQueue
+from threading import Event, Lock
 
 from attrs import Factory, define
 
@@ -171,8 +172,11 @@ def _has_deadline(scenario, statement):
 def _play_with_fault(site, scenario, statement, fault):
     """Return whether the scenario has sent ``statement``."""
     process = getattr(site, scenario.process)
-    injections: list[Future] = []
+    injection: SimpleQueue[Future] = SimpleQueue()
     has_begun = Event()
+    # Taken by the injection, or by the end of the scenario.  A statement can be observed just as
+    # the scenario ends, and a fault that nobody waits for would overlap the next one.
+    only_chance = Lock()
 
     def inject(link):
         try:
@@ -182,14 +186,15 @@ def _play_with_fault(site, scenario, statement, fault):
             has_begun.set()
 
     def observe(sent, link):
-        if sent == statement:
-            injections.append(site.threads.submit(inject, link))
+        if sent == statement and only_chance.acquire(blocking=False):
+            injection.put(site.threads.submit(inject, link))
             has_begun.wait()
 
     try:
         with process.to_database.observed(observe):
             scenario.play(site, _new_name())
     finally:
-        for each in injections:
-            each.result()
-    return bool(injections)
+        was_injected = not only_chance.acquire(blocking=False)
+        if was_injected:
+            injection.get().result()
+    return was_injected

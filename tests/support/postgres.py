@@ -94,10 +94,7 @@ def running_postgres(*settings: str) -> Iterator[Postgres]:
     with _without_data(settings) as server:
         server.run("initdb", "-D", "data", "-A", "trust", "-U", server.user, "-E", "UTF8", "-N")
         server.start()
-        try:
-            yield server
-        finally:
-            server.stop()
+        yield server
 
 
 @contextmanager
@@ -106,10 +103,7 @@ def running_standby(primary: Postgres) -> Iterator[Postgres]:
     with _without_data(primary.settings) as server:
         server.run("pg_basebackup", "-D", "data", "-d", primary.url, "-c", "fast", "-N")
         server.follow(primary)
-        try:
-            yield server
-        finally:
-            server.stop()
+        yield server
 
 
 @contextmanager
@@ -120,4 +114,10 @@ def _without_data(settings: tuple[str, ...]) -> Iterator[Postgres]:
     with tempfile.TemporaryDirectory(prefix="postgres-") as directory:
         if ACCOUNT:
             shutil.chown(directory, ACCOUNT)
-        yield Postgres(programs, Path(directory), *free_ports(1), settings=settings)
+        server = Postgres(programs, Path(directory), *free_ports(1), settings=settings)
+        try:
+            yield server
+        finally:
+            # An error about a stopped server would hide the failure that has left it stopped.
+            if (server.directory / "data/postmaster.pid").exists():
+                server.stop()
