@@ -73,9 +73,11 @@ def fresh_node() -> Iterator[UringNode]:
     endpoint, etcd = host.ask("create")
     try:
         with redirected_to(endpoint):
-            yield UringNode(endpoint, etcd, host)
+            try:
+                yield UringNode(endpoint, etcd, host)
+            finally:
+                time_travel.forget(time_travel.TestNode(endpoint, etcd))
     finally:
-        time_travel.offsets.pop(time_travel.TestNode(endpoint, etcd), None)
         if host.is_usable:
             host.ask("remove")
             _idle_hosts.append(host)

@@ -12,9 +12,36 @@ from tests.integrations.sqlalchemy.support import EFFECTS, Effect
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client.asyncio import GiveUp, LockLost, LockTimeout, Snooze
+from uring.client.jobs import time_travel
 from uring.integrations.sql import outbox_sweeper
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import OutboxTable
+from uring.testing import fresh_node
+
+
+@slow
+class LeftoverTests(AsyncTestCase):
+    @staticmethod
+    async def commit_during_an_outage(case):
+        with case.node.unreachable():
+            async with case.sessions.begin() as session:
+                await case.timers.set(session, "a", after=60)
+        case.sweepers = list(time_travel.outboxes)  # or a collection could remove them
+
+    def assert_advances(self, node):
+        self.assertTrue(self.sweepers)
+        node.advance(hours=1, timeout=5)
+
+    def test_advance_ignores_the_outbox_of_an_event_loop_that_has_ended(self):
+        asyncio.run(self.with_tables(self.commit_during_an_outage))
+        self.assert_advances(self.node)
+
+    def test_advance_ignores_the_outbox_of_an_earlier_test_whose_loop_stays_open(self):
+        with asyncio.Runner() as runner:
+            with fresh_node() as self.node:
+                runner.run(self.with_tables(self.commit_during_an_outage))
+            with fresh_node() as node:
+                self.assert_advances(node)
 
 
 @slow

@@ -15,7 +15,7 @@ from tests.support.waiting import wait_until
 from uring.client import Health
 from uring.client.asyncio import Client as AsyncClient
 from uring.client.configuration import TESTING_VARIABLE
-from uring.client.jobs.timers.editing.store import ClientStore
+from uring.client.jobs.store import ClientStore
 from uring.client.sync import Client
 from uring.core.diagnosis.findings import Kind
 from uring.core.diagnosis.jobs import check_processes

@@ -61,6 +61,12 @@ offsets: dict[TestNode, float] = {}
 """For each test node, the number of seconds by which its clients' job clock has been moved."""
 
 
+def forget(node: TestNode) -> None:
+    """Keep a finished test's clock and unrelayed rows from affecting the next test."""
+    offsets.pop(node, None)
+    outboxes.difference_update([each for each in list(outboxes) if each.is_relaying_to(node)])
+
+
 def job_time(context: Context) -> float:
     """Return the Unix time used to decide which jobs are due, including any test offset."""
     now = context.runtime.wall_time()

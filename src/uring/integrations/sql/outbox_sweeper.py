@@ -107,7 +107,7 @@ class Sweeper:
         time_travel.outboxes.add(self)
 
     def is_relaying_to(self, node: time_travel.TestNode) -> bool:
-        is_relaying = bool(self._awaited_by_test) and not self._is_stopped
+        is_relaying = bool(self._awaited_by_test) and self._is_running and not self._is_stopped
         return is_relaying and node.serves(self._backend.context)
 
     async def stop(self) -> None:

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, TypeVar
 from attrs import define, evolve, field, frozen
 
 from uring.client import compare, put_op
-from uring.client.jobs.timers.editing.store import ClientStore
+from uring.client.jobs.store import ClientStore
 from uring.client.key_calls import KeyCalls
 from uring.core.recipes import assignments
 from uring.core.recipes.divergence import Counter, Store
