@@ -7,15 +7,17 @@ from typing import Any, Literal
 
 from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import compute, read, update
-from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.job_actions import update_schedule
 from uring.core.recipes.schedules.history import history_keys
 from uring.core.recipes.schedules.keys import LIVE, STATE
-from uring.core.recipes.schedules.state import State, encode, unknown_schedule
+from uring.core.recipes.schedules.state import State, unknown_schedule
 from uring.core.recipes.schedules.views import view_all, view_history
 from uring.request_handlers.arguments import ChangingTask, Outcome, ReadingTask
+from uring.request_handlers.timers.store import EngineStore
 
 _PREFIX = CLIENT + LIVE.encode()
 
@@ -55,7 +57,8 @@ class SteerSchedule(ChangingTask, frozen=True):
     name: str
     action: Literal["pause", "resume", "trigger"]
 
-    def change(self, state: State, now: int) -> State:
+    def _change(self, state: State) -> State:
+        now = int(time.time() * 1000)
         match self.action:
             case "pause":
                 return state.pause()
@@ -67,13 +70,7 @@ class SteerSchedule(ChangingTask, frozen=True):
     async def run(self, engine: Engine) -> Outcome:
         key = CLIENT + (STATE + self.name).encode()
         engine.require(Permission("write", ((key, b""),)))
-
-        def txn(found: RangeResult) -> Txn:
-            state = self.change(_state(self.name, found), int(time.time() * 1000))
-            unchanged = Compare(key, "mod", "=", found.items[0].mod_revision)
-            return Txn((unchanged,), (Put(key, encode(state).encode()),))
-
-        await update(engine, Range(key), txn)
+        await update_schedule(EngineStore(engine), self.name, self._change)
         return 200, {"name": self.name}, None
 
 

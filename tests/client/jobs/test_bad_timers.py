@@ -12,7 +12,7 @@ from twisted.logger import LogLevel, formatEvent, globalLogPublisher
 from tests.client.jobs.test_bad_jobs import CRASH, SLEEP
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client.configuration import TIMEOUT_SECONDS
-from uring.client.jobs.timers.editing.changes import as_operations
+from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues import due_queue
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP

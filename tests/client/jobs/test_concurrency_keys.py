@@ -8,7 +8,7 @@ from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client import Snooze, delete_op, put_op
-from uring.client.jobs.timers.editing.changes import as_operations
+from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues import backlogs
 from uring.client.jobs.timers.queues.backlogs import KEY_PAGE, SCAN_PAGE
 from uring.core.keyspace.commands import Compact

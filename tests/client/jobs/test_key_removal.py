@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.client.jobs.test_timers import KEYS
 from uring.client import delete_op, put_op
-from uring.client.jobs.timers.editing.changes import as_operations
+from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.editing.key_removal import remove_keys
 from uring.core.recipes.timers import Record
 

@@ -2,15 +2,16 @@
 
 from random import Random
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
-from uring.client import NO_KEY, GiveUp, Overloaded, put_op
-from uring.client.jobs.timers.editing.store import ClientStore
+from uring.client import NO_KEY, GiveUp, Overloaded, Unavailable, put_op
+from uring.client.jobs.store import ClientStore, as_operations
 from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.key_calls import KeyCalls
-from uring.core.recipes.timers import WorkerInfo
+from uring.core.recipes.timers import Record, WorkerInfo
 
 
 class PauseTests(TimersTestCase):
@@ -288,3 +289,23 @@ class TriggerTests(TimersTestCase):
         self.done(self.timers.trigger("a"))
         self.clock.run_for(10)
         self.assertEqual([each.run.data for each in self.starts], [None, "new"])
+
+
+class RetryTests(TimersTestCase):
+    def test_a_timer_that_keeps_changing_does_not_hold_back_the_earlier_ones(self):
+        async def change_and_commit(*arguments):
+            await self.admin.client.put(KEYS.timer + "b", failed.encode())
+            return await commit(*arguments)
+
+        for name in "ab":
+            self.set(name, after=60)
+            record = Record.decode(self.done(self.admin.client.get(KEYS.timer + name)))
+            failed = replace(record, failed=True)
+            self.done(self.admin.client.txn(then=as_operations(KEYS.changes(name, record, failed))))
+        calls = self.admin.client._context.calls
+        calls._limits = calls._limits._replace(timeout=0.3)
+        commit = ClientStore.commit
+        self.patch(ClientStore, "commit", change_and_commit)
+        with self.assertRaisesRegex(Unavailable, "'b' kept changing"):
+            self.done(self.timers.retry_failed())
+        self.assertEqual([each.failed for each in self.done(self.timers.list())], [False, True])

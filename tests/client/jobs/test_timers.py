@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from tests.client.jobs.test_bad_jobs import SLEEP, FleetTestCase
 from tests.selection import slow
 from uring.client import Snooze, put_op
-from uring.client.jobs.timers.editing.changes import as_operations
+from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues.due_queue import PAGE
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.due_times import Timetable

@@ -13,6 +13,7 @@ from uring.core.recipes.timer_history import Event, SetOptions, add_event
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
 from uring.request_handlers.timers import actions as timer_actions
 from uring.request_handlers.timers import search as timer_search
+from uring.request_handlers.timers.store import EngineStore
 
 KEYS, DAY_MS = TimerKeys("mail"), 86_400_000
 FAILED = {"error": "OSError", "failed": True, "attempts": 1, "traceback": "line 7"}
@@ -136,13 +137,14 @@ class ActionTests(TimerRoutesTestCase):
     async def test_a_timer_that_keeps_changing_is_still_cancelled(self):
         await self.store(timer_keys("mail", "a", 60))
 
-        async def read_and_change(*arguments):
-            found = await read_timers(*arguments)
-            await self.store({KEYS.timer + "a": found[0].timer.value.decode()})
+        async def read_and_change(store, keys):
+            found = await get(store, keys)
+            if timer := found.get(KEYS.timer + "a"):
+                await self.store({KEYS.timer + "a": timer.value.decode()})
             return found
 
-        read_timers = timer_actions.read_timers
-        self.patch(timer_actions, "read_timers", read_and_change)
+        get = EngineStore.get
+        self.patch(EngineStore, "get", read_and_change)
         self.assertEqual(await self.steer("trigger", "a"), 503)
         self.assertEqual(await self.steer("cancel", "a"), 200)
         self.assertEqual((await self.show("a"))["state"], "cancelled")

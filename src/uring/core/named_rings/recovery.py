@@ -238,8 +238,7 @@ def _is_confirmed(member: Member, marks: Marks) -> bool:
     if mark.kind == "sent":
         if other.found:  # the receiver's files may be newer than its marks
             return False
-        is_related = lineage(other.generation) == lineage(mark.generation)
-        return (other.kind == "none" or is_related) and other.generation <= mark.generation
+        return other.kind == "none" or other.is_covered_by(mark.generation)
     has_dropped = other.kind in ("dropping", "dropped")
     is_for_it = (other.generation, other.counterpart) == (mark.generation, member.instance)
     return has_dropped and is_for_it

@@ -1,11 +1,11 @@
-"""The access to keys that selecting and cancelling timers needs.
+"""The access to keys that selecting, cancelling and other actions on jobs need.
 
 The client implements it with requests, and the node with its engine.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 T = TypeVar("T")
@@ -25,6 +25,7 @@ NAMES_PER_READ = 40
 class Versioned(NamedTuple):
     value: str | bytes
     revision: int
+    lease: int = 0
 
 
 class Scan(NamedTuple):
@@ -55,6 +56,9 @@ class TimerStore(Protocol):
 
         A revision of 0 stands for a missing key, and a value of None deletes the key.
         """
+
+    def tries(self, subject: str) -> Iterator[TimerStore]:
+        """Yield a store for each attempt of a compare-and-swap loop, and finally raise an error."""
 
     async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
         """Return the result of ``work`` for each part.  The calls may run concurrently."""

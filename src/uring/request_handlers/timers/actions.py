@@ -7,21 +7,24 @@ timers retried or cancelled in bulk.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
-from functools import partial
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import ATTEMPTS, read
 from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.job_actions import (
+    FoundTimer,
+    TimerAction,
+    pause_timers,
+    resume_timers,
+    retry_timers,
+)
 from uring.core.recipes.timer_cancellation import Cancellation
 from uring.core.recipes.timer_filters import TimerFilter, TimerSearch, TimerState
 from uring.core.recipes.timer_store import SCANNED_MAX, get_many
-from uring.core.recipes.timers import Pause, Record, TimerKeys, ignoring_pause
-from uring.errors import BadRequest, Conflict, NotFound, Overloaded
+from uring.core.recipes.timers import Pause, Record, TimerKeys
+from uring.errors import BadRequest, Conflict, NotFound
 from uring.request_handlers.arguments import Arguments, ChangingTask, Outcome
-from uring.request_handlers.named_sets import prefix_range
 from uring.request_handlers.timers.search import (
     PAGE_TIMERS_MAX,
     ConcurrencyKey,
@@ -31,14 +34,7 @@ from uring.request_handlers.timers.search import (
     find_names,
 )
 from uring.request_handlers.timers.store import EngineStore, cursor_for, name_in_cursor
-from uring.request_handlers.timers.stored_timers import StoredTimer, read_timers
 from uring.request_handlers.timers.unknown_sets import require_set, set_warning
-from uring.utils.batching import batched
-
-NAMES_PER_TXN = 16
-"""The number of timers per transaction, low enough that the largest fit in one etcd request."""
-
-Changes: TypeAlias = dict[str, str | None]
 
 
 class SteerTimer(ChangingTask, frozen=True):
@@ -52,7 +48,7 @@ class SteerTimer(ChangingTask, frozen=True):
         keys = _writable(engine, self.name)
         try:
             if self.action != "cancel":
-                await _update(engine, keys, [self.timer], partial(self._changes, keys))
+                await TimerAction(EngineStore(engine), keys, self._new_record).apply([self.timer])
             elif not await self._cancel(EngineStore(engine), keys):
                 raise self._missing()
         except NotFound:
@@ -69,21 +65,21 @@ class SteerTimer(ChangingTask, frozen=True):
     def _missing(self) -> NotFound:
         return NotFound(f"the set {self.name!r} has no timer {self.timer!r}")
 
-    def _changes(self, keys: TimerKeys, stored: StoredTimer) -> Changes:
+    def _new_record(self, found: FoundTimer) -> Record | None:
+        """Unlike a program, an operator gets an error if the action cannot take effect now."""
         name = self.timer
-        old = Record.of(stored.timer)
         now = int(time.time() * 1000)
-        if stored.timer is None:
+        if not found.exists:
             raise self._missing()
-        if old is None:
+        if found.record is None:
             raise Conflict(f"this node cannot read the timer {name!r}; set it again, or cancel it")
-        if stored.claim is not None:
+        if found.claim is not None:
             raise Conflict(f"an attempt of the timer {name!r} has not finished yet")
         if self.action == "trigger":
-            new = old.trigger(now)
-        elif (new := old.retry(now)) == old:
+            return found.triggered(now)
+        if (retried := found.retried(now)) == found.record:
             raise Conflict(f"the timer {name!r} has no failed run to retry")
-        return {} if new == old else keys.changes(name, old, new)
+        return retried
 
 
 class FailedTimers(Arguments, frozen=True):
@@ -99,17 +95,9 @@ class RetryFailed(ChangingTask, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         keys = _writable(engine, self.name)
-
-        def retry(stored: StoredTimer) -> Changes:
-            old = Record.of(stored.timer)
-            new = old if old is None or stored.claim else old.retry(int(time.time() * 1000))
-            return {} if new == old else keys.changes(stored.name, old, new)
-
         search = Search(self.chosen.prefix, "", "failed", self.chosen.cursor, PAGE_TIMERS_MAX)
         names, cursor = await find_names(engine, keys, search)
-        count = 0
-        for batch in batched(names, NAMES_PER_TXN):
-            count += await _update(engine, keys, batch, retry)
+        count = await retry_timers(EngineStore(engine), keys, names, int(time.time() * 1000))
         warning = {} if names else await set_warning(engine, self.name)
         return 200, {"count": count, "cursor": cursor, **warning}, None
 
@@ -122,9 +110,7 @@ class PauseTimers(ChangingTask, frozen=True):
         keys = _writable(engine, self.name)
         await require_set(engine, self.name)
         pause = Pause(since=int(time.time() * 1000), by=self.caller)
-        await EngineStore(engine).commit({keys.paused: 0}, {keys.paused: pause.encode()})
-        (workers,) = await read(engine, prefix_range(keys.worker))
-        return 200, {"ignored_by": ignoring_pause(workers.items)}, None
+        return 200, {"ignored_by": await pause_timers(EngineStore(engine), keys, pause)}, None
 
 
 class ResumeTimers(ChangingTask, frozen=True):
@@ -133,7 +119,7 @@ class ResumeTimers(ChangingTask, frozen=True):
     async def run(self, engine: Engine) -> Outcome:
         keys = _writable(engine, self.name)
         await require_set(engine, self.name)
-        await EngineStore(engine).commit({}, {keys.paused: None})
+        await resume_timers(EngineStore(engine), keys)
         return 200, {"name": self.name}, None
 
 
@@ -188,28 +174,3 @@ def _writable(engine: Engine, name: str) -> TimerKeys:
     keys = TimerKeys(name)
     engine.require(Permission("write", ((CLIENT + keys.prefix.encode(), b""),)))
     return keys
-
-
-async def _update(
-    engine: Engine, keys: TimerKeys, names: Sequence[str], plan: Callable[[StoredTimer], Changes]
-) -> int:
-    """Commit the changes that ``plan`` returns for each timer, retrying on conflicts.
-
-    Return the number of timers that were changed.
-    """
-    for _ in range(ATTEMPTS):
-        planned = [(it, new) for it in await read_timers(engine, keys, names) if (new := plan(it))]
-        if not planned:
-            return 0
-        expected = {
-            key: it for stored, _ in planned for key, it in _revisions(keys, stored).items()
-        }
-        changes = {key: value for _, each in planned for key, value in each.items()}
-        if await EngineStore(engine).commit(expected, changes):
-            return len(planned)
-    raise Overloaded("the timers are changing too often; try again later")
-
-
-def _revisions(keys: TimerKeys, stored: StoredTimer) -> dict[str, int]:
-    items = {keys.timer: stored.timer, keys.run: stored.claim}
-    return {kind + stored.name: item.mod_revision if item else 0 for kind, item in items.items()}

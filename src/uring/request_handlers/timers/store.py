@@ -1,8 +1,8 @@
-"""The node's implementation of the store through which timers are selected and cancelled."""
+"""The node's implementation of the store through which jobs are selected and changed."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -10,10 +10,11 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import read, write
+from uring.core.engine.requests import ATTEMPTS, read, write
 from uring.core.keyspace.commands import Compare, DeleteRange, Put, Range, RangeResult, Txn
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.timer_store import SCANNED_MAX, Scan, Scanned, Versioned
+from uring.errors import Overloaded
 from uring.request_handlers.arguments import PAGE_BYTES
 from uring.request_handlers.named_sets import prefix_range
 
@@ -41,6 +42,10 @@ class EngineStore:
         )
         (result,) = await write(self.engine, Txn(compares, operations))
         return bool(result.succeeded)
+
+    def tries(self, subject: str) -> Iterator[EngineStore]:
+        yield from [self] * ATTEMPTS
+        raise Overloaded(f"{subject} is changing too often; try again later")
 
     async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
         # Of concurrent writes with the request's idempotency key, only one would be applied.
@@ -75,5 +80,5 @@ def _by_key(items: Iterable[KeyValue]) -> dict[str, Versioned]:
     found = {}
     for item in items:
         with suppress(UnicodeError):  # Skip keys that uring did not write.
-            found[item.key.decode()] = Versioned(item.value, item.mod_revision)
+            found[item.key.decode()] = Versioned(item.value, item.mod_revision, item.lease)
     return found

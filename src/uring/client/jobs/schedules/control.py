@@ -1,17 +1,15 @@
-"""Inspects and controls a schedule from any process, including processes that do not run it."""
+"""Reads a schedule's history, or removes the schedule, from any process."""
 
 from __future__ import annotations
-
-from collections.abc import Callable
 
 from uring.client.jobs.past_run import PastRun
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
-from uring.client.transactions import compare, delete_op, get_op, put_op
+from uring.client.transactions import compare, delete_op, get_op
 from uring.core.recipes.retry_and_crash_rules import outcome_of
 from uring.core.recipes.schedules.history import all_keys, history_keys, past_attempts
 from uring.core.recipes.schedules.keys import RUN, STATE
-from uring.core.recipes.schedules.state import State, encode, unknown_schedule
+from uring.core.recipes.schedules.state import State, unknown_schedule
 from uring.errors import Conflict
 
 
@@ -42,20 +40,6 @@ async def remove(calls: KeyCalls, name: str) -> None:
     if not done.succeeded:
         raise Conflict(f"the schedule {name!r} is running now; stop its processes first")
     _existing(name, done.results[0])
-
-
-async def update(calls: KeyCalls, name: str, change: Callable[[State], State]) -> None:
-    """Apply ``change`` to the schedule's state.  Raise NotFound for an unknown schedule."""
-    key = STATE + name
-    tries = calls._tries(f"the schedule {name!r}")
-    item = await next(tries).get(key, detail=True)
-    for limited in tries:
-        item = _existing(name, item)
-        put = put_op(key, encode(change(State.decode(item.value))))
-        done = await limited.txn([compare(key, "revision", item.revision)], [put], [get_op(key)])
-        if done.succeeded:
-            return
-        item = done.results[0]
 
 
 def _existing(name: str, item: Item | None) -> Item:

@@ -25,11 +25,13 @@ from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules import control
 from uring.client.jobs.schedules.runner import Runner
+from uring.client.jobs.store import ClientStore
 from uring.client.jobs.time_arguments import check_time, make_timetable, now_ms
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import check_name
 from uring.client.transactions import get_op
 from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.job_actions import update_schedule
 from uring.core.recipes.schedules.history import history_key
 from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE
 from uring.core.recipes.schedules.state import Crashes, Missed, State, run_id
@@ -173,30 +175,28 @@ class Schedule(Service):
 
         Raises NotFound if the schedule does not exist.
         """
-        return await self._steer(partial(control.history, self._context.calls, self.name))
+        return await self._once_stored(partial(control.history, self._context.calls, self.name))
 
     async def pause(self) -> None:
         """Pause the schedule in all processes until :meth:`resume` is called.
 
         Raises NotFound if the schedule does not exist.
         """
-        await self._steer(partial(control.update, self._context.calls, self.name, State.pause))
+        await self._update(State.pause)
 
     async def resume(self) -> None:
         """Resume a paused schedule, skipping the runs that were due during the pause.
 
         Raises NotFound if the schedule does not exist.
         """
-        resume = partial(State.resume, now=now_ms(self._context))
-        await self._steer(partial(control.update, self._context.calls, self.name, resume))
+        await self._update(partial(State.resume, now=now_ms(self._context)))
 
     async def trigger(self) -> None:
         """Request an extra run now, even if the schedule is paused.
 
         Raises NotFound if the schedule does not exist.
         """
-        trigger = partial(State.trigger, now=now_ms(self._context))
-        await self._steer(partial(control.update, self._context.calls, self.name, trigger))
+        await self._update(partial(State.trigger, now=now_ms(self._context)))
 
     async def remove(self) -> None:
         """Delete the schedule's state and history.
@@ -206,7 +206,11 @@ class Schedule(Service):
         """
         await control.remove(self._context.calls, self.name)
 
-    async def _steer(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _update(self, change: Callable[[State], State]) -> None:
+        store = ClientStore(self._context.calls, self._runtime)
+        await self._once_stored(partial(update_schedule, store, self.name, change))
+
+    async def _once_stored(self, call: Callable[[], Awaitable[T]]) -> T:
         """Await ``call()``, and retry on NotFound if this client has just started the schedule.
 
         A schedule is stored in the background, so it may not exist yet right after ``start()``.

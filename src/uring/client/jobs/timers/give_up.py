@@ -16,9 +16,9 @@ from uring.client.jobs.lifecycle import Waiter
 from uring.client.jobs.results import Result
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import GiveUpCall, TimerRun
+from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.attempts.claim import Claim
 from uring.client.jobs.timers.attempts.release import OwnRelease
-from uring.client.jobs.timers.editing.changes import as_operations
 from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.worker import TimerWorker

@@ -6,11 +6,13 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
+from uring.client.jobs.store import ClientStore
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.results import Item
-from uring.client.transactions import compare, put_op
+from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.core.recipes.timers import Pause, TimerKeys, ignoring_pause
+from uring.core.recipes.job_actions import pause_timers
+from uring.core.recipes.timers import Pause, TimerKeys
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -18,10 +20,8 @@ if TYPE_CHECKING:
 
 async def store_pause(context: Context, name: str) -> list[str]:
     """Pause the timer set ``name``.  Return the process names of workers too old to obey that."""
-    keys = TimerKeys(name)
-    value = Pause(now_ms(context), process_name()).encode()
-    await context.calls.txn([compare(keys.paused, "revision", 0)], [put_op(keys.paused, value)])
-    return ignoring_pause([each async for each in context.calls.keys(keys.worker)])
+    store = ClientStore(context.calls, context.runtime)
+    return await pause_timers(store, TimerKeys(name), Pause(now_ms(context), process_name()))
 
 
 async def pause_set(context: Context, name: str) -> None:

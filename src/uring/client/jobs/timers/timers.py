@@ -25,13 +25,12 @@ from uring.client.jobs.lifecycle import Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import TimerRun, calling_run
+from uring.client.jobs.store import ClientStore
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.editing.changes import (
     Changed,
     TimerChange,
-    TimerRetry,
-    TimerTrigger,
     change_in_bulk,
     change_timers,
     name_unconfirmed,
@@ -39,7 +38,6 @@ from uring.client.jobs.timers.editing.changes import (
 from uring.client.jobs.timers.editing.filters import KeyFilter, make_filter
 from uring.client.jobs.timers.editing.job_space import JobSpace, job_space
 from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
-from uring.client.jobs.timers.editing.store import ClientStore
 from uring.client.jobs.timers.give_up import GiveUpCalls, check_callback
 from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.limits import Limits
@@ -56,8 +54,8 @@ from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.jobs.tracing import current_trace
 from uring.client.rate_limits.rate_limit import RateLimit
-from uring.client.transactions import delete_op
 from uring.client.values import Data
+from uring.core.recipes.job_actions import FoundTimer, TimerAction, resume_timers, retry_timers
 from uring.core.recipes.timer_cancellation import Cancellation
 from uring.core.recipes.timer_filters import NoKey, TimerFilter, TimerSearch, TimerState
 from uring.core.recipes.timer_store import SCANNED_MAX
@@ -136,7 +134,7 @@ class Timers(TimerService, Generic[Data]):
         change = TimerChange(_check_name(name), record, check_replace(replace))
         change = change.with_trace(current_trace(self._context.tracers))
         with job_space(self._context, calling_run(), self.name, [name]) as space:
-            (changed,) = await self._apply([change], space)
+            changed = await self._change(change, space)
         return as_timer(name, changed.stored or record, self._data_type)
 
     async def set_many(
@@ -237,8 +235,10 @@ class Timers(TimerService, Generic[Data]):
 
         Workers of uring 0.6 and earlier ignore a trigger that arrives during a run.
         """
-        change = TimerTrigger(_check_name(name), None, now=now_ms(self._context))
-        return (await self._change(change)).stored is not None
+        _check_name(name)
+        await store_keep(self._context, self._keys, self._keep)
+        rule = partial(FoundTimer.triggered, now=now_ms(self._context))
+        return name in await TimerAction(self._store, self._keys, rule).apply([name])
 
     async def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.
@@ -251,7 +251,7 @@ class Timers(TimerService, Generic[Data]):
 
     async def resume(self) -> None:
         """End a pause.  The timers that became due in the meantime then run."""
-        await self._context.calls.txn(then=[delete_op(self._keys.paused)])
+        await resume_timers(self._store, self._keys)
 
     async def is_paused(self) -> bool:
         """Return whether the set is paused."""
@@ -279,19 +279,14 @@ class Timers(TimerService, Generic[Data]):
                 return count
 
     async def _retry(self, names: Sequence[str]) -> int:
-        retries = [TimerRetry(name, None, now=now_ms(self._context)) for name in names]
-        done = await self._apply(retries)
-        return sum(each.stored != each.before for each in done)
+        await store_keep(self._context, self._keys, self._keep)
+        return await retry_timers(self._store, self._keys, names, now_ms(self._context))
 
-    async def _change(self, change: TimerChange) -> Changed:
-        return (await self._apply([change]))[0]
-
-    async def _apply(
-        self, changes: Sequence[TimerChange], space: JobSpace | None = None
-    ) -> Sequence[Changed]:
+    async def _change(self, change: TimerChange, space: JobSpace | None = None) -> Changed:
         await store_keep(self._context, self._keys, self._keep)
         now = now_ms(self._context)
-        return await change_timers(self._context.calls, self._keys, changes, now, space=space)
+        [changed] = await change_timers(self._context.calls, self._keys, [change], now, space=space)
+        return changed
 
     async def history(self, name: str) -> list[PastRun]:
         """Return the timer's recent attempts and cancellations as :class:`PastRun` objects.

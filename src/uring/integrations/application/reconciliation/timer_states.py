@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from uring.client.jobs.timers.editing.store import ClientStore
+from uring.client.jobs.store import ClientStore
 from uring.client.key_calls import KeyCalls
 from uring.core.recipes.give_up_calls import calls_keys, is_withdrawn, timer_of
 from uring.core.recipes.timer_store import Scan

@@ -15,7 +15,7 @@ from uring.client.jobs.batching import Found, Operations, Step, all_hold
 from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.execution import Execution
 from uring.client.jobs.results import Result
-from uring.client.jobs.timers.editing.changes import as_operations
+from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues.due_queue import Due
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item

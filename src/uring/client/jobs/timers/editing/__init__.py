@@ -1,4 +1,5 @@
-"""Sets, cancels and retries timers on behalf of the program.
+"""Sets and cancels timers on behalf of the program.
 
-Start with ``changes.py``.
+Start with ``changes.py``.  Triggers, retries and pauses are in
+:mod:`uring.core.recipes.job_actions`, because nodes perform them too.
 """

@@ -1,4 +1,4 @@
-"""Sets, cancels and retries timers safely while other processes may be changing them too."""
+"""Sets and cancels timers safely while other processes may be changing them too."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ from msgspec.structs import replace
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.results import lack_of_space
+from uring.client.jobs.store import BULK_WINDOW, as_operations
 from uring.client.jobs.timers.editing.job_space import JobSpace
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
 from uring.client.jobs.tracing import Trace
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
-from uring.client.transactions import compare, delete_op, get_op, holds, put_op
+from uring.client.transactions import compare, delete_op, get_op, holds
 from uring.client.transport.json_text import encode_trusted
 from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.timer_history import add_cancellation, keep_of
@@ -32,12 +33,6 @@ CONFLICTS_MAX = 3
 """After this many conflicts, a timer is overwritten without regard to its current state."""
 BULK_BATCH = OPERATIONS_MAX // 2
 """The number of new timers that a bulk change puts in one transaction."""
-BULK_WINDOW = 8
-"""The number of transactions that a bulk change sends concurrently."""
-
-
-def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
-    return [delete_op(key) if it is None else put_op(key, it) for key, it in changes.items()]
 
 
 @frozen
@@ -118,21 +113,12 @@ class TimerUpdate(TimerChange):
 
 @frozen
 class TimerRetry(TimerUpdate):
+    """A retry that can have ``conditions``, as a repair needs them."""
+
     now: int = 0
 
     def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
         return old if old is None or claim is not None else old.retry(self.now)
-
-
-@frozen
-class TimerTrigger(TimerRetry):
-    def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
-        if old is None:
-            return None
-        # The claim may belong to an earlier timer of the same name, which ``old`` has replaced.
-        if claim is not None and claim.id == old.id:
-            return replace(old, is_triggered=True)
-        return old.trigger(self.now)
 
 
 class Changed(NamedTuple):

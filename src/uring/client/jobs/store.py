@@ -1,22 +1,27 @@
-"""The client's implementation of the store through which timers are selected and cancelled."""
+"""The client's implementation of the store through which jobs are selected and changed."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
 from attrs import frozen
 
-from uring.client.jobs.timers.editing.changes import BULK_WINDOW, as_operations
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, cursor_after, parse_txn
-from uring.client.transactions import compare, get_op
+from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.transport.json_text import encode_trusted
 from uring.core.recipes.timer_store import SCANNED_MAX, Scan, Scanned, Versioned
 from uring.utils.runtime.base import Runtime, Task
 
 T = TypeVar("T")
+BULK_WINDOW = 8
+"""The number of transactions that a bulk change sends concurrently."""
+
+
+def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
+    return [delete_op(key) if it is None else put_op(key, it) for key, it in changes.items()]
 
 
 @frozen
@@ -44,6 +49,9 @@ class ClientStore:
         done = await self.calls._txn(conditions, as_operations(changes), (), encode=encode_trusted)
         return parse_txn(done).succeeded
 
+    def tries(self, subject: str) -> Iterator[ClientStore]:
+        return (ClientStore(calls, self.runtime) for calls in self.calls._tries(subject))
+
     async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
         results = []
         running: deque[Task[T]] = deque()
@@ -61,4 +69,4 @@ class ClientStore:
 
 
 def _by_key(items: Iterable[Item]) -> dict[str, Versioned]:
-    return {item.key: Versioned(item.value, item.revision) for item in items}
+    return {item.key: Versioned(item.value, item.revision, item.lease) for item in items}
