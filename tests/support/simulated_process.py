@@ -3,7 +3,10 @@
 Each process has its own wall clock, and can be killed, paused, and cut off from the cluster.
 """
 
+from bisect import insort
+
 from twisted.internet import error
+from twisted.internet.base import DelayedCall
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import Clock
 
@@ -114,9 +117,39 @@ class _Call:
 
 
 class ExactClock(Clock):
+    """Keeps its timers in order, whereas Twisted's clock sorts all of them after each call."""
+
+    def callLater(self, delay, function, /, *args, **kwargs):
+        due = self.seconds() + delay
+        call = _SortedCall(due, function, args, kwargs, self.calls.remove, self._sort, self.seconds)
+        insort(self.calls, call, key=DelayedCall.getTime)
+        return call
+
+    def advance(self, amount):
+        self.rightNow += amount
+        while self.calls and self.calls[0].getTime() <= self.seconds():
+            call = self.calls.pop(0)
+            call.called = 1
+            call.func(*call.args, **call.kw)
+
     def run_for(self, seconds):
         """Fire each timer just after its time: at the exact one, a LoopingCall can fire twice."""
         end = self.seconds() + seconds
-        while self.calls and (due := min(each.getTime() for each in self.calls)) <= end:
+        while self.calls and (due := self.calls[0].getTime()) <= end:
             self.advance(max(due - self.seconds(), 0) + 1e-6)
         self.advance(max(0.0, end - self.seconds()))
+
+    def _sort(self, moved):
+        self.calls.sort(key=DelayedCall.getTime)
+
+
+class _SortedCall(DelayedCall):
+    """Also tells its clock when it is postponed."""
+
+    def reset(self, secondsFromNow):
+        super().reset(secondsFromNow)
+        self.resetter(self)
+
+    def delay(self, secondsLater):
+        super().delay(secondsLater)
+        self.resetter(self)
