@@ -1,21 +1,14 @@
 """Tests of uring; run them with bin/test, or with trial from the checkout's root."""
 
 import os
+import sys
 from pathlib import Path
 
-try:
-    from hypothesis import HealthCheck, settings
-except ModuleNotFoundError as error:
-    raise ModuleNotFoundError(
-        f"{error}.  Run bin/test, which installs what the tests need.  It also accepts the names "
-        "of tests, as in: bin/test tests.raft_node.raft"
-    ) from None
+# Hundreds of child processes import this package, too.  Hypothesis would delay each by 0.5 s.
+if "twisted.trial.runner" in sys.modules:
+    from tests.support.properties import configure_hypothesis
 
-# How long an example takes says something about the machine, not about uring.
-settings.register_profile(
-    "uring", deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True
-)
-settings.load_profile("uring")
+    configure_hypothesis()
 
 # Tests run scripts and the manual's commands, often as root.  None of them may install a package.
 _STAND_INS = str(Path(__file__).absolute().parent / "support" / "package_managers")

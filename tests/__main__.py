@@ -9,10 +9,10 @@ import sys
 from twisted.scripts import trial
 
 from tests.integrations.django import cases
-from tests.selection import all_tests, is_slow
+from tests.selection import FEW_EXAMPLES_VARIABLE, all_tests, belongs_to
+from tests.support.properties import configure_hypothesis
 
-PARTS = {"quick": {False}, "slow": {True}, "all": {False, True}}
-"""The results of ``is_slow`` that each part accepts."""
+PARTS = ("quick", "slow", "all")
 
 
 def main() -> None:
@@ -21,8 +21,10 @@ def main() -> None:
     part = sys.argv.pop(1)
     sys.argv[1:], requested = cases.translate(sys.argv[1:])
     os.environ[cases.VARIABLE] = " ".join(requested)
+    os.environ[FEW_EXAMPLES_VARIABLE] = "1" if part == "quick" else ""
+    configure_hypothesis()
     if part in PARTS:
-        sys.argv += [test.id() for test in all_tests() if is_slow(test) in PARTS[part]]
+        sys.argv += [test.id() for test in all_tests() if belongs_to(part, test)]
     trial.run()
 
 

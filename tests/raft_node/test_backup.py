@@ -11,10 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
+from tests.selection import property_test
 from tests.support.commands import get, put, value, values
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node_harness import NodeHarness, make_harness
+from tests.support.properties import examples
 from uring.core.keyspace.commands import DeleteRange
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
@@ -169,13 +170,13 @@ class RestoringTests(BackupTestCase):
         self.assertEqual(volume.stat().st_ino, before.st_ino)
         self.assertEqual((volume / "journal").stat().st_uid, before.st_uid)
 
-    @slow
+    @property_test
     def test_damaged(self) -> None:
         """A backup that is cut off or altered anywhere is refused, and nothing is left behind."""
         self.put(20)
         data = self.whole(self.harness.node.engine.begin_backup())
 
-        @settings(max_examples=60)
+        @settings(max_examples=examples(60))
         @given(st.integers(0, len(data) - 1), st.integers(1, 255), st.booleans())
         def refused(place: int, change: int, cut: bool) -> None:
             altered = bytearray(data[:place] if cut else data)

@@ -16,9 +16,10 @@ from hypothesis.stateful import (
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
+from tests.selection import property_test
 from tests.support.commands import cas, get, put, value, values
 from tests.support.memory_state import MemoryState
+from tests.support.properties import examples
 from uring.core.keyspace.batch_deduplication import WINDOW
 from uring.core.keyspace.commands import Command, Grant, Once, Put, PutResult, Result
 from uring.core.keyspace.entry_encoding import Proposal, decode, encode, encode_commands
@@ -562,11 +563,12 @@ class Journey(RuleBasedStateMachine):
 
 
 class JourneyTests(SynchronousTestCase):
-    @slow
+    @property_test
     def test_any_journey(self) -> None:
         """However batches are lost, repeated and delayed, each applies at most once and no client
         is told what is not so.
         """
         run_state_machine_as_test(
-            Journey, settings=settings(max_examples=60, stateful_step_count=50, deadline=None)
+            Journey,
+            settings=settings(max_examples=examples(60), stateful_step_count=50, deadline=None),
         )

@@ -20,6 +20,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from contrib import SOURCE
 from tests.selection import slow
+from tests.support.properties import examples
 from uring.server.log_format import json_line, text_line
 
 
@@ -97,7 +98,7 @@ class JsonTests(SynchronousTestCase):
 
         self.assertEqual(entry("x", rude=Rude())["rude"], "<Rude>")
 
-    @settings(max_examples=50, deadline=None)
+    @settings(max_examples=examples(50), deadline=None)
     @given(st.text(), st.text())
     def test_any_text(self, one: str, two: str) -> None:
         """Any text stays within its one line and comes back unchanged."""

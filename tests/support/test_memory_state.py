@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.memory_state import MemoryState
+from tests.support.properties import examples
 
 KEYS = st.binary(max_size=2)
 
@@ -20,7 +21,7 @@ class MemoryTests(SynchronousTestCase):
         self.assertEqual([key for key, _ in state.iterate(b"a")], [b"a", b"a\x00", b"a\xff"])
         self.assertEqual(len(list(state.iterate(b""))), 6)
 
-    @settings(deadline=None, max_examples=60)
+    @settings(deadline=None, max_examples=examples(60))
     @given(
         st.lists(st.tuples(KEYS, st.none() | st.binary(max_size=2))),
         st.lists(st.tuples(KEYS, st.none() | st.binary(max_size=2))),

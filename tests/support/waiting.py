@@ -7,8 +7,6 @@ times slower than usual because of other work.
 import inspect
 import time
 
-from twisted.internet.task import deferLater
-
 from uring.errors import UringError
 
 WAIT_SECONDS = 120.0
@@ -42,6 +40,7 @@ async def until(
 ):
     """Like :func:`wait_until`, in the reactor.  ``condition`` may be asynchronous."""
     from twisted.internet import reactor
+    from twisted.internet.task import deferLater
 
     began = time.monotonic()
     while True:

@@ -21,7 +21,7 @@ from tests.core.diagnosis.results import (
     silent,
     without_leader,
 )
-from tests.selection import slow
+from tests.support.properties import examples
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.core.diagnosis.findings import Finding
 from uring.core.diagnosis.procfs import Process
@@ -93,8 +93,7 @@ class HarmlessTests(SynchronousTestCase):
                 self.assertNotRegex(advice, rf"members remove {node_id}\b")
                 self.assertNotRegex(advice, rf"^stop node {node_id}\b")
 
-    @slow
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.lists(st.sampled_from(STATES), min_size=1, max_size=3), st.data())
     def test_any_cluster(self, states: list[str], data: st.DataObject) -> None:
         """Members may be slow, behind a proxy, stopped or wiped, and others may have their ids."""

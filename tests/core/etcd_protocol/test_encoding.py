@@ -9,7 +9,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
 from uring.core.etcd_protocol import messages as m
 from uring.core.etcd_protocol.encoding import (
     DecodingError,
@@ -89,7 +88,6 @@ class EncodingTests(SynchronousTestCase):
             self.assertEqual(decode(type(message), bytes.fromhex(data)), message)
             self.assertEqual(encode(message).hex(), data)
 
-    @slow
     @given(st.sampled_from(sorted({method.request for method in METHODS}, key=str)), st.data())
     def test_round_trips(self, shape: type[Message], data: st.DataObject) -> None:
         """Every message survives both encodings."""

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.core.keyspace.base import KeyspaceTestCase
 from tests.support.commands import put
 from tests.support.memory_state import MemoryState
+from tests.support.properties import examples
 from uring.core.keyspace.batch_deduplication import WINDOW, is_first_time
 from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.core.keyspace.state_machine import RULES
@@ -107,7 +108,7 @@ class FirstTimeTests(SynchronousTestCase):
         self.assertTrue(self.first(LARGEST - 1, incarnation=LARGEST, proposer=LARGEST))
         self.assertFalse(self.first(1, incarnation=LARGEST, proposer=LARGEST))
 
-    @settings(deadline=None, max_examples=100)
+    @settings(deadline=None, max_examples=examples(100))
     @given(st.lists(st.tuples(st.integers(1, 40), st.integers(0, 45)), max_size=60))
     def test_against_a_set(self, batches: list[tuple[int, int]]) -> None:
         """Any order of batches and floors is judged as a plain set and a maximum would."""

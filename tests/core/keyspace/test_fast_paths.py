@@ -9,7 +9,6 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.core.keyspace.base import KeyspaceTestCase
-from tests.selection import slow
 from uring.core.keyspace import idempotency, leases, state_machine
 from uring.core.keyspace.commands import (
     KEEP_LEASE,
@@ -61,7 +60,6 @@ class FastPathTests(KeyspaceTestCase):
         answers = [self.query(Range(name)) for name in NAMES]
         self.assertEqual(self.machine.get_keys(self.state, NAMES), answers)
 
-    @slow
     @settings(deadline=None)
     @given(st.lists(st.tuples(st.sampled_from(b"abcdefghij"), LEASES)), st.lists(ENDINGS))
     @example(list(zip(b"abcdefg", (1, 2, 2, 2, 2, 3, 3), strict=True)), [Revoke(1), Revoke(3)])
@@ -78,7 +76,6 @@ class FastPathTests(KeyspaceTestCase):
                 expected = outcome()
             self.assertEqual(outcome(), expected)
 
-    @slow
     @settings(deadline=None)
     @given(st.lists(ONCE | st.just(DeleteRange(b"kb")), max_size=12))
     def test_idempotency_keys(self, commands: list[Command]) -> None:

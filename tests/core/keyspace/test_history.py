@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from tests.core.keyspace.base import KeyspaceTestCase
 from tests.core.keyspace.etcd import Uring, commands, random_range
-from tests.selection import slow
 from tests.support.fake_engine import copy_of
 from tests.support.memory_state import MemoryState
+from tests.support.properties import examples
 from uring.core.auth.permissions import ADMIN, needed
 from uring.core.keyspace import history, keys
 from uring.core.keyspace.changes import Change, decode
@@ -49,9 +49,8 @@ class LargeRecordTests(HistoryTestCase):
 
 
 class OldRevisionTests(HistoryTestCase):
-    @slow
     @given(seed=st.integers(0, 2**32), record_bytes=st.sampled_from((1, 200, 256 << 10)))
-    @settings(max_examples=40, deadline=None)
+    @settings(max_examples=examples(40), deadline=None)
     def test_copies(self, seed: int, record_bytes: int) -> None:
         """Reads of each revision that is kept return the same as reads of a copy made then."""
         self.setUp()

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from tests.core.keyspace.base import KeyspaceTestCase
-from tests.selection import slow
+from tests.support.properties import examples
 from uring.core.keyspace import leases, small_txn, state_machine, txn
 from uring.core.keyspace.commands import (
     CAS,
@@ -115,8 +115,7 @@ class SmallTxnTests(KeyspaceTestCase):
         for step, (found, wanted) in enumerate(zip(self.outcomes(entries), expected, strict=True)):
             self.assertTrue(found == wanted, f"step {step} differs")  # too large to be shown
 
-    @slow
-    @settings(deadline=None, max_examples=400)
+    @settings(deadline=None, max_examples=examples(400))
     @given(
         seed=st.integers(0, 1 << 32),
         version=st.sampled_from(range(RULES, 0, -1)),

@@ -8,8 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.keyspace.base import KeyspaceTestCase
 from tests.core.keyspace.test_txn import COMMANDS
-from tests.selection import slow
 from tests.support.memory_state import MemoryState
+from tests.support.properties import examples
 from uring.core.keyspace.changes import Change, decode
 from uring.core.keyspace.changes import encode as encode_changes
 from uring.core.keyspace.commands import Command, Compare, Grant, Put, Txn
@@ -109,21 +109,19 @@ class ReplicaTests(SynchronousTestCase):
                 StateMachine().apply(state, index, data)
         self.assertEqual(*(list(state.iterate(b"")) for state in replicas))
 
-    @settings(deadline=None, max_examples=100)
+    @settings(deadline=None, max_examples=examples(100))
     @given(st.lists(st.binary(max_size=60), max_size=5))
     def test_random_bytes(self, entries: list[bytes]) -> None:
         """Random bytes do not raise an exception."""
         self.replicate(entries)
 
-    @slow
-    @settings(deadline=None, max_examples=100)
+    @settings(deadline=None, max_examples=examples(100))
     @given(st.lists(PROPOSALS, max_size=6))
     def test_random_batches(self, proposals: list[Proposal]) -> None:
         """Batches of any content do not raise an exception."""
         self.replicate([encode(proposal) for proposal in proposals])
 
-    @slow
-    @settings(deadline=None, max_examples=150)
+    @settings(deadline=None, max_examples=examples(150))
     @given(st.lists(COMMANDS, min_size=1, max_size=4), st.data())
     def test_damaged_batches(self, commands: list[Command], data: st.DataObject) -> None:
         """Batches in which some bytes were changed do not raise an exception."""

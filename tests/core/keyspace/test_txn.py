@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.core.keyspace.base import KeyspaceTestCase
-from tests.selection import slow
 from tests.support.memory_state import MemoryState
+from tests.support.properties import examples
 from uring.core.keyspace import idempotency
 from uring.core.keyspace.changes import Change, FailedTxn
 from uring.core.keyspace.commands import (
@@ -127,8 +127,7 @@ class TxnTests(KeyspaceTestCase):
             self.assertEqual(self.one(Txn((), (put, Put(B, b"", lease)))).code, "conflict")
         self.assertIsNone(self.value(A))
 
-    @slow
-    @settings(deadline=None, max_examples=200)
+    @settings(deadline=None, max_examples=examples(200))
     @given(st.lists(st.lists(COMMANDS, max_size=3), max_size=4))
     def test_never_raises(self, batches: list[list[Command]]) -> None:
         """Two replicas apply any commands without an exception, and with equal results."""

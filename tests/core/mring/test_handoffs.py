@@ -6,6 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.core.mring.base import RingTestCase
+from tests.support.properties import examples
 from uring.core.keyspace.commands import Revoke, Txn
 from uring.core.mring import handoffs, plans, views
 from uring.core.mring.model import Ring
@@ -233,7 +234,7 @@ class RaceTests(RingTestCase):
         st.integers(0, 7),
     )
 
-    @settings(deadline=None, max_examples=80)
+    @settings(deadline=None, max_examples=examples(80))
     @given(st.lists(STEPS, max_size=40))
     def test_one_owner(self, steps: list[Step]) -> None:
         """Each vnode has exactly one owner, and only its owner, a plan or an end changes it."""

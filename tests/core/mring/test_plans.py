@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from tests.core.mring.base import RingTestCase
 from tests.selection import slow
+from tests.support.properties import examples
 from uring.core.mring import plans, views
 from uring.core.mring.model import NODES_MAX, SIZE_MAX
 from uring.core.mring.plans import NAME_BYTES_MAX, REPLICAS_MAX, WEIGHT_MAX, NewNode, RingChange
@@ -186,7 +187,7 @@ class PlanTests(RingTestCase):
 
 
 class HistoryTests(RingTestCase):
-    @settings(deadline=None, max_examples=50)
+    @settings(deadline=None, max_examples=examples(50))
     @given(
         st.integers(1, 70),
         st.sampled_from(plans.STRATEGIES),

@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.placement.sequences import History, Step, clashes, problem
 from tests.selection import slow
+from tests.support.properties import examples
 from uring.core.placement.minimal_moves import rearrange
 from uring.core.placement.replica_conflicts import chromatic, windows_spoiled
 from uring.core.placement.shares import (
@@ -206,15 +207,14 @@ class SpacingTests(SynchronousTestCase):
 
 
 class HistoryTests(SynchronousTestCase):
-    @slow
-    @settings(deadline=None, max_examples=20)
+    @settings(deadline=None, max_examples=examples(20))
     @given(st.integers(0, 1 << 32), st.booleans())
     def test_any_history(self, seed: int, weighted: bool) -> None:
         """After any changes: the fewest moves, loads by weight, and no needless clash."""
         for step in History(seed, size_max=300, weighted=weighted).steps():
             self.assertEqual(problem(step), "", step)
 
-    @settings(deadline=None, max_examples=40)
+    @settings(deadline=None, max_examples=examples(40))
     @given(st.integers(0, 1 << 32))
     def test_small_rings_are_as_good_as_can_be(self, seed: int) -> None:
         """On small rings, clashes are left only where every other way of moving leaves some."""

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.fuzz.__main__ import mutated
 from tests.long.fuzz.targets import TARGETS
-from tests.selection import slow
+from tests.support.properties import examples
 
 names = st.sampled_from(sorted(TARGETS))
 
@@ -22,14 +22,13 @@ class DecoderTests(SynchronousTestCase):
             for good in target.good:
                 target.run(good)
 
-    @settings(max_examples=400)
+    @settings(max_examples=examples(400))
     @given(names, st.binary(max_size=200))
     def test_any_bytes(self, name: str, data: bytes) -> None:
         """Bytes that mean nothing."""
         TARGETS[name].run(data)
 
-    @slow
-    @settings(max_examples=1000)
+    @settings(max_examples=examples(1000))
     @given(names, st.data())
     def test_damaged_bytes(self, name: str, data: st.DataObject) -> None:
         """Good bytes with some cut out, repeated, put in or altered."""

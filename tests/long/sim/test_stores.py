@@ -22,7 +22,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.long.sim.bugs import planted
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.raft_node.store.base import entry, merge, sync, write
-from tests.selection import slow
+from tests.selection import property_test, slow
+from tests.support.properties import examples
 from uring.raft_node.raft.types import Entry, HardState
 from uring.raft_node.store import state_writer, value_log
 from uring.raft_node.store.directory import DataDirectory
@@ -289,11 +290,12 @@ def evolved(hard: HardState) -> tuple[int, int]:
 
 
 class StoreTests(SynchronousTestCase):
-    @slow
+    @property_test
     def test_power_cuts(self) -> None:
         """See :class:`PowerMachine`."""
         run_state_machine_as_test(  # type: ignore[no-untyped-call]
-            PowerMachine, settings=settings(max_examples=80, stateful_step_count=30, deadline=None)
+            PowerMachine,
+            settings=settings(max_examples=examples(80), stateful_step_count=30, deadline=None),
         )
 
     @slow

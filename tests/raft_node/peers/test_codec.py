@@ -13,7 +13,6 @@ from msgspec.structs import fields as fields_of
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
 from uring.raft_node.peers.codec import decode_messages, encode_messages
 from uring.raft_node.peers.messages import AdminRequest, Envelope
 from uring.raft_node.raft.encoding import DecodeError, decode_entry, seal
@@ -102,7 +101,6 @@ class EntryTests(SynchronousTestCase):
 class MessageTests(SynchronousTestCase):
     """Frames of messages."""
 
-    @slow
     @given(st.lists(messages, max_size=4))
     def test_round_trip(self, sent: list[Any]) -> None:
         """Every kind of message comes back as it was, several in one frame, in order."""
@@ -124,7 +122,6 @@ class MessageTests(SynchronousTestCase):
             return
         self.assertEqual(msgspec.msgpack.decode(data), [1, []])
 
-    @slow
     @given(st.lists(messages, min_size=1, max_size=2), st.data())
     def test_mutations(self, sent: list[Any], data: st.DataObject) -> None:
         """A frame with a changed or missing byte is either valid or raises DecodeError."""

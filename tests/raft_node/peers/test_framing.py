@@ -6,14 +6,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
 from uring.raft_node.peers.framing import FrameDecoder, FrameError, encode_frame
 
 
 class FramingTests(SynchronousTestCase):
     """Splitting a stream into frames."""
 
-    @slow
     @given(st.lists(st.binary(min_size=1, max_size=50), max_size=8), st.data())
     def test_any_pieces(self, payloads: list[bytes], data: st.DataObject) -> None:
         """The frames do not depend on how the stream is split."""

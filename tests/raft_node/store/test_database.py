@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from twisted.internet.task import Clock
 
 from tests.raft_node.store.base import DirectoryTestCase, commit, gather, merge, run, write
+from tests.support.properties import examples
 from uring.raft_node.store import database
 from uring.raft_node.store.failures import StoreDamaged
 from uring.raft_node.store.leveldb import read, seek_all
@@ -32,7 +33,7 @@ class OldValueTests(DirectoryTestCase):
         transaction.put(b"session", b"")
         return transaction.get_all(keys)
 
-    @settings(deadline=None, max_examples=50)
+    @settings(deadline=None, max_examples=examples(50))
     @given(st.dictionaries(FEW, st.none() | st.binary(max_size=2)), st.lists(FEW))
     def test_same_as_single_reads(self, changes: dict[bytes, Any], wanted: list[bytes]) -> None:
         """The iterator finds the same values for present, deleted, missing and repeated keys."""

@@ -13,6 +13,7 @@ from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.journal import SECTOR
+from tests.support.properties import examples
 from uring.raft_node.raft.types import HardState
 from uring.raft_node.store.failures import StoreDamaged
 from uring.raft_node.store.journal import (
@@ -53,7 +54,7 @@ class JournalTests(SynchronousTestCase):
             found.append(record)
         return found
 
-    @settings(deadline=None, max_examples=60)
+    @settings(deadline=None, max_examples=examples(60))
     @given(SIZES, st.integers(0, 1 << 32))
     def test_torn_sectors(self, sizes: list[list[int]], seed: int) -> None:
         """If the last record lacks any sector, it goes as a whole, and nothing else does.

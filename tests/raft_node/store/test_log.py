@@ -20,7 +20,8 @@ from hypothesis.stateful import (
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.store.base import DirectoryTestCase, commit, entry, gather, run, sync, write
-from tests.selection import slow
+from tests.selection import property_test
+from tests.support.properties import examples
 from uring.raft_node.raft.storage import Compacted, SnapshotTemporarilyUnavailable
 from uring.raft_node.raft.types import Entry, HardState, Snapshot
 from uring.raft_node.store.directory import DataDirectory, open_directory
@@ -366,11 +367,11 @@ class LogMachine(RuleBasedStateMachine):
 
 
 class ModelTests(DirectoryTestCase):
-    @slow
+    @property_test
     def test_like_a_list(self) -> None:
         """The log is like a list through any appends, conflicts, compactions and restarts."""
         LogMachine.base = self.base
         run_state_machine_as_test(
             LogMachine,
-            settings=settings(max_examples=12, stateful_step_count=25, deadline=None),
+            settings=settings(max_examples=examples(12), stateful_step_count=25, deadline=None),
         )

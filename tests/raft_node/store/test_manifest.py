@@ -9,8 +9,8 @@ import hypothesis.strategies as st
 from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
 from tests.support.leveldb_logs import PAGE, append_record, lose_pages, read_records
+from tests.support.properties import examples
 from uring.raft_node.store.failures import StoreDamaged
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.manifest import BLOCK, HEADER, SECTOR, find_torn_record
@@ -44,8 +44,7 @@ class TornTests(SynchronousTestCase):
             ends.append(len(data))
         return bytes(data), ends
 
-    @slow
-    @settings(deadline=None, max_examples=60)
+    @settings(deadline=None, max_examples=examples(60))
     @given(SIZES, st.integers(0, 1 << 32))
     def test_last_record(self, sizes: list[int], seed: int) -> None:
         """If the last record has lost anything, it is found, and what is before it is whole."""
@@ -65,8 +64,7 @@ class TornTests(SynchronousTestCase):
             self.assertLess(found - synced, HEADER.size)
             self.assertEqual(len(list(read_records(torn[:found]))), len(sizes) - 1)
 
-    @slow
-    @settings(deadline=None, max_examples=60)
+    @settings(deadline=None, max_examples=examples(60))
     @given(SIZES, st.integers(0, 1 << 32))
     def test_record_before_others(self, sizes: list[int], seed: int) -> None:
         """If an earlier record has lost anything, the file is never accepted."""
@@ -80,8 +78,7 @@ class TornTests(SynchronousTestCase):
                 self.assertIsNone(self.find(torn))
                 list(read_records(torn))
 
-    @slow
-    @settings(deadline=None, max_examples=60)
+    @settings(deadline=None, max_examples=examples(60))
     @given(SIZES, st.integers(0, 1 << 32))
     def test_flipped_bit(self, sizes: list[int], seed: int) -> None:
         """A flipped bit in the last record is no torn write, unless a sector of it is zeros."""

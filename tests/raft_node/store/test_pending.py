@@ -10,7 +10,7 @@ import hypothesis.strategies as st
 from hypothesis import given, settings
 
 from tests.raft_node.store.base import DirectoryTestCase, commit, gather, run, sync, write
-from tests.selection import slow
+from tests.support.properties import examples
 from uring.raft_node.store.directory import DataDirectory
 from uring.raft_node.store.state import StateStore
 from uring.raft_node.store.state_cache import RECORD_OVERHEAD, RecordCache
@@ -206,8 +206,7 @@ STEPS = st.lists(
 
 
 class ModelTests(DirectoryTestCase):
-    @slow
-    @settings(deadline=None, max_examples=40)
+    @settings(deadline=None, max_examples=examples(40))
     @given(STEPS)
     def test_like_a_dictionary(self, steps: list[Any]) -> None:
         """Whatever is written when, by whom, and whenever it crashes: one moment's whole state."""

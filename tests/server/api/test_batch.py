@@ -11,7 +11,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
 from uring.core.engine.callbacks import Done
@@ -230,7 +229,6 @@ class ArrayTests(SynchronousTestCase):
         talk.engine.release()
         self.assertEqual(talk.engine.applied, 2)
 
-    @slow
     @given(
         st.lists(
             st.builds(put, st.integers(-3, 3), st.text(max_size=3), st.text(max_size=3))

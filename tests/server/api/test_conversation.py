@@ -18,9 +18,10 @@ from hypothesis.stateful import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
+from tests.selection import property_test
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
+from tests.support.properties import examples
 from tests.support.watch_harness import Recorder
 from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Notification, Watch
@@ -248,10 +249,11 @@ class Conversation(RuleBasedStateMachine):
         assert not self.open
 
 
-@slow
 class ConversationTests(SynchronousTestCase):
+    @property_test
     def test_conversation(self) -> None:
         """See :class:`Conversation`."""
         run_state_machine_as_test(  # type: ignore[no-untyped-call]
-            Conversation, settings=settings(max_examples=100, stateful_step_count=40, deadline=None)
+            Conversation,
+            settings=settings(max_examples=examples(100), stateful_step_count=40, deadline=None),
         )

@@ -9,8 +9,8 @@ from unittest.mock import patch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.selection import slow
 from tests.server.api.test_session import SessionTestCase
+from tests.support.properties import examples
 from uring.core.keyspace.commands import Put
 from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from uring.request_handlers.websocket import fast_commands
@@ -51,8 +51,7 @@ class FastCommandsTests(SessionTestCase):
             expected = self.replies(runs)
         self.assertEqual(self.replies(runs), expected)
 
-    @slow
-    @settings(deadline=None, max_examples=50)
+    @settings(deadline=None, max_examples=examples(50))
     @given(st.lists(RUNS, max_size=4))
     def test_plain(self, runs: list[list[Any]]) -> None:
         """Plain commands take the fast path, and get the same replies."""

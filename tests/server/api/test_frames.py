@@ -6,7 +6,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
 from tests.support.http import frames, masked
 from uring.server.api.websocket.fast_frames import parse_text_frames, text_frames
 
@@ -19,14 +18,12 @@ texts = st.one_of(
 class FrameTests(SynchronousTestCase):
     """Parsing and building."""
 
-    @slow
     @given(st.lists(texts, max_size=5))
     def test_whole_frames(self, payloads: list[bytes]) -> None:
         """Frames that arrive together come out in order, and nothing is left."""
         data = b"".join(masked(payload) for payload in payloads)
         self.assertEqual(parse_text_frames(data, LIMIT), (len(data), payloads))
 
-    @slow
     @given(st.lists(texts, min_size=1, max_size=3), st.data())
     def test_cut_off_frames(self, payloads: list[bytes], data: st.DataObject) -> None:
         """A frame that is not whole yet is left, from its first byte on."""

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.auth.permissions import COMMANDS
-from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
+from tests.support.properties import examples
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.websocket.session import Session
 
@@ -84,7 +84,6 @@ class MessageTests(SynchronousTestCase):
                 self.assertEqual(said["rid"], 7, (name, reply))
                 self.assertNotIn(reply.get("code"), (400, 500), (name, reply))
 
-    @slow
     @given(
         st.sampled_from(COMMANDS),
         st.integers(0, 20),
@@ -92,7 +91,7 @@ class MessageTests(SynchronousTestCase):
         st.sampled_from(JUNK),
         st.booleans(),
     )
-    @settings(max_examples=300, deadline=None, derandomize=True)
+    @settings(max_examples=examples(300), deadline=None, derandomize=True)
     def test_nearly_well_formed(
         self, command: Any, position: int, how: str, junk: Any, as_: bool
     ) -> None:

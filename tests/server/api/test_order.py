@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.server.api.test_session import SessionTestCase
 from tests.support.fake_engine import FakeEngine
+from tests.support.properties import examples
 from uring.core.keyspace.commands import KeepAlive, Revoke
 from uring.errors import Unavailable
 from uring.request_handlers.client_limits import Limits
@@ -178,7 +179,7 @@ class PastedSessionTests(SynchronousTestCase):
         self.connection = Connection(self.engine)
         self.replies = self.connection.replies
 
-    @settings(max_examples=200, deadline=None, database=None)
+    @settings(max_examples=examples(200), deadline=None, database=None)
     @given(
         st.lists(COMMANDS, min_size=2, max_size=25),
         st.sampled_from(["together", "separately", "batch"]),

@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, masked
+from tests.support.properties import examples
 from uring.core.keyspace.commands import Command
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.errors import BadRequest, OutcomeUnknown, Unavailable
@@ -159,7 +160,7 @@ class FlowTests(SessionTestCase):
         self.assertEqual(self.engine.applied, 4)
         self.assertEqual(self.busy, [True])
 
-    @settings(max_examples=200, deadline=None)
+    @settings(max_examples=examples(200), deadline=None)
     @given(st.binary(max_size=80))
     def test_any_bytes(self, data: bytes) -> None:
         """Whatever the bytes, there is an answer unless they are blank, and no exception."""

@@ -7,7 +7,6 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import slow
 from tests.server.api.etcd.base import EtcdTestCase, b64
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
@@ -26,7 +25,6 @@ NUMBERS = st.integers(0, 62).flatmap(lambda bits: st.integers(1 << bits, (2 << b
 
 
 class EncodingTests(SynchronousTestCase):
-    @slow
     @given(
         st.binary(min_size=1, max_size=200),
         st.tuples(NUMBERS, NUMBERS, st.integers(1, 2**32 - 1)),
