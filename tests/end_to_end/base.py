@@ -23,6 +23,7 @@ from tests.end_to_end import shared_clusters
 from tests.support.disk import directory_in_memory
 from tests.support.nodes import form
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
+from uring.client import delete_op
 
 START_SECONDS = WAIT_SECONDS
 REQUEST_SECONDS = 30.0
@@ -89,8 +90,8 @@ class ProcessTestCase(TestCase):
         client = cluster.clients[0].rest
 
         async def emptied() -> bool:
-            async for item in client.keys(""):
-                await client.remove(item.key)
+            while items := (await client.page()).items:
+                await client.txn(then=[delete_op(item.key) for item in items])
             return True
 
         await self.until(emptied)

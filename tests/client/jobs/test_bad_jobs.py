@@ -35,8 +35,9 @@ class Start(NamedTuple):
 
 class FleetTestCase(SynchronousTestCase):
     def setUp(self):
-        gc.freeze()  # so that tearDown examines only the objects of this test
-        self.addCleanup(gc.unfreeze)
+        # tearDown then examines only the objects of this test.  A cleanup must not undo this,
+        # because trial runs cleanups before tearDown.
+        gc.freeze()
         self._attributes = set(vars(self))
         self.clock = ExactClock()
         self.cluster = MemoryCluster(self.clock)
