@@ -170,11 +170,10 @@ def metrics(text):
 
 def static_surface():
     """Return all lines but those of Python names and metrics."""
-    from uring.request_handlers.websocket_messages import CONTROL, PROTOCOLS
-
     from uring import errors
     from uring.cli import exit_codes as codes
     from uring.cli.main import main
+    from uring.request_handlers.websocket.messages import CONTROL, PROTOCOLS
     from uring.server.options import Options
 
     description = json.loads(files("uring.server.api.rest").joinpath("openapi.json").read_bytes())

@@ -294,18 +294,19 @@ class TriggerTests(TimersTestCase):
 class RetryTests(TimersTestCase):
     def test_a_timer_that_keeps_changing_does_not_hold_back_the_earlier_ones(self):
         async def change_and_commit(*arguments):
-            await self.admin.client.put(KEYS.timer + "b", failed.encode())
+            await self.admin.client.txn(then=[put_op(KEYS.timer + "b", failed.encode())])
             return await commit(*arguments)
 
         for name in "ab":
             self.set(name, after=60)
             record = Record.decode(self.done(self.admin.client.get(KEYS.timer + name)))
-            failed = replace(record, failed=True)
+            failed = replace(record, failed=True, attempts=1, error="no")
             self.done(self.admin.client.txn(then=as_operations(KEYS.changes(name, record, failed))))
-        calls = self.admin.client._context.calls
+        client = self.process(delay=lambda: 0.01).client
+        calls = client._context.calls
         calls._limits = calls._limits._replace(timeout=0.3)
         commit = ClientStore.commit
         self.patch(ClientStore, "commit", change_and_commit)
         with self.assertRaisesRegex(Unavailable, "'b' kept changing"):
-            self.done(self.timers.retry_failed())
+            self.done(client.timers("set").retry_failed())
         self.assertEqual([each.failed for each in self.done(self.timers.list())], [False, True])
