@@ -8,10 +8,13 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from attrs import define, field, frozen
 
+from uring.client.context import Context
+from uring.client.internal import serve_items
+from uring.client.jobs.background import BackgroundWorker
 from uring.client.values import Data
+from uring.client.wrappers import core_of
 from uring.errors import NotFound
 from uring.integrations.application.base import Application
-from uring.integrations.application.item_service import ItemService
 from uring.integrations.application.jobs import STORED, Caller, Job
 from uring.integrations.application.options import (
     AssignmentOptions,
@@ -174,3 +177,21 @@ class ItemHandler(Job):
 
     def call(self, run: Any, is_local: bool = False) -> Any:
         return super().call(self.item_set._present(run))
+
+
+class ItemService(BackgroundWorker):
+    """Runs an item handler like ``Assignments.start``, but leaves signals to the worker."""
+
+    def __init__(self, context: Context, assignments: Any) -> None:
+        self._assignments = core_of(assignments)
+        self.name = self._assignments.name
+        title = f"the items {self.name!r}"
+        super().__init__(context, title, self._serve_items, self._assignments.stop)
+
+    async def start(self, work: Callable[[Any], Any], options: ItemHandlerOptions) -> None:
+        self._work = work
+        self._options = options
+        self.begin()
+
+    async def _serve_items(self) -> None:
+        await serve_items(self._assignments, self._work, **self._options)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from contextlib import nullcontext, suppress
 from typing import Any, NamedTuple
 
 from attrs import field, frozen
 
 from uring.client.argument_checks import check_flag
+from uring.core.recipes.celery_names import DELAYED_TASKS
 from uring.integrations.application.base import Application
-from uring.integrations.application.reconciliation.alarms import clear_alarms, unchecked_sets
 from uring.integrations.application.reconciliation.comparison import (
     ProgressLog,
     confirm,
@@ -22,6 +23,8 @@ from uring.integrations.application.reconciliation.outboxes import (
 )
 from uring.integrations.application.reconciliation.repair import Repair
 from uring.integrations.application.reconciliation.rules import Kind
+from uring.integrations.sql.divergence.detector import Detector, is_enabled
+from uring.integrations.sql.divergence.rows import CounterRows, Unusable
 
 
 @frozen
@@ -86,7 +89,7 @@ def reconcile_sets(
         check_vendor(entries)
         if apply:
             relay_waiting_changes(entries)
-    found = Reconciliation(unchecked=unchecked_sets(application))
+    found = Reconciliation(unchecked=_unchecked_sets(application))
     left = Reconciliation(unchecked=found.unchecked)
     unfinished = []
     # Call every function before the first change, so that nothing is removed if one of them raises.
@@ -103,10 +106,33 @@ def reconcile_sets(
         if "skipped" in repair.left.values():
             unfinished.append(entries.outbox_name)
     if apply:
-        clear_alarms(application, kept=unfinished)
+        _clear_alarms(application, kept=unfinished)
     return Outcome(found, left)
 
 
 def _add(report: Reconciliation, entries: Entries, kinds: Mapping[str, Kind]) -> None:
     for name in sorted(kinds):
         getattr(report, kinds[name]).append((entries.name, name))
+
+
+def _unchecked_sets(application: Application[Any]) -> list[str]:
+    """Return the names of the sets that have no ``expected`` function."""
+    # Only a process that sends Celery's delayed tasks declares their set, but its counter shows it.
+    delayed = set()
+    for backend in application.used_databases():
+        with suppress(Unusable):
+            for name, row in CounterRows(backend).read().items():
+                if name.endswith(DELAYED_TASKS) and row.label.prefix == backend.prefix:
+                    delayed.add(name.removeprefix(backend.prefix))
+    return application.registry.sets_without_expectation(delayed)
+
+
+def _clear_alarms(application: Application[Any], kept: Collection[str]) -> None:
+    """End the alarms of the declared sets, except for those with the outbox names ``kept``."""
+    used = application.used_databases()
+    for backend in filter(is_enabled, application.databases()):
+        names = application.sets_in(backend)
+        # A database that the program is not known to use may be a replica, or may be down.
+        with nullcontext() if backend in used else suppress(Exception):
+            detector = backend.wait(Detector.of(backend))
+            backend.wait(detector.clear(names.difference(kept), is_used=backend in used))
