@@ -1,5 +1,6 @@
 """Real workers keep every copy that may be the last, and refuse outdated directories."""
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from tests.client.named_rings.copy_scenario import CopyScenario
@@ -10,6 +11,9 @@ from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.membership import joining
 from uring.client.named_rings.storage.storage import Storage
+from uring.client.named_rings.transfers.handoffs import Handoffs
+from uring.client.named_rings.transfers.sender import Transfer
+from uring.core.named_rings.store import NamedRing
 from uring.core.recipes.rings import Mark
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, PreconditionFailed, Unavailable
 from uring.raft_node.engine import NodeEngine
@@ -21,6 +25,24 @@ LAST = SIZE - 1
 
 
 class HandoffTests(CopyScenario):
+    def test_a_received_copy_that_nobody_commits_is_kept_but_lets_the_ring_settle(self):
+        async def give_up(*arguments):
+            raise StepFailed("the target's last reply was lost")
+
+        def cancel_moves(draft):
+            draft.vnodes = [replace(each, target=each.owner) for each in draft.vnodes]
+
+        self.enter(self.a)
+        self.fill(self.a, 1)
+        self.patch(Transfer, "commit", give_up)
+        self.enter(self.b)
+        self.until(lambda: self.b.disk.marks[LAST].kind == "received")
+        self.patch(Handoffs, "start", lambda *_: None)
+        engine = self.world.leader().node.engine
+        self.result(NamedRing(engine, self.ring.name).change(cancel_moves))
+        self.settle()
+        self.assertEqual((self.a.vnodes, self.stored(self.b)[LAST]), (ALL, (1,)))
+
     def test_a_sender_keeps_its_copy_until_the_receiver_confirms(self):
         self.enter(self.a)
         self.fill(self.a, 1)

@@ -119,10 +119,14 @@ def _as_other(situation: Situation) -> Action:
     mark = situation.mark
     if (mark.is_blank and not mark.found) or not may_delete(situation):
         return Action.NOTHING
+    return Action.WAIT if awaits_commit(situation) else Action.DROP
+
+
+def awaits_commit(situation: Situation) -> bool:
+    """Return whether the worker has received a copy that its sender can still commit."""
+    mark = situation.mark
     is_current = mark.generation == situation.vnode.generation
-    if mark.kind == "received" and is_current and situation.may_be_committed:
-        return Action.WAIT
-    return Action.DROP
+    return mark.kind == "received" and is_current and situation.may_be_committed
 
 
 def may_hand_over(vnode: Vnode) -> bool:

@@ -252,6 +252,14 @@ class RingWorld(World):
         copy = vnode.copy_of(vnode.target)
         return copy is not None and copy.status == "kept"
 
+    def _may_be_committed(self, machine, number):
+        """Return whether the machine must keep a received copy, although its move was cancelled."""
+        mark = machine.disk.marks[number]
+        parties = machine.session and machine.session._received.get(number)
+        if mark.kind != "received" or parties is None:
+            return False
+        return parties.may_commit(machine.session.state, number, mark.generation)
+
     def _leftovers(self):
         """Say which copies are left, apart from kept ones that the operator does not discard."""
         may_keep = not (self.must_stay_tidy or self.operator.discards)
@@ -262,6 +270,7 @@ class RingWorld(World):
             disk = machine.disk
             found = {it for it in range(self.ring_size) if disk.data[it] or disk.marks[it].is_copy}
             found -= {it for it, files in disk.restored.items() if not files.is_protected}
+            found -= {it for it in found if self._may_be_committed(machine, it)}
             unlisted = [it for it in found - machine.vnodes if (machine.name, it) not in listed]
             if unlisted:
                 return f"{machine.host} keeps the data of the vnodes {sorted(unlisted)}"

@@ -47,12 +47,6 @@ class Reconciler:
         self._opening = 0
         """The number of tasks that are opening vnodes."""
 
-    @property
-    def is_idle(self) -> bool:
-        resources = self._resources
-        is_busy = resources.changes.has_touched or resources.claims or self.waiting
-        return not (is_busy or self._listing.is_disputing)
-
     def has_opened(self) -> bool:
         """Return whether the worker has tried to open all vnodes that it can serve."""
         return not (self._resources.changes.has_touched or self._opening)
@@ -208,7 +202,7 @@ class Reconciler:
         if not (is_unreported and self._may_change_suspended_marks(state)):
             report = partial(self._report_marks, session, state.record.epoch)
             worker_tasks.start_if_due("its report", is_unreported, report)
-        progress = self._new_progress(state)
+        progress = self._new_progress(session)
         worker_tasks.start_if_due(
             "its progress", bool(progress), partial(self._announce, session, progress)
         )
@@ -226,11 +220,19 @@ class Reconciler:
     def _may_change_suspended_marks(self, state: RingState) -> bool:
         return any(state.vnodes[it].phase == "suspended" for it in self._resources.claims)
 
-    def _new_progress(self, state: RingState) -> dict[str, object]:
+    def _is_idle(self, session: Session) -> bool:
+        resources = self._resources
+        if resources.changes.has_touched or resources.claims or self._listing.is_disputing:
+            return False
+        # If its move was cancelled, a received copy waits for a commit that never comes.
+        return all(rules.awaits_commit(resources.situation(session, it)) for it in self.waiting)
+
+    def _new_progress(self, session: Session) -> dict[str, object]:
         """Return the fields of an announcement, or nothing if the cluster knows them."""
+        state = session.state
         process = state.processes[self._resources.name]
         # Announce only the end of all moves, because each announcement rewrites the ring.
-        is_settled = self.is_idle and not state.movable
+        is_settled = not state.movable and self._is_idle(session)
         progress: dict[str, object] = {
             "missing": tuple(sorted(self.unusable.missing.items())),
             "settled": state.newest_token if is_settled else process.settled,
