@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from array import array
 from collections import Counter
 from itertools import product
 
@@ -13,7 +14,7 @@ from tests.core.placement.sequences import History, Step, clashes, problem
 from tests.selection import slow
 from tests.support.properties import examples
 from uring.core.placement.minimal_moves import rearrange
-from uring.core.placement.replica_conflicts import chromatic, windows_spoiled
+from uring.core.placement.replica_conflicts import PlacementState, chromatic, windows_spoiled
 from uring.core.placement.shares import (
     NOBODY,
     NodeShare,
@@ -179,6 +180,43 @@ class ZoneTests(SynchronousTestCase):
         zones = [nodes[slot].zone for slot in ring.owners]
         self.assertEqual([v for v in range(64) if zones[v - 1] == zones[v]], [])
         self.assertEqual(ring.spoiled, 0)
+
+
+class EffortTests(SynchronousTestCase):
+    def evaluations(self, size, replicas, shares):
+        """Return how many costs are computed when the last node is added."""
+        ring = Ring(size, replicas)
+        ring.change(shares[:-1])
+        calls = Counter()
+        cost = PlacementState.cost
+
+        def counted(*arguments):
+            calls["cost"] += 1
+            return cost(*arguments)
+
+        self.patch(PlacementState, "cost", counted)
+        ring.change(shares)
+        return calls["cost"]
+
+    def test_clashes_that_zones_force_cause_no_search(self):
+        shares = [NodeShare(slot, zone=zone) for slot, zone in enumerate("aba")]
+        self.assertLess(self.evaluations(1024, 2, shares), 20_000)
+
+    def test_clashes_that_a_weight_forces_cause_no_search(self):
+        self.assertLess(self.evaluations(1024, 2, [NodeShare(0), NodeShare(1, 2)]), 20_000)
+
+    @slow
+    def test_search_for_paths_is_limited(self):
+        shares = [NodeShare(0), NodeShare(1), NodeShare(2, 2), NodeShare(3)]
+        self.assertLess(self.evaluations(1024, 3, shares), 500_000)
+
+    def test_no_placement_costs_less_than_the_lower_bound(self):
+        shares = [NodeShare(slot, zone=zone) for slot, zone in enumerate("aba")]
+        for replicas, owners in product((2, 3, 5), product(range(3), repeat=6)):
+            state = PlacementState.of(array("H", owners), shares, replicas)
+            limits = {slot: (load, load) for slot, load in Counter(owners).items()}
+            total = sum(map(state.cost, range(6), owners))
+            self.assertLessEqual(state.unavoidable_cost(limits, 0), total)
 
 
 class SpacingTests(SynchronousTestCase):

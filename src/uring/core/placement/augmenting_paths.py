@@ -12,10 +12,10 @@ would have stayed, but only if another step returns a vnode to its original owne
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TypeAlias
 
-from attrs import frozen
+from attrs import define
 
 from uring.core.placement.replica_conflicts import PlacementState
 from uring.core.placement.shares import owned
@@ -28,7 +28,7 @@ _Place: TypeAlias = tuple[int, int]
 rebalance's total number of moves so far)."""
 
 
-@frozen
+@define
 class PathFinder:
     state: PlacementState
     owner_before: Callable[[int], int]
@@ -36,10 +36,12 @@ class PathFinder:
     may_own: Callable[[int, int], bool]
     """``may_own(slot, change)`` returns whether a node stays within its load limits if its number
     of vnodes changes by ``change``."""
-    slots: Sequence[int]
+    slots: Collection[int]
+    budget: float
+    """How many more candidate moves may be evaluated."""
 
     def find(self, vnode: int) -> Steps | None:
-        """Return a chain of moves that removes the clash at ``vnode``, or None if there is none."""
+        """Return a chain of moves that removes the clash at ``vnode``, or None if none is found."""
         owners = self.state.owners
         first = owners[vnode]
         root = (first, 0)
@@ -71,6 +73,9 @@ class PathFinder:
         slot, added = place
         found: set[_Place] = set()
         for vnode in vnodes:
+            self.budget -= len(self.slots)
+            if self.budget < 0:
+                return
             before = self.owner_before(vnode)
             for target in self.slots:
                 following = (target, added + (target != before) - (slot != before))

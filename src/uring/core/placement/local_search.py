@@ -11,13 +11,17 @@ To escape local minima, the search applies the best exchange even if it adds cla
 vnodes are then *tabu* for a few steps, so that the exchange is not immediately undone.  At the end,
 the search restores the best placement it has seen.  In small rings, it then tries augmenting paths
 on any remaining clashes.
+
+Clashes are often unavoidable, as when one of two zones has most of the nodes.  So the search stops
+when it reaches a lower bound of their cost, or when it no longer makes progress.
 """
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain, islice
+from math import inf
 
 from attrs import define, field, frozen
 
@@ -44,15 +48,17 @@ _TABU_STEPS = 8
 class Budget:
     """Limits on the effort that one search may spend."""
 
-    idle_steps: int = 1000
+    idle_steps: int
     """The search stops after this many consecutive steps without an improvement."""
-    exchanges: int = 400_000
-    """The maximum number of candidate exchanges to evaluate.  Evaluating the default number takes
-    about a second."""
-    uses_paths: bool = True
-
-
-_BUDGET = Budget()
+    exchanges: int
+    """The maximum number of candidate exchanges to evaluate."""
+    idle_exchanges: float = inf
+    """The search also stops after evaluating this many exchanges without an improvement."""
+    path_moves: float = inf
+    """The maximum number of candidate moves to evaluate for all augmenting paths together."""
+    slack_percent: int = 0
+    """How far above their lower bound the mild clashes may stay.  Rounding often puts the bound
+    itself out of reach."""
 
 
 def reduce_clashes(
@@ -60,7 +66,7 @@ def reduce_clashes(
     moves: Moves,
     before: Owners | None,
     limits: Mapping[int, tuple[int, int]],
-    budget: Budget = _BUDGET,
+    budget: Budget | None = None,
 ) -> None:
     """Reduce clashes by updating ``state.owners`` and ``moves`` in place.
 
@@ -68,6 +74,15 @@ def reduce_clashes(
     :param before: The owners before the rebalance, or None for a new ring.
     :param limits: Maps each remaining node's slot to its (minimum, maximum) number of vnodes.
     """
+    if budget is None:
+        effort = max(1, state.replicas // 3)  # each evaluation looks at all of a vnode's replicas
+        budget = Budget(
+            idle_steps=1000,
+            exchanges=400_000 // effort,
+            idle_exchanges=60_000 // effort,
+            path_moves=200_000 // effort,
+            slack_percent=2,
+        )
     search = _Search(state, moves, before, limits, budget)
     search.find_clashes()
     if search.costs:
@@ -86,6 +101,10 @@ class _Search:
     _total: int = field(default=0, init=False)
     _best: int = field(default=0, init=False)
     """The lowest total cost so far."""
+    _unavoidable: int = field(default=0, init=False)
+    """A lower bound of the total cost."""
+    _gains: defaultdict[int, dict[int, int]] = field(factory=lambda: defaultdict(dict), init=False)
+    """A cache of the gain from reassigning a single vnode, by vnode and slot."""
     _since_best: list[tuple[int, int]] = field(factory=list, init=False)
     """An undo log of (vnode, previous owner), for returning to the best placement so far."""
     _loads: Counter[int] = field(factory=Counter, init=False)
@@ -102,23 +121,27 @@ class _Search:
         owners = self.state.owners
         if self.before is None or state.size <= _FULL_CHECK_SIZE_MAX:
             suspects = state.clashing()
+            self._unavoidable = state.unavoidable_cost(self.limits, self.budget.slack_percent)
         else:
             suspects = self._near(v for v in self.moves if state.cost(v, owners[v]))
         self._update_costs(suspects)
         self._best = self._total
 
     def run(self) -> None:
-        """Search until no clashes remain or the budget is exhausted."""
+        """Search until only unavoidable clashes remain, or the budget is exhausted."""
         self._loads = Counter(self.state.owners)
         self._exchange()
-        is_small = self.state.size <= _PATHS_SIZE_MAX and len(self.limits) <= _PATHS_NODES_MAX
-        if is_small and self.budget.uses_paths:
-            while self.costs and self._evaluated < self.budget.exchanges and self._use_path():
+        if self.state.size <= _PATHS_SIZE_MAX and len(self.limits) <= _PATHS_NODES_MAX:
+            budget = self.budget.path_moves
+            paths = PathFinder(self.state, self._owner_before, self._may_own, self.limits, budget)
+            while self._may_improve() and self._use_path(paths):
                 self._exchange()
 
-    def _use_path(self) -> bool:
+    def _may_improve(self) -> bool:
+        return self._total > self._unavoidable and self._evaluated < self.budget.exchanges
+
+    def _use_path(self, paths: PathFinder) -> bool:
         """Apply the first augmenting path that lowers the cost.  Return False if none does."""
-        paths = PathFinder(self.state, self._owner_before, self._may_own, list(self.limits))
         for vnode in sorted(self.costs):
             steps = paths.find(vnode)
             if steps is not None:
@@ -134,7 +157,8 @@ class _Search:
         idle = 0
         budget = self.budget
         self._tabu.clear()
-        while self.costs and idle < budget.idle_steps and self._evaluated < budget.exchanges:
+        give_up_at = self._evaluated + budget.idle_exchanges
+        while self._may_improve() and idle < budget.idle_steps and self._evaluated < give_up_at:
             step += 1
             idle += 1
             exchange = self._best_exchange(step)
@@ -144,6 +168,7 @@ class _Search:
                     self._tabu[vnode] = step + _TABU_STEPS + self._random.below(4)
                 if self._is_best():
                     idle = 0
+                    give_up_at = self._evaluated + budget.idle_exchanges
         self._restore_best()
 
     def _is_best(self) -> bool:
@@ -264,8 +289,16 @@ class _Search:
         """Return how much an exchange would lower the cost of its vnodes, without applying it."""
         state = self.state
         owners = self.state.owners
-        previous = [owners[vnode] for vnode, _ in exchange]
         gain = 0
+        distance = abs(exchange[0][0] - exchange[-1][0])
+        if state.replicas <= distance <= state.size - state.replicas:  # they cannot clash
+            for vnode, slot in exchange:
+                known = self._gains[vnode]
+                if slot not in known:
+                    known[slot] = state.cost(vnode, owners[vnode]) - state.cost(vnode, slot)
+                gain += known[slot]
+            return gain
+        previous = [owners[vnode] for vnode, _ in exchange]
         # Reassign the vnodes one at a time, so that a clash between them is counted only once.
         for vnode, slot in exchange:
             gain += state.cost(vnode, owners[vnode]) - state.cost(vnode, slot)
@@ -299,6 +332,7 @@ class _Search:
 
     def _update_costs(self, vnodes: Iterable[int]) -> None:
         for vnode in vnodes:
+            self._gains.pop(vnode, None)
             self._total -= self.costs.pop(vnode, 0)
             cost = self.state.cost(vnode, self.state.owners[vnode])
             if cost:

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 
 from uring.core.placement.initial import initial_owners
 from uring.core.placement.local_search import reduce_clashes
@@ -152,10 +152,12 @@ def _give_without_clash(change: Rebalance, vnode: int, takers: deque[int]) -> bo
     Return whether there was such a node.  Only the first _TAKERS_TRIED entries are tried, and the
     chosen entry is removed from ``takers``.
     """
-    for place in range(min(len(takers), _TAKERS_TRIED)):
-        slot = takers[place]
-        if change.state.cost(vnode, slot) == 0:
-            del takers[place]
+    state = change.state
+    # A heavy node clashes almost everywhere, which this shows much faster than the cost does.
+    near = state.owners[max(0, vnode - state.replicas + 1) : vnode + state.replicas]
+    for slot in dict.fromkeys(islice(takers, _TAKERS_TRIED)):
+        if slot not in near and state.cost(vnode, slot) == 0:
+            takers.remove(slot)
             change.move(vnode, slot)
             return True
     return False

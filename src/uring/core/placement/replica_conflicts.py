@@ -9,6 +9,7 @@ provided that there are enough zones to avoid it.
 from __future__ import annotations
 
 from array import array
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import compress
 from operator import eq
@@ -74,6 +75,19 @@ class PlacementState:
             )
         return clashes * CLASH + mild
 
+    def unavoidable_cost(self, limits: Mapping[int, tuple[int, int]], slack_percent: int) -> int:
+        """Return a lower bound of all vnodes' total cost, given each slot's range of loads.
+
+        The bound for mild clashes is raised by ``slack_percent``.
+        """
+        cost = 0
+        zone_loads = Counter[int | None]()
+        for slot, (low, _) in limits.items():
+            cost += CLASH * _close_pairs(self.size, low, self.replicas)
+            zone_loads[self.zones.get(slot)] += low
+        mild = sum(_close_pairs(self.size, load, self.zones_apart) for load in zone_loads.values())
+        return 2 * (cost + mild * (100 + slack_percent) // 100)  # both vnodes bear a clash's cost
+
     def clashing(self) -> list[int]:
         """Return all vnodes that are too close to a vnode with the same owner or zone, in order."""
         zones = array("H", [self.zones.get(slot, NOBODY) for slot in self.owners])
@@ -116,6 +130,15 @@ class Rebalance:
         """Give ``vnode`` to ``slot``."""
         self.moves[vnode] = slot
         self.state.owners[vnode] = slot
+
+
+def _close_pairs(size: int, count: int, apart: int) -> int:
+    """Return how many pairs among ``count`` vnodes must be closer together than ``apart``.
+
+    The distances from each of them to its n-th successor add up to ``n * size``.  If that is less
+    than ``count * apart``, each close pair makes up for at most ``apart - n`` of the difference.
+    """
+    return sum(max(0, -((n * size - count * apart) // (apart - n))) for n in range(1, apart))
 
 
 def _equal(values: Owners, step: int) -> Iterator[int]:

@@ -5,8 +5,8 @@ already have moved their data, so the conversion must compute exactly the assign
 release reported.
 
 Two vnodes *clash* if they have the same owner and are less than ``replicas`` apart, which puts two
-replicas on one node.  Format 1 uses the current algorithm, except that it searches only briefly for
-a better assignment if a clash is unavoidable.
+replicas on one node.  Format 1 uses the current algorithm with its own budgets: it searches only
+briefly for a better assignment if a clash is unavoidable, and otherwise for longer.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from uring.core.placement.replica_conflicts import PlacementState
 from uring.core.placement.shares import Moves, NodeShare, Owners
 
 _FULL_SEARCH = Budget(idle_steps=1000, exchanges=400_000)
-_SHORT_SEARCH = Budget(idle_steps=60, exchanges=40_000, uses_paths=False)
+_SHORT_SEARCH = Budget(idle_steps=60, exchanges=40_000, path_moves=0)
 _CHECKED_SIZE_MAX = 1 << 16
 """The maximum number of vnodes for which :func:`_must_clash` is run.  Larger rings always use
 ``_FULL_SEARCH``."""
