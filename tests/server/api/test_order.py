@@ -204,6 +204,14 @@ class PastedSessionTests(SynchronousTestCase):
         self.assertEqual(pasted.replies, typed.replies)
         self.assertEqual(len(pasted.session.order._turns), 0)
 
+    def test_reads_take_no_turns_until_a_write_arrives(self):
+        self.connection.send(command("Get", 1, key="a"))
+        self.assertEqual(len(self.connection.session.order._turns), 0)
+        self.connection.send(command("Put", 2, key="a", store="1"))
+        self.assertEqual(self.engine.writes, [])
+        self.engine.run(Random(0))
+        self.assertEqual(self.replies, {1: (404, None), 2: (201, None)})
+
     def test_blank_messages_are_ignored(self):
         get = msgspec.json.encode(command("Get", 1, key="a"))
         self.connection.session.received(b"", b"\n", get, b" \t\r\n", "\xa0\n".encode())

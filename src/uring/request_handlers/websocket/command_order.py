@@ -51,6 +51,10 @@ class CommandOrder:
     orders_reads: bool = True
     """If false, a read can overtake a write of the same key or ring, or be overtaken by it."""
     _turns: Turns = field(factory=Turns, init=False)
+    _early_reads: dict[Done, Sequence[Query]] = field(factory=dict, init=False)
+    """The unanswered reads that have met no write, by callback.  Turns would slow them by a sixth,
+    so they get theirs only when a write arrives."""
+    _late_turns: dict[Done, Turn] = field(factory=dict, init=False)
     _writes: deque[tuple[Turn, bool, Callable[[], object]]] = field(factory=deque, init=False)
     """The writes that have not started yet, as (turn, is_task, function that starts it)."""
     _reads: deque[Callable[[], object]] = field(factory=deque, init=False)
@@ -66,14 +70,28 @@ class CommandOrder:
 
     def must_wait(self, queries: Sequence[Query]) -> bool:
         """Return whether any of ``queries`` would have to wait for a write."""
+        if not (self._unanswered or self._writes):
+            return False
         return self.orders_reads and self._turns.would_block_read(_read_by(queries))
 
     def query(self, queries: Sequence[Query], ask: Callable[[Done], None], done: Done) -> None:
-        """Call ``ask``, which runs ``queries``, once earlier writes of their keys are complete."""
-        if self.orders_reads:
+        """Call ``ask``, which runs ``queries``, once earlier writes of their keys are complete.
+
+        Each call needs a ``done`` of its own.
+        """
+        if not self.orders_reads:
+            ask(done)
+        elif self._unanswered or self._writes:
             self._read(_read_by(queries), ask, done)
         else:
-            ask(done)
+            self._early_reads[done] = queries
+            ask(partial(self._finish_early_read, done))
+
+    def _finish_early_read(self, done: Done, results: Sequence[Any]) -> None:
+        if self._early_reads.pop(done, None) is None:
+            self._finish(self._late_turns.pop(done), done, results)
+        else:
+            done(results)
 
     def submit(self, engine: Engine, commands: Sequence[Command], done: Done) -> None:
         """Pass ``commands`` to the engine as soon as the ordering rules allow."""
@@ -81,6 +99,9 @@ class CommandOrder:
         if type(commands[0]) is KeepAlive:  # a request has either only renewals, or none
             self._read(_renewed_by(commands), ask, done)
             return
+        while self._early_reads:
+            read, queries = self._early_reads.popitem()
+            self._late_turns[read] = self._turns.enter(_read_by(queries), is_read=True)
         turn = self._turns.enter(self._written_by(commands), is_read=False)
 
         def answer(results: Sequence[Any]) -> None:
