@@ -35,7 +35,7 @@ from uring.core.partitions.model import (
     stored,
 )
 from uring.core.recipes import routers
-from uring.core.recipes.ephemeral_keys import claims_of, is_running, is_worker_key
+from uring.core.recipes.ephemeral_keys import claims_of, is_router_key, is_running, is_worker_key
 from uring.core.recipes.locks import is_in_queue, is_lock_key, lock_key
 from uring.core.recipes.partitions import kind_of
 from uring.core.recipes.timers import ClaimInfo, TimerKeys
@@ -71,7 +71,9 @@ def _stands_for_holder(name: bytes, lease: int) -> bool:
     """Return whether the key ``name`` represents a running process that renews ``lease``."""
     # A key under stopped/ belongs to a worker that has exited, so nothing renews its lease.
     is_grace = kind_of(name[1:]) == "stopped"
-    return name[:1] == CLIENT and is_running(name[1:], lease) and not is_grace
+    # A router's lease has a worker's key that is named after it.  Others are an application's.
+    is_lookalike = is_router_key(name[1:], True) and not is_lock_key(name[1:], lease)
+    return name[:1] == CLIENT and is_running(name[1:], lease) and not (is_grace or is_lookalike)
 
 
 def _all_partitions(state: Readable) -> Iterator[Partitions]:
@@ -102,7 +104,8 @@ class _Replacement:
         lease = self._new_leases[item.lease]
         if is_worker_key(item.key):
             return
-        if kind := routers.kind_of(item.key, is_leased=True):
+        kind = routers.kind_of(item.key, is_leased=True)
+        if kind == "record" or (kind == "worker" and routers.Worker.of(item) is not None):
             # Without a value, a worker's key cannot be taken for a running worker.
             self._put(item.name, item.value if kind == "record" else b"", lease)
             return

@@ -23,7 +23,7 @@ KEYS_MAX = 9000
 """The most keys that a worker can own.  A lease holds 10,000, and leftover records need room."""
 UPGRADE_NEEDED = "the cluster's nodes do not support routers; upgrade them to 0.11.0 or later"
 GUIDE = "docs/guides/router.md"
-_KEY = re.compile(f"{PREFIX}[^/]+/(workers|keys)/[^/]+".encode())
+_KEY = re.compile(f"{PREFIX}[^/]+/(?:(workers)/[0-9a-f]{{16}}|keys/[^/]+)".encode())
 
 
 class Worker(Stored, frozen=True):
