@@ -88,7 +88,9 @@ class PageTests(ReaderTestCase):
         self.assertEqual(len(reports), len(set(reports)))
 
     def test_the_examples_of_the_readme_work(self):
-        self.read("README.md", has_node=False)
+        folder = self.read("README.md", has_node=False).folder
+        # The nodes of the daemon's page would find another cluster's data there.
+        self.assertEqual(list(folder.glob("raft-leveldb-[123]")), [])
 
     def test_the_examples_of_the_tutorial_work(self):
         self.read("docs/tutorial.md", has_node=False)
