@@ -105,6 +105,10 @@ class SettingsFileTests(CommandTestCase):
             self.assertRegex(output, rf"\Auring: .*{re.escape(str(self.file))}, line 2\b.*\n\Z")
             self.assertIn(cause, output)
 
+    def test_output_format_may_be_in_capitals(self):
+        self.file.write_text('output = "TEXT"\n')
+        self.uring("get", "k")
+
     def test_help(self):
         """The help works even if the file is wrong."""
         self.file.write_text("wrong")

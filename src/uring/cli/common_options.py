@@ -102,7 +102,7 @@ OPTIONS = (
     ),
     _option(
         *("--output", "-o"),
-        type=click.Choice(["text", "json", "table"]),
+        type=click.Choice(["text", "json", "table"], case_sensitive=False),
         metavar="[text|json]",
         show_envvar=True,
         help="Output format.  [default: text on a terminal, JSON in a pipe or file]",
