@@ -149,3 +149,8 @@ class AuthenticationTests(GuardTestCase):
         self.access.is_current = False
         self.assertRaises(Unavailable, self.guard, f"{'f' * 16}.created on another node")
         self.assertIs(self.guard(f"{ADMIN.id}.secret"), self.admin)
+
+    def test_a_lagging_node_does_not_call_an_unknown_certificate_anonymous(self):
+        self.assertIs(self.guards.for_certificate("web"), self.guards.anonymous)
+        self.access.is_current = False
+        self.assertRaises(Unavailable, self.guards.for_certificate, "web")

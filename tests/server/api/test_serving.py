@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
+from tests.server.api.etcd.base import EtcdTestCase
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, WebSocketClient
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token, digest
 from uring.core.engine.requests import update
+from uring.core.etcd_protocol import messages as m
 from uring.errors import Unavailable
 
 TOKEN = "a" * 16
@@ -137,6 +139,64 @@ class WaitingTests(WaitingTestCase):
         self.assertEqual([(await each).code for each in asked], [200, 200])
         told = await (await opened).ask({"Auth": {"rid": 1, "token": f"{new.id}.secret"}})
         self.assertEqual(told["code"], 200)
+
+    async def test_websocket_opened_while_joining_is_closed_instead_of_staying_anonymous(self):
+        self.engine.error = Unavailable("not a member")
+        client, _ = await self.handshake(Authorization=f"Bearer {TOKEN}.secret")
+        socket = WebSocketClient(client, client.received.index(b"\r\n\r\n") + 4)
+        stranger = await self.websocket()
+        self.engine.error = None
+        await self.catch_up()
+        socket.send({"Status": {"rid": 1}})
+        await socket.raw.until(lambda data: socket.close_code or b"rid" in data)
+        self.assertEqual(socket.close_code, 1001)
+        self.assertEqual((await stranger.ask({"Status": {"rid": 1}}))["code"], 401)
+
+    async def test_first_token_is_valid_before_this_node_has_applied_it(self):
+        self.engine.access.is_current = True
+        request = self.request("GET", "/kv/k", Authorization=f"Bearer {TOKEN}.secret")
+        asked = Deferred.fromCoroutine(request)
+        await self.waiting()
+        await self.catch_up()
+        self.assertEqual((await asked).code, 200)
+
+    async def test_handshake_gets_503_if_the_leader_cannot_be_asked_about_its_token(self):
+        await self.catch_up()
+        self.engine.error = Unavailable("no leader")
+        _, response = await self.handshake(Authorization="Bearer new.token")
+        self.assertEqual(response.code, 503)
+
+    async def test_auth_and_later_commands_wait_for_a_new_token(self):
+        self.engine.access.is_current = True
+        socket = await self.websocket()
+        await socket.ask({"Select": {"rid": 0, "protocol": "KV"}})
+        (connection,) = self.site.websockets.open
+        connection.session.received(b'{"Auth":{"rid":1,"token":"%b.secret"}}' % TOKEN.encode())
+        connection.session.received(b'{"Get":{"rid":2,"key":"k"}}')
+        await self.catch_up()
+        received = await socket.raw.until(lambda data: b'"rid":2' in data)
+        self.assertIn(b'"rid":2,"code":200', received)
+
+
+class EtcdTests(WaitingTestCase, EtcdTestCase):
+    async def call_with_new_token(self, *call, **metadata):
+        self.engine.access.is_current = True
+        client = await self.grpc()
+        asked = Deferred.fromCoroutine(client.call(*call, **metadata))
+        while not (self.engine.held or asked.called):
+            await self.alive()
+        await self.catch_up()
+        return await asked
+
+    async def test_call_waits_for_a_new_token(self):
+        call = "KV/Range", m.RangeRequest(b"k"), m.RangeResponse
+        found = await self.call_with_new_token(*call, token=f"{TOKEN}.secret")
+        self.assertEqual(found.count, 1)
+
+    async def test_login_waits_for_a_new_token(self):
+        login = m.AuthenticateRequest("ada", f"{TOKEN}.secret")
+        found = await self.call_with_new_token("Auth/Authenticate", login, m.AuthenticateResponse)
+        self.assertEqual(found.token, login.password)
 
 
 class MemberTests(WaitingTestCase):

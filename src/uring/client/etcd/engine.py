@@ -48,12 +48,13 @@ class RunningEngine:
 
         Raises UringError if etcd is unavailable or the token is rejected.
         """
-        if not self.engine.is_current() or self.engine.access.required:
+        header = self._token.headers().get("Authorization")
+        if header or not self.engine.is_current() or self.engine.access.required:
             try:
                 await self.engine.catch_up()
             except LoginFailed as error:
                 raise Unauthorized(str(error)) from None
-        return self._guards.for_header(self._token.headers().get("Authorization"), "")
+        return self._guards.for_header(header, "")
 
     def authenticate(self, token: str) -> Guard:
         return self._guards.authenticate(token, "")

@@ -77,6 +77,8 @@ class TokenGuards:
     def for_certificate(self, name: str | None) -> Guard:
         """Return the guard for a client that sent no token, given the name in its certificate."""
         token = self.engine.access.find_certificate(name)
+        if token is None and name is not None and self.engine.access.required:
+            self._require_current()
         return self.anonymous if token is None else self.for_token(token)
 
     def for_header(self, authorization: str | None, address: str) -> Guard:
@@ -100,16 +102,20 @@ class TokenGuards:
         """
         access = self.engine.access
         token = access.find(text)
-        if token is None and not self.engine.is_current():
-            raise Unavailable(
-                "this node cannot check tokens now: it may not know the newest ones; try again, or "
-                "ask another node"
-            )
+        if token is None:
+            self._require_current()
         if not access.required:
             return self.anonymous
         if token is None:
             raise self._failures.add(address)
         return self.for_token(token)
+
+    def _require_current(self) -> None:
+        if not self.engine.is_current():
+            raise Unavailable(
+                "this node cannot check tokens now: it may not know the newest ones; try again, or "
+                "ask another node"
+            )
 
     def for_token(self, token: Token) -> Guard:
         guard = self._by_token.get(token)

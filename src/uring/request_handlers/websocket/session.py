@@ -112,6 +112,8 @@ class Session:
     _reads: PacedReads = field(init=False)
     _backlog_bytes: int = field(default=0, init=False)
     """How much the client has sent since the last time that no write was waiting for its turn."""
+    _after_auth: list[bytes] | None = field(default=None, init=False)
+    """The messages behind an Auth that is waiting for the newest tokens, or None if none is."""
     _is_busy: bool = field(default=False, init=False)
     _closed: bool = field(default=False, init=False)
 
@@ -133,12 +135,17 @@ class Session:
             self._backlog_bytes += sum(map(len, texts))
         else:
             self._backlog_bytes = 0
-        if self._commands is _KV and not self._closed and self._run_fast(texts):
-            return
+        is_ready = not self._closed and self._after_auth is None
+        if not (is_ready and self._commands is _KV and self._run_fast(texts)):
+            self._run_all(texts)
+
+    def _run_all(self, texts: Sequence[bytes]) -> None:
         for text in texts:
             if self._closed:
                 break
-            if text.lstrip().startswith(b"["):
+            if self._after_auth is not None:
+                self._after_auth.append(text)
+            elif text.lstrip().startswith(b"["):
                 self._run_list(text)
             elif not _BLANK.fullmatch(text):
                 self._run(text, self._commands)
@@ -229,10 +236,24 @@ class Session:
             selected = {"rid": rid, "protocol": arguments.protocol}
             self.send(dumps({"Selected": selected}))
         else:
-            guard = self.authenticate(arguments.token)
+            Deferred.fromCoroutine(self._auth(arguments.token, rid))
+
+    async def _auth(self, text: str, rid: int) -> None:
+        postponed: list[bytes] = []
+        self._after_auth = postponed
+        self._started(self.limits.in_flight)  # pauses the client, which bounds that list
+        try:
+            if self.engine.access.find(text) is None:  # another node may have just created it
+                await self.engine.catch_up()
+            guard = self.authenticate(text)
             self.engine = self.subscriptions.engine = guard
             token = None if guard.token is None else replies.token_to_json(guard.token)
             self.send(replies.reply(rid, 200, token))
+        except Exception as problem:
+            self._refuse(rid, problem)
+        self._after_auth = None
+        self._run_all(postponed)
+        self._finished(self.limits.in_flight)
 
     def _lock(self, arguments: Lock) -> None:
         rid = arguments.rid

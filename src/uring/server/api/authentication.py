@@ -154,10 +154,18 @@ class Authenticator:
         node to catch up before rejecting the request.  The result is also True for a WebSocket
         handshake without a token, because the client may send its token in a later message.
         """
-        if request.path in PUBLIC or not self.engine.access.required:
-            return False
         given = request.requestHeaders.getRawHeaders(b"authorization", [b""])
-        return self.keys_of(given[0], request.transport) is None
+        if not self.engine.access.required:  # a given token may be the cluster's first one
+            return bool(given[0]) and not is_about_the_node(request)
+        return request.path not in PUBLIC and self.keys_of(given[0], request.transport) is None
+
+    def may_be_new(self, token: str, transport: Any) -> bool:
+        """Return whether a client has a token or certificate that this node may yet learn of."""
+        access = self.engine.access
+        if token:
+            return access.find(token) is None
+        name = certificate_name(transport) if access.required else None
+        return name is not None and access.find_certificate(name) is None
 
     def keys_of(self, authorization: bytes, transport: Any = None) -> KeyResource | None:
         """Return the single-key routes for a request on the HTTP fast path.

@@ -128,15 +128,21 @@ class Root(Resource):
             turns.later(lambda: self._caught_up(result, request), True)
             return
         try:
-            # Open a WebSocket even if catching up failed, so that the client can read the node's
-            # status.
-            if result is None or request.path == b"/uring":
+            if result is None or self._opens_while_behind(request):
                 request.has_waited = True
                 request.render(self)
             else:
                 request.answer(replies.refused(result.value))
         finally:
             turns.leave()
+
+    def _opens_while_behind(self, request: Any) -> bool:
+        """Allow a WebSocket, which can show the status, unless a valid token might get a 401."""
+        header = request.getHeader(b"authorization") or b""
+        token = header.decode("latin-1").rpartition(" ")[2]
+        is_required = self._authenticator.engine.access.required
+        is_doubtful = is_required and self._authenticator.may_be_new(token, request.transport)
+        return request.path == b"/uring" and not is_doubtful
 
 
 class UringSite(Site):

@@ -29,14 +29,18 @@ class Login:
     transport: Any = None
     """The connection's transport, which provides the client certificate if there is one."""
 
-    async def catch_up(self) -> None:
+    def can_check(self, token: str) -> bool:
+        """Return whether this node can judge the client without catching up first."""
+        is_current = self.authenticator.engine.is_current()
+        return is_current and not self.authenticator.may_be_new(token, self.transport)
+
+    async def catch_up(self, token: str) -> None:
         """Wait for this node to catch up with the cluster, if its list of tokens may be stale.
 
         Raises Unavailable if the node can't catch up, for example because there is no leader.
         """
-        engine = self.authenticator.engine
-        if not engine.is_current():
-            await engine.catch_up()
+        if not self.can_check(token):
+            await self.authenticator.engine.catch_up()
 
     def engine(self, token: str) -> Guard:
         """Return the engine restricted to ``token``'s permissions.

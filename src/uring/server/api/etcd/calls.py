@@ -23,18 +23,19 @@ ELECTION_SECONDS = 2.0
 shorter gives up first and tries another node."""
 
 
-async def _catch_up(login: Login, method: Method) -> None:
+async def _catch_up(login: Login, token: str, method: Method) -> None:
     """Wait until this node knows the latest tokens, unless ``method`` works without a quorum.
 
     Catching up needs a quorum, so a call that only concerns this node skips the wait.  Such a call
-    is authenticated with the tokens that the node already has.
+    is authenticated with the tokens that the node already has, unless they would reject it.
     """
     engine = login.authenticator.engine
     is_local = (
         method.is_local and engine.is_member and engine.position().node_id in engine.members()
     )
-    if not (is_local or method.is_public):
-        await login.catch_up()
+    is_doubtful = engine.access.required and login.authenticator.may_be_new(token, login.transport)
+    if not method.is_public and (is_doubtful or not is_local):
+        await login.catch_up(token)
 
 
 def _engine(login: Login, token: str, method: Method) -> Engine:
@@ -55,7 +56,7 @@ async def respond(
     began = clock.seconds()
     while True:
         try:
-            await _catch_up(login, method)
+            await _catch_up(login, request.password if method.call is None else token, method)
             if method.call is None:
                 return login.authenticate(request)
             return await method.call(_engine(login, token, method), request)
@@ -74,7 +75,7 @@ async def respond(
 async def open_stream(login: Login, token: str, method: Method, stream: Stream) -> Receiver:
     """Start a call that streams responses, such as Watch.  Failures are raised as EtcdError."""
     try:
-        catch_up = partial(_catch_up, login, method)
+        catch_up = partial(_catch_up, login, token, method)
         await until_served(login.authenticator.engine, catch_up, stream.needs_leader)
         assert method.open is not None
         return method.open(_engine(login, token, method), stream)

@@ -178,19 +178,19 @@ class GrpcCall(Stream):
             return
         self._check_unsent()
         call = self._method.call
-        is_current = self._login.authenticator.engine.is_current
-        if isinstance(call, SingleCommand) and call.is_plain(request) and is_current():
+        can_check = self._login.can_check(self._token)
+        if isinstance(call, SingleCommand) and call.is_plain(request) and can_check:
             self._submit(call, request)
-        elif self._method is _RANGE and _is_plain_get(request) and is_current():
+        elif self._method is _RANGE and _is_plain_get(request) and can_check:
             self._get(request)
         elif self._method is _KEEP_ALIVE and request.ID not in self._renewals:
             self._start(self._keep_alive(request))
         elif self._method is _KEEP_ALIVE and len(self._renewals[request.ID]) <= REPEATS_MAX:
             self._renewals[request.ID].append(self.connection.reads)
-            if not is_current(LOST_ELECTIONS):
+            if not self._login.authenticator.engine.is_current(LOST_ELECTIONS):
                 # The node has had no leader for a while.  If catch_up() fails too, the stream is
                 # closed, so that the client can switch to another node before its lease expires.
-                self._start(self._login.catch_up())
+                self._start(self._login.catch_up(self._token))
         else:
             self._start(self._respond(request))
 

@@ -160,7 +160,7 @@ class UringChannel(ExtensibleChannel):
                 return b""
             request = self._parser.parse(data, position, self._is_ours)
             keys = self.site.keys
-            if request is not None and not self.site.access.is_open:
+            if request is not None and (request.authorization or not self.site.access.is_open):
                 keys = self.site.authenticator.keys_of(request.authorization, self.transport)
             if request is None or keys is None or not self.persistent:
                 self._serving = False

@@ -85,9 +85,8 @@ class SessionProtocol(ExtensibleProtocol):
         engine = self.factory.authenticator.engine
         # Without a token, a client can open a WebSocket, but must learn nothing about the cluster.
         has_certificate = certificate_name(self.transport) is not None
-        may_know = (
-            "authorization" in request.headers or has_certificate or not engine.access.required
-        )
+        self.has_credentials = "authorization" in request.headers or has_certificate
+        may_know = self.has_credentials or not engine.access.required
         is_asked = HEADER.lower() in request.headers
         return subprotocol, handshake_headers(engine) if is_asked and may_know else {}
 
@@ -408,6 +407,7 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
         self.turns = turns
         self.open: set[SessionProtocol] = set()
         self._with_replies: list[Flushable] = []
+        authenticator.engine.access.on_change.append(self._tokens_changed)
         self.setProtocolOptions(
             versions=[13],
             webStatus=False,
@@ -449,6 +449,16 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
             except Exception:
                 _log.failure("failed to send replies")
                 protocol.transport.abortConnection()
+
+    def _tokens_changed(self) -> None:
+        """Make clients connect again if their handshake had credentials that were not recognized.
+
+        A joining node knows no tokens at first.  Its clients would otherwise stay anonymous.
+        """
+        anonymous = self.authenticator.anonymous.guard
+        for each in list(self.open):
+            if each.has_credentials and each.session and each.session.engine is anonymous:
+                each.sendCloseFrame(GOING_AWAY, b"the tokens have changed; connect again")
 
     def cluster_replaced(self) -> None:
         """Make the clients of a gateway connect again, so that they notice the new etcd cluster."""
