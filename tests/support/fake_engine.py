@@ -231,7 +231,7 @@ class FakeEngine:
         for act in held:
             act()
 
-    def compute(self, work: Callable[[], Any]) -> Deferred[Any]:
+    def compute(self, work: Callable[[], Any], is_plan: bool = False) -> Deferred[Any]:
         return maybeDeferred(work)
 
     def status(self) -> dict[str, Any]:

@@ -390,7 +390,7 @@ class EtcdEngine(WithoutMembers):
         permit.renew()
         return found
 
-    def compute(self, work: Callable[[], T]) -> Deferred[T]:
+    def compute(self, work: Callable[[], T], is_plan: bool = False) -> Deferred[T]:
         return Deferred.fromCoroutine(self.runtime.to_thread(work))
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:

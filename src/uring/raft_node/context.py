@@ -36,6 +36,8 @@ class Context:
     """A thread for range reads, and for reading the change history."""
     scanner: Thread = field(default=Factory(attrgetter("reader"), takes_self=True))
     """A thread for very large queries, so that they do not block the ``reader`` thread."""
+    planner: Thread = field(default=Factory(attrgetter("background"), takes_self=True))
+    """A thread that assigns vnodes and partitions, so that no read or flush waits for that."""
     mesh: Peers
     """The connections to the other members."""
     fail_stop: Callable[[str], None]

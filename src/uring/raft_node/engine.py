@@ -216,10 +216,10 @@ class NodeEngine:
     def peek(self, query: Range) -> tuple[KeyValue, ...]:
         return keys.read(self._own_state(), query, 0).items
 
-    def compute(self, work: Callable[[], T]) -> Deferred[T]:
+    def compute(self, work: Callable[[], T], is_plan: bool = False) -> Deferred[T]:
         if not self.context.runner.is_running:
             return fail(self._stopped())
-        return self.node.queries.compute(work)
+        return self.node.queries.compute(work, is_plan)
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:
         self._check_running()

@@ -87,7 +87,7 @@ class NodeService(ApiService):
         reactor = self.reactor
         threads = {
             name: DiskThread(reactor, f"uring-{name}", reactor.seconds)
-            for name in ("log", "background", "reader", "scanner", "probe")
+            for name in ("log", "background", "reader", "scanner", "planner", "probe")
         }
         archive = DiskThread(reactor, "uring-archive", reactor.seconds)
         self._add(stop=partial(self._stop_archive, archive))
@@ -201,6 +201,7 @@ class NodeService(ApiService):
             background=threads["background"],
             reader=threads["reader"],
             scanner=threads["scanner"],
+            planner=threads["planner"],
             mesh=mesh,
             fail_stop=self.fail_stop,
             chance=self._random.random,

@@ -4,6 +4,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.long.deployment import run_deployed
+from tests.long.limits import rings
 from tests.long.limits.probe import probing
 from tests.long.limits.scenarios import KILLING, SCENARIOS, Target
 from tests.long.runner import Parser
@@ -45,17 +46,22 @@ def measure(title, request, leader, killed):
     return line + (f"  MISSED: {', '.join(missed)}" if missed else ""), not missed
 
 
-def checks(nodes, asked):
-    Target(nodes[0], 0).fill("key/", asked.keys)
-    for scenario in map(SCENARIOS.get, asked.scenarios):
+def checks(site, asked):
+    if "rings" in asked.scenarios:
+        yield from rings.checks(site.directory)
+    nodes = site.nodes
+    scenarios = [SCENARIOS[name] for name in asked.scenarios if name != "rings"]
+    if scenarios:
+        Target(nodes[0], 0).fill("key/", asked.keys)
+    for scenario in scenarios:
         follower, _, leader = sorted(nodes, key=lambda each: each.is_leader())
         for title, request in scenario(Target(leader, asked.leases)):
             yield measure(title, request, leader, scenario in KILLING and follower)
 
 
 if __name__ == "__main__":
-    parser = Parser(__doc__, SCENARIOS)
+    parser = Parser(__doc__, ["rings", *SCENARIOS])
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--leases", type=int, default=100_000)
     asked = parser.parse_args()
-    run_deployed(["limits"], lambda _, site: checks(site.nodes, asked))
+    run_deployed(["limits"], lambda _, site: checks(site, asked))

@@ -16,28 +16,29 @@ REQUESTS = (
 )
 
 
-def _probe(address, longest, failures):
+def _probe(address, requests, clock, longest, failures):
     connection, end = HTTPConnection(address, timeout=60), time.monotonic() + SECONDS_MAX
     while time.monotonic() < end:
-        for request in REQUESTS:
-            began = time.monotonic()
+        for request in requests:
+            began = clock()
             connection.request(*request)
             response = connection.getresponse()
             response.read()
             failures.value += response.status >= 300
-            longest.value = max(longest.value, time.monotonic() - began)
+            longest.value = max(longest.value, clock() - began)
         time.sleep(PAUSE_SECONDS)
 
 
 @contextmanager
-def probing(address):
+def probing(address, requests=REQUESTS, clock=time.monotonic):
     """Yield the longest wait in seconds, and the number of errors, as shared values.
 
     The client has a process of its own, so that the test's own work does not delay it.
     """
     longest = multiprocessing.Value("d", 0.0, lock=False)
     failures = multiprocessing.Value("i", 0, lock=False)
-    process = multiprocessing.Process(target=_probe, args=(address, longest, failures), daemon=True)
+    arguments = (address, requests, clock, longest, failures)
+    process = multiprocessing.Process(target=_probe, args=arguments, daemon=True)
     process.start()
     try:
         yield longest, failures

@@ -142,8 +142,11 @@ class Engine(Protocol):
         Raise Unavailable if the node cannot read its state.
         """
 
-    def compute(self, work: Callable[[], T]) -> Deferred[T]:
-        """Run ``work`` in a thread, and fire with its result or fail with its exception."""
+    def compute(self, work: Callable[[], T], is_plan: bool = False) -> Deferred[T]:
+        """Run ``work`` in a thread, and fire with its result or fail with its exception.
+
+        A plan, which assigns vnodes or partitions, can take seconds.  It delays only other plans.
+        """
 
     def status(self) -> dict[str, Any]:
         """Return the JSON-serializable response to GET /status."""

@@ -30,9 +30,11 @@ async def read(engine: Engine, *queries: Query, stale: bool = False) -> Sequence
     return await answers
 
 
-async def compute(engine: Engine, work: Callable[[], T], is_large: bool) -> T:
+async def compute(
+    engine: Engine, work: Callable[[], T], is_large: bool, is_plan: bool = False
+) -> T:
     """Call ``work`` and return its result.  Use a thread if ``is_large`` is true."""
-    return await engine.compute(work) if is_large else work()
+    return await engine.compute(work, is_plan) if is_large else work()
 
 
 async def update(

@@ -56,8 +56,8 @@ def _definition_changed(change: Change, chunks: dict[str, Change]) -> Iterator[d
         return
     before = _definition(change.previous.value)
     names = {node.slot: node.name for node in (*before.nodes, *after.nodes)}
-    added = [node.name for node in after.nodes if node.slot not in _slots(before)]
-    removed = [node.name for node in before.nodes if node.slot not in _slots(after)]
+    added = _only_in(after, before)
+    removed = _only_in(before, after)
     moves = []
     if before.nodes and after.nodes:
         for first, old, new in _chunks(chunks, after.size):
@@ -80,8 +80,9 @@ def _definition(value: bytes | None) -> Definition:
     return Definition(0, 0, "", 1) if value is None else decode_definition(value)
 
 
-def _slots(definition: Definition) -> set[int]:
-    return {node.slot for node in definition.nodes}
+def _only_in(definition: Definition, other: Definition) -> list[str]:
+    slots = {node.slot for node in other.nodes}
+    return [node.name for node in definition.nodes if node.slot not in slots]
 
 
 def _weights(definition: Definition) -> list[tuple[int, str]]:

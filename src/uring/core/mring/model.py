@@ -130,7 +130,7 @@ class Ring:
     def nodes(self) -> dict[str, Node]:
         return {node.name: node for node in self.definition.nodes}
 
-    @property
+    @cached_property
     def ended(self) -> frozenset[str]:
         """The names of the workers that have no live process."""
         members = (*self.definition.leaving, *self.definition.nodes)

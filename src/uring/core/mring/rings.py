@@ -39,9 +39,12 @@ class Rings:
         is_large = sum(len(each.record) for each in found.items) >= LARGE_BYTES
         return await compute(self.engine, lambda: load(name, found.revision, found.items), is_large)
 
-    async def compute(self, ring: Ring, work: Callable[[Ring], T]) -> T:
-        """Return ``work(ring)``, computed in a thread if the ring is large."""
-        return await compute(self.engine, lambda: work(ring), ring.definition.size >= LARGE_VNODES)
+    async def compute(self, ring: Ring, work: Callable[[Ring], T], is_plan: bool = False) -> T:
+        """Return ``work(ring)``, computed in a thread if it may take long."""
+        # Keeping replicas apart takes a search, which can be long even in a small ring.
+        may_search = is_plan and ring.definition.replicas > 1
+        is_long = may_search or ring.definition.size >= LARGE_VNODES
+        return await compute(self.engine, lambda: work(ring), is_long, is_plan)
 
     async def change(self, work: Callable[[Ring], Txn | None], name: str = DEFAULT) -> None:
         """Read the ring, pass it to ``work``, and commit the transaction that ``work`` returns.
@@ -52,7 +55,7 @@ class Rings:
         """
         async with self.engine.locks.setdefault(f"ring/{name}", DeferredLock()):
             for _ in range(ATTEMPTS):
-                txn = await self.compute(await self.read(name), work)
+                txn = await self.compute(await self.read(name), work, is_plan=True)
                 if txn is None:
                     return
                 (result,) = await write(self.engine, txn)

@@ -50,8 +50,8 @@ from uring.errors import Conflict, NotFound, Overloaded, PreconditionFailed
 
 T = TypeVar("T")
 PREFIX = SYSTEM + b"ring/"
-LARGE_VNODES = 4096
-"""A change to a ring of this size takes several milliseconds, so it is computed in a thread."""
+_LARGE_VNODES = 4096
+_LARGE_PAIRS = 10_000
 _LARGE_BYTES = 100_000
 _SECRET_BYTES = 32
 _ENCODE = msgspec.msgpack.encode
@@ -146,9 +146,9 @@ class NamedRing:
     async def _change(self, work: Callable[[Draft], T], create: tuple[int, bool] | None) -> T:
         for _ in range(ATTEMPTS):
             stored, has_secret = await self._read_for_change(create)
-            is_large = len(stored.state.vnodes) >= LARGE_VNODES
             edit = partial(self._edit, stored, self.cluster, work)
-            result, draft, ops = await compute(self.engine, edit, is_large)
+            is_long = is_large(stored.state)
+            result, draft, ops = await compute(self.engine, edit, is_long, is_plan=True)
             if not has_secret and not draft.is_deleted:
                 ops.append(Put(self._secret_key, os.urandom(_SECRET_BYTES)))
             if not ops or await self._commit(draft, ops):
@@ -159,7 +159,7 @@ class NamedRing:
         """Pass a draft of the ring to ``work``, and return the result without a commit."""
         stored, _ = await self._read_for_change(None)
         draft = stored.draft(self.cluster)
-        return await compute(self.engine, partial(work, draft), len(draft.vnodes) >= LARGE_VNODES)
+        return await compute(self.engine, partial(work, draft), is_large(draft.state), is_plan=True)
 
     async def _read_for_change(self, create: tuple[int, bool] | None) -> tuple[_Stored, bool]:
         found, secret = await read(self.engine, ring_range(self.name), Range(self._secret_key))
@@ -260,15 +260,23 @@ class NamedRing:
         )
 
 
+def is_large(state: RingState) -> bool:
+    """Return whether work on a ring can take so long that it belongs in a thread."""
+    size = len(state.vnodes)
+    workers = len(state.members)
+    # Recoveries and plans compare each worker with all vnodes, and with all other workers.
+    return size >= _LARGE_VNODES or workers * (size + workers) >= _LARGE_PAIRS
+
+
 async def read_all(engine: Engine, stale: bool = False) -> tuple[list[RingState], dict[str, str]]:
     """Return the intact named rings, and what is wrong with each other one."""
     reserved = ring_range(RESERVED_NAME)
     ranges = Range(PREFIX, reserved.key), Range(reserved.end, after(PREFIX))
     before, behind = await read(engine, *ranges, stale=stale)
     items = [*before.items, *behind.items]
-    is_large = sum(len(item.value) for item in items) > _LARGE_BYTES
+    size = sum(len(item.value) for item in items)
     load = partial(_load_all, before.revision, items, engine.position())
-    return await compute(engine, load, is_large)
+    return await compute(engine, load, size > _LARGE_BYTES)
 
 
 def _load_all(

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from math import inf
 from typing import Any
 
@@ -52,7 +53,7 @@ RECHECK_SECONDS = 1.0
 ROUND_SECONDS = 5.0
 """The minimum interval between two rounds of load balancing."""
 LARGE_KEYS = 500
-"""If a set has more keys than this, its assignment is computed in a thread, off the reactor."""
+"""If a set has more keys or partitions than this, its assignment is computed in a thread."""
 
 
 @define
@@ -203,9 +204,9 @@ class Keeper:
         if not found.count:  # the set was deleted, or never existed
             self._forget(name)
             return
-        too_new = self._too_new(found)
-        now = self._wall_time()
-        next_ = await compute(self._engine, lambda: assign(found, too_new, now, is_round), is_large)
+        plan = partial(assign, found, self._too_new(found), self._wall_time(), is_round)
+        is_large = is_large or found.count > LARGE_KEYS
+        next_ = await compute(self._engine, plan, is_large, is_plan=True)
         if not self._is_leader():
             return
         if next_.txn is not None:

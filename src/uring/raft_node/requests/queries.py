@@ -346,11 +346,12 @@ class QueryRunner:
         (thread or context.reader).submit(read, done)
         return True
 
-    def compute(self, work: Callable[[], T]) -> Deferred[T]:
+    def compute(self, work: Callable[[], T], is_plan: bool) -> Deferred[T]:
         def compute() -> T:
             with short_switch_interval():
                 return work()
 
         result: Deferred[T] = Deferred()
-        self.context.background.submit(compute, partial(call_back, result.callback))
+        thread = self.context.planner if is_plan else self.context.background
+        thread.submit(compute, partial(call_back, result.callback))
         return result

@@ -173,8 +173,8 @@ class Guard:
                 done = _without_other_keys(self.token, queries, done)
         self.engine.query(queries, done, stale, self.check_again)
 
-    def compute(self, work: Callable[[], T]) -> Deferred[T]:
-        return self.engine.compute(work)
+    def compute(self, work: Callable[[], T], is_plan: bool = False) -> Deferred[T]:
+        return self.engine.compute(work, is_plan)
 
     # -- watches and backups ---------------------------------------------------------------------
 

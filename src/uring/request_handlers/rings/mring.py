@@ -20,7 +20,7 @@ from uring.core.named_rings import changes
 from uring.core.named_rings import plans as named_plans
 from uring.core.named_rings import views as named_views
 from uring.core.named_rings.draft import Draft
-from uring.core.named_rings.store import LARGE_VNODES
+from uring.core.named_rings.store import is_large
 from uring.core.recipes.rings import SIZE_MAX as NAMED_SIZE_MAX
 from uring.core.recipes.rings import RingState
 from uring.errors import BadRequest, Conflict
@@ -90,12 +90,13 @@ class View(OfAnyRing, ReadingTask, frozen=True):
         return self.view(named_views.as_ring(state))
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        is_plan = isinstance(self, Plan)
         if self.is_named:
             state = await named_rings.open_ring(engine, self.ring_name).read(is_stale)
-            is_large = len(state.vnodes) >= LARGE_VNODES
-            return 200, await compute(engine, lambda: self.view_named(state), is_large), None
+            found = await compute(engine, lambda: self.view_named(state), is_large(state), is_plan)
+            return 200, found, None
         rings = Rings(engine)
-        found = await rings.compute(await rings.read(stale=is_stale), self.view)
+        found = await rings.compute(await rings.read(stale=is_stale), self.view, is_plan)
         return (404 if found is None else 200), found, None
 
 
