@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 from array import array
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import count
 
 from msgspec.structs import replace
@@ -93,11 +93,13 @@ class Draft:
             raise NotFound(f"the ring {self.state.name!r} has no worker {name!r}")
         return self.members[name]
 
-    def free_slot(self) -> int:
-        if len(self.members) >= NODES_MAX:
-            raise Conflict(f"a ring can have at most {NODES_MAX} workers; abandon the dead ones")
+    def free_slots(self) -> Iterator[int]:
+        """Yield a slot for each new worker.  Raise Conflict when the ring is full."""
         used = {each.slot for each in self.members.values()}
-        return next(slot for slot in count() if slot not in used)
+        free = (slot for slot in count() if slot not in used)
+        while len(self.members) < NODES_MAX:
+            yield next(free)
+        raise Conflict(f"a ring can have at most {NODES_MAX} workers; abandon the dead ones")
 
     def set_weight(self, name: str, weight: int) -> None:
         self.members[name] = replace(self.members[name], weight=weight)

@@ -229,10 +229,10 @@ def _distrust(draft: Draft, memory: Memory, request: JoinRequest) -> None:
     if not draft.lists_copies:
         draft.suspend(request.held, cause)
     if draft.suspended():
+        slots = draft.free_slots()
         for each in memory.members:
             if each.name not in draft.members and each.instance not in draft.abandoned:
-                slot = draft.free_slot()
-                draft.members[each.name] = replace(each, slot=slot, weight=0, last_join=None)
+                draft.members[each.name] = replace(each, slot=next(slots), weight=0, last_join=None)
 
 
 # -- members ---------------------------------------------------------------------------------------
@@ -241,7 +241,7 @@ def _distrust(draft: Draft, memory: Memory, request: JoinRequest) -> None:
 def _admit(draft: Draft, request: JoinRequest, is_foreign: bool, is_accepted: bool) -> None:
     name = request.name
     previous = draft.members.get(name)
-    slot = draft.free_slot() if previous is None else previous.slot
+    slot = next(draft.free_slots()) if previous is None else previous.slot
     member = Member(name, request.instance, slot, request.weight, request.ttl)
     if previous is not None:
         is_other = previous.instance != request.instance
