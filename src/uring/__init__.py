@@ -81,7 +81,7 @@ A program:
   - ``sql``: the SQL and the rules that both share.  The outbox, atomic jobs, fences, timeouts, and
     the checks for divergence, which notice a restored database or cluster.
   - ``celery``: beat's schedulers, and delayed tasks.
-  - ``sentry`` and ``opentelemetry``: error reports and tracing, fed by ``client/jobs/tracing``.
+  - ``sentry`` and ``opentelemetry``: error reports and tracing, fed by ``client/workers/tracing``.
 
 - ``cli``: the ``uring`` command, its settings and its output.  Subcommands begin in ``commands``.
 

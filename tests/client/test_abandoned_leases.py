@@ -5,7 +5,7 @@ from twisted.internet.defer import Deferred
 from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
 from uring.client import abandoned_leases, put_op
 from uring.client.key_calls import KeyCalls
-from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.lease_renewal import RELEASE_SECONDS
 
 OUTAGE = 40.0
 

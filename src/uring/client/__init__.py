@@ -34,7 +34,6 @@ _MODULES = {
     "named_rings.ring": ("Ring",),
     "named_rings.storage.storage": ("VnodeStorage",),
     "named_rings.worker": ("RingWorker",),
-    "partitions.owner_lookup": ("Owner",),
     "partitions.partition": ("Partition",),
     "partitions.partitions": ("Partitions",),
     "public_errors": (
@@ -53,7 +52,7 @@ _MODULES = {
     "jobs.retry_options": ("GiveUp", "Snooze"),
     "rate_limits.errors": ("RateLimited",),
     "rate_limits.rate_limit": ("RateLimit",),
-    "results": ("Item", "Page", "Reply", "RingNode", "Swap", "TxnResult"),
+    "results": ("Item", "Owner", "Page", "Reply", "RingNode", "Swap", "TxnResult"),
     "health": ("Health", "HealthProblem"),
     "jobs.log_filter": ("JobLogFilter",),
     "jobs.past_run": ("PastRun",),

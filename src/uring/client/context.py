@@ -87,7 +87,7 @@ class Context:
         """
         self.job_hooks: list[Callable[[Any], Any]] = []
         self.tracers: dict[str, Any] = {}
-        """The installed tracers, such as "sentry", by name; see ``jobs/tracing.py``."""
+        """The installed tracers, such as "sentry", by name; see ``workers/tracing.py``."""
         self.configure(configuration)
 
     def configure(self, own: Configuration) -> None:

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 RENEWALS = 3
 """How many times a lease is renewed per TTL.  The lease survives two failed renewals in a row."""
+RELEASE_SECONDS = 5.0
+"""How long a holder waits for its lease to be revoked.  That then continues in the background."""
 
 
 @define(eq=False)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Hashable
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
@@ -141,6 +142,34 @@ class LapsingProblem:
             self._timer.cancel()
             self._timer = None
             self._problem.resolve()
+
+
+class ProblemGroup:
+    """Combines the problems of many partitions, items or vnodes into a single Problem.
+
+    The report describes the first one that is affected, and counts the others.
+    """
+
+    def __init__(self, problem: Problem, text: str) -> None:
+        self._problem = problem
+        self._text = text
+        self._details: dict[Hashable, str] = {}
+
+    def report(self, member: Hashable, detail: str) -> None:
+        self._details[member] = detail
+        self._update()
+
+    def resolve(self, member: Hashable) -> None:
+        if self._details.pop(member, None) is not None:
+            self._update()
+
+    def _update(self) -> None:
+        if not self._details:
+            self._problem.resolve()
+            return
+        others = len(self._details) - 1
+        more = f" (and {others} more)" if others else ""
+        self._problem.report(f"{self._text}: {next(iter(self._details.values()))}{more}")
 
 
 def current_reports(state: LoopState, *, fails_health: bool) -> list[ProblemReport]:

@@ -140,3 +140,21 @@ class RingNode:
 def parse_ring(answer: Any) -> list[RingNode]:
     with parsing(answer, "a ring"):
         return [RingNode(str(node["id"]), tuple(map(int, node["vnodes"]))) for node in answer]
+
+
+@frozen
+class Owner:
+    """The worker that owns a partition or an assigned item.
+
+    :ivar number: The number of the partition.
+    :ivar value: The ``value`` that the worker published, such as its address.
+    :ivar token: The owner's fencing token, which is greater than any previous owner's.
+    :ivar name: The worker's name.
+    :ivar zone: The worker's zone.
+    """
+
+    number: int
+    value: str
+    token: int
+    name: str
+    zone: str

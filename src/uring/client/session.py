@@ -7,8 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
 from uring.client.errors import RETRY_SECONDS, is_transient
-from uring.client.lease_renewal import RENEWALS, HeldLease
-from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.lease_renewal import RELEASE_SECONDS, RENEWALS, HeldLease
 from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value

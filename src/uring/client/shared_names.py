@@ -16,10 +16,10 @@ from uring.client.locks.errors import LockUnavailable as LockUnavailable
 from uring.client.locks.errors import SelfDeadlock as SelfDeadlock
 from uring.client.named_rings.errors import NotOwner as NotOwner
 from uring.client.named_rings.storage.storage import VnodeStorage as VnodeStorage
-from uring.client.partitions.owner_lookup import Owner as Owner
 from uring.client.public_errors import *  # noqa: F403
 from uring.client.rate_limits.errors import RateLimited as RateLimited
 from uring.client.results import Item as Item
+from uring.client.results import Owner as Owner
 from uring.client.results import Page as Page
 from uring.client.results import Reply as Reply
 from uring.client.results import RingNode as RingNode

@@ -8,7 +8,7 @@ from typing import Any
 from uring.client import InvalidType
 from uring.client.context import Context
 from uring.client.internal import context_of, execution_of
-from uring.client.jobs.tracing import Spans, Tracer, Tracers
+from uring.client.workers.tracing import Spans, Tracer, Tracers
 from uring.client.wrappers import core_of
 
 _process_tracers: Tracers = {}

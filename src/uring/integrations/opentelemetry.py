@@ -17,8 +17,8 @@ except ImportError as error:
     ) from error
 
 import uring
-from uring.client.jobs.error_text import describe_error
-from uring.client.jobs.tracing import Attempt, Attributes, Headers, SpanOutcome
+from uring.client.workers.error_text import describe_error
+from uring.client.workers.tracing import Attempt, Attributes, Headers, SpanOutcome
 from uring.core.recipes.retry_and_crash_rules import Outcome
 from uring.integrations.instrumentation import add_tracer, checked_context
 

@@ -25,7 +25,7 @@ except ImportError as error:
     ) from error
 
 from uring.client.argument_checks import check_flag
-from uring.client.jobs.tracing import Attempt, Attributes, Headers, SpanOutcome
+from uring.client.workers.tracing import Attempt, Attributes, Headers, SpanOutcome
 from uring.integrations.instrumentation import add_tracer, checked_context
 from uring.integrations.private_parts import HANDLED_BY_SENTRY
 

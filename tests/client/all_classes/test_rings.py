@@ -19,8 +19,8 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Conflict, LockLost, NotFound, NotOwner, Unavailable
 from uring.client.named_rings.directory import directory as directory_module
-from uring.client.named_rings.storage.storage import PIECE_BYTES_MAX
 from uring.client.named_rings.transfers import handoffs
+from uring.client.workers.channel import PIECE_BYTES_MAX
 from uring.core.recipes.partitions import partition_number
 
 SIZE = 8

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.jobs.error_text import TRACEBACK_LENGTH, describe_error, describe_traceback
+from uring.client.workers.error_text import TRACEBACK_LENGTH, describe_error, describe_traceback
 
 LIBRARY = {}
 SOURCE = "".join(f"def step_{number}(): step_{number + 1}()\n" for number in range(80))

@@ -1,7 +1,7 @@
 """The history of timers, and tracebacks, on a simulated clock."""
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
-from uring.client.jobs.error_text import TRACEBACK_LENGTH
+from uring.client.workers.error_text import TRACEBACK_LENGTH
 from uring.core.recipes.timer_history import EVENTS_MAX, TRACEBACKS_MAX
 
 

@@ -12,8 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.memory_cluster import TICK, MemoryCluster
 from uring.client import Client, Lock, LockLost, LockTimeout, compare, put_op
 from uring.client.configuration import TIMEOUT_SECONDS
-from uring.client.lease_renewal import HeldLease
-from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.lease_renewal import RELEASE_SECONDS, HeldLease
 from uring.errors import BadRequest, Unavailable
 
 TTL = 3.0

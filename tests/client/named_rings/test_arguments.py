@@ -8,9 +8,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client import Client
-from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.storage.storage import PIECE_BYTES_MAX, Storage, check_storage
+from uring.client.named_rings.storage.storage import Storage, check_storage
 from uring.client.named_rings.worker import vnode_of
+from uring.client.workers.channel import PIECE_BYTES_MAX
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import NAME_BYTES_MAX, VALUE_BYTES_MAX
 from uring.utils.runtime.twisted import TwistedRuntime
 

@@ -7,7 +7,6 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.named_rings.errors import StepFailed
 from uring.client.workers.channel import (
     HANDSHAKE_SECONDS,
     WINDOW_PIECES,
@@ -18,6 +17,7 @@ from uring.client.workers.channel import (
     Refusal,
     frame_size,
 )
+from uring.client.workers.errors import StepFailed
 from uring.utils.runtime.twisted import TwistedRuntime
 
 

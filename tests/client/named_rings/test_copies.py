@@ -8,11 +8,11 @@ from tests.client.named_rings.scenario import SIZE, enter
 from tests.long.sim.rings.machine import TTL
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.directory.directory import Directory
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.membership import joining
 from uring.client.named_rings.storage.storage import Storage
 from uring.client.named_rings.transfers.handoffs import Handoffs
 from uring.client.named_rings.transfers.sender import Transfer
+from uring.client.workers.errors import StepFailed
 from uring.core.named_rings.store import NamedRing
 from uring.core.recipes.rings import Mark
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, PreconditionFailed, Unavailable

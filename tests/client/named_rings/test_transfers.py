@@ -3,7 +3,6 @@
 from msgspec.structs import replace
 
 from tests.client.named_rings.scenario import SIZE, Peer, Scenario
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.transfers import receiver
 from uring.client.workers.channel import (
     BATCH_MAX,
@@ -13,6 +12,7 @@ from uring.client.workers.channel import (
     Offer,
     Received,
 )
+from uring.client.workers.errors import StepFailed
 from uring.client.workers.port import STRANGERS_MAX
 from uring.core.recipes.rings import Mark
 

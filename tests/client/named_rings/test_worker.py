@@ -12,10 +12,10 @@ from uring.client import NotOwner
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.directory import state_file
 from uring.client.named_rings.directory.directory import Directory
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.serving.gates import Gates
 from uring.client.transport.rest_operations import ROUTES
 from uring.client.workers.channel import Channel
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import Mark
 from uring.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from uring.utils.runtime.errors import Unreachable

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 from twisted.internet.defer import Deferred
 
 from tests.client.routers.scenario import Scenario, Use
-from uring.client.named_rings.errors import SessionEnded, StepFailed
 from uring.client.routers.live_key import Stage
 from uring.client.workers.channel import Hello
+from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.core.recipes.rings import Parties
 from uring.errors import Conflict
 

@@ -9,10 +9,10 @@ import msgspec
 from tests.integrations.asgi.support import NAME, RouterTestCase, a_moment, eventually
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.context import process_name
-from uring.client.named_rings.errors import StepFailed
 from uring.client.routers import links
 from uring.client.workers import channel as channels
 from uring.client.workers.channel import Challenge, Channel, Hello
+from uring.client.workers.errors import StepFailed
 from uring.client.workers.handshake import FORWARDING, TRANSFER, connect, proof
 from uring.client.workers.port import STRANGERS_MAX
 from uring.core.recipes.rings import Parties

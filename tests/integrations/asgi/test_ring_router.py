@@ -31,12 +31,13 @@ from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.asyncio import Client
 from uring.client.named_rings.directory import directory
-from uring.client.named_rings.errors import JoinRefused, SessionEnded, StepFailed
+from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.transfers.sender import Transfer
 from uring.client.routers import endings, evictions, ring_owners
 from uring.client.routers.links import SILENCE_SECONDS
 from uring.client.workers.channel import Channel, Hello
+from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.client.workers.handshake import FORWARDING, connect
 from uring.core.recipes.rings import Parties
 from uring.errors import Conflict, Unavailable

@@ -16,8 +16,8 @@ from tests.integrations.tracing.sdks import Sdks, instrument, request, tracer
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, RateLimited, Snooze
 from uring.client.assignments import runner
-from uring.client.jobs.tracing import CHAIN_MAX
 from uring.client.sync import Client
+from uring.client.workers.tracing import CHAIN_MAX
 from uring.integrations import opentelemetry, sentry
 from uring.testing.node import fresh_node
 

@@ -24,14 +24,13 @@ from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
-from uring.client.jobs.tracing import WorkScopes
-from uring.client.partitions.owner_lookup import Owner
 from uring.client.partitions.partitions import Partitions
 from uring.client.partitions.worker_options import WorkerOptions
-from uring.client.results import Item
+from uring.client.results import Item, Owner
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.transport import json_text
 from uring.client.values import Data
+from uring.client.workers.tracing import WorkScopes
 from uring.core.recipes.assignments import (
     COUNT_MAX,
     NAME_BYTES_MAX,

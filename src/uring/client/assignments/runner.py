@@ -12,12 +12,13 @@ from uring.client.assignments.assignment import Assignment
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
-from uring.client.jobs.error_text import describe_error
-from uring.client.jobs.tracing import Attributes, WorkScopes
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_MAX
-from uring.client.partitions.worker_problems import FAILURES_REPORTED, ProblemGroup
+from uring.client.partitions.worker_problems import FAILURES_REPORTED
+from uring.client.problems import ProblemGroup
 from uring.client.results import Item
+from uring.client.workers.error_text import describe_error
+from uring.client.workers.tracing import Attributes, WorkScopes
 from uring.core.recipes.assignments import ItemRecord
 from uring.utils.runtime.base import Runtime
 

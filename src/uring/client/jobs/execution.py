@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 
 from uring.client.jobs.backoff import check_delay, default_backoff
 from uring.client.jobs.crash_isolation import Mark
-from uring.client.jobs.error_text import describe_error, describe_traceback
 from uring.client.jobs.hooks import call_async, call_blocking
 from uring.client.jobs.job import Job
 from uring.client.jobs.results import (
@@ -27,10 +26,11 @@ from uring.client.jobs.results import (
 from uring.client.jobs.retry_options import Snooze
 from uring.client.jobs.run import RUN, Phase, Run
 from uring.client.jobs.stalls import FIRST_PAUSE_SECONDS
-from uring.client.jobs.tracing import Attempt, Spans
 from uring.client.lease_renewal import HeldLease
 from uring.client.rate_limits.rate_limit import RateLimited, granted_limits, join_queue
 from uring.client.witness.program import MARGIN
+from uring.client.workers.error_text import describe_error, describe_traceback
+from uring.client.workers.tracing import Attempt, Spans
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.problems import ProblemKind
 from uring.core.recipes.retry_and_crash_rules import (

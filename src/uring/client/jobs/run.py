@@ -23,7 +23,7 @@ from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-    from uring.client.jobs.tracing import Spans
+    from uring.client.workers.tracing import Spans
     from uring.core.recipes.timers import Record
 
 RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"

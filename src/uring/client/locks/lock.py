@@ -13,7 +13,7 @@ from attrs import define, field, setters
 from uring.client.argument_checks import check_timeout, check_ttl
 from uring.client.context_managers import InLoop, end_block
 from uring.client.fencing import FencedKey, LockLost
-from uring.client.lease_renewal import HeldLease
+from uring.client.lease_renewal import RELEASE_SECONDS, HeldLease
 from uring.client.locks.deadlock_detection import Block, begin_block, enclosing_locks
 from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock, Unanswered
 from uring.client.locks.holders import Holders, describe, read_holders
@@ -27,8 +27,6 @@ from uring.utils.runtime.base import Condition, Task
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-RELEASE_SECONDS = 5.0
-"""How long ``release`` waits for the cluster.  The release then continues in the background."""
 ANSWER_SECONDS = 2.0
 """How long to wait for a node's response after the wait for a lock has timed out.  If there is no
 response, the cluster counts as unavailable.

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from uring.errors import Conflict
 
 if TYPE_CHECKING:
-    from uring.client.partitions.owner_lookup import Owner
+    from uring.client.results import Owner
 
 
 class NotOwner(Conflict):
@@ -27,14 +27,6 @@ class NotOwner(Conflict):
 
 class JoinRefused(Conflict):
     """The ring refuses this directory until an operator acts, so the worker stops trying."""
-
-
-class StepFailed(Exception):
-    """A step of a worker has failed, and will be retried.  The message says why."""
-
-
-class SessionEnded(Exception):
-    """The lease under which a task began has ended, so the task must not continue."""
 
 
 class StorageRefused(OSError):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.named_rings.calls import RingCalls
-from uring.client.partitions.owner_lookup import Owner
+from uring.client.results import Owner
 from uring.client.watches.recipe_watch import RecipeWatch
 from uring.client.watches.watch import Change, Snapshot
 from uring.core.recipes.rings import RingState

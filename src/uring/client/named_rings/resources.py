@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from uring.client.named_rings import rules
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.directory.directory import Directory
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.options import JoinOptions
@@ -17,8 +16,8 @@ from uring.client.named_rings.serving.gates import Gates
 from uring.client.named_rings.storage.storage import Storage, VnodeStorage
 from uring.client.named_rings.tasks.changes import Changes
 from uring.client.named_rings.tasks.claims import Claims
-from uring.client.partitions.worker_problems import ProblemGroup
-from uring.client.problems import Problem
+from uring.client.problems import Problem, ProblemGroup
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.problems import Topic, ring_worker_subject
 from uring.core.recipes.rings import Mark
 

@@ -23,7 +23,7 @@ from uring.client.named_rings.follower import OwnerTable, RingFollower
 from uring.client.named_rings.options import check_options, check_worker_name
 from uring.client.named_rings.storage.storage import VnodeStorage, check_storage
 from uring.client.named_rings.worker import RingWorker, vnode_of
-from uring.client.partitions.owner_lookup import Owner
+from uring.client.results import Owner
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.rings import (
     FORMAT,

@@ -18,6 +18,9 @@ class RouterHooks(Protocol):
     def note_opened(self) -> None:
         """Called once the worker has its directory and its port, and needs only the cluster."""
 
+    def note_joined(self, resources: Any, membership: Any, admission: Any) -> None:
+        """Called after the first join, with the parts of the worker that serve requests."""
+
     def create_drain_policy(self, resources: Any) -> DrainPolicy:
         """Return the policy that ends the keys' blocks, given the worker's ``Resources``."""
 

@@ -18,7 +18,7 @@ from attrs import define, field
 from uring.client.argument_checks import check_number, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.lease_renewal import RELEASE_SECONDS
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.membership.membership import Membership
@@ -73,7 +73,7 @@ class RingWorker:
     _ring: str
     _options: JoinOptions
     _storage: VnodeStorage
-    _on_joined: Callable[[RingFollower, int], None]
+    _on_joined: Callable[[RingFollower, int], None] = lambda follower, size: None
     _router_hooks: RouterHooks | None = None
     _resources: Resources = field(init=False)
     _port: Port | None = field(default=None, init=False)
@@ -236,6 +236,8 @@ class RingWorker:
         await membership.start()
         self._admission = Admission(resources, membership)
         self._on_joined(resources.follower, self._admission.size)
+        if self._router_hooks is not None:
+            self._router_hooks.note_joined(resources, membership, self._admission)
         self._running = resources.runtime.start(membership.run(), self._check_running)
         await resources.changes.until(membership.has_opened, self._context.timeout)
 

@@ -6,9 +6,9 @@ from collections.abc import Hashable
 from typing import TYPE_CHECKING
 
 import msgspec
-from attrs import define, field, frozen
+from attrs import define, field
 
-from uring.client.results import Item
+from uring.client.results import Item, Owner
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.partitions import PartitionKeys, partition_number
 from uring.errors import NotFound, Unavailable
@@ -16,24 +16,6 @@ from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-
-
-@frozen
-class Owner:
-    """The worker that owns a partition or an assigned item.
-
-    :ivar number: The number of the partition.
-    :ivar value: The ``value`` that the worker published, such as its address.
-    :ivar token: The owner's fencing token, which is greater than any previous owner's.
-    :ivar name: The worker's name.
-    :ivar zone: The worker's zone.
-    """
-
-    number: int
-    value: str
-    token: int
-    name: str
-    zone: str
 
 
 @define(eq=False)

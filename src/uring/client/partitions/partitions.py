@@ -14,15 +14,16 @@ from uring.client.abandoned_leases import LeaseCalls
 from uring.client.argument_checks import check_length, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidValue, is_transient
-from uring.client.jobs.tracing import WorkScopes
 from uring.client.partitions import partition_count
-from uring.client.partitions.owner_lookup import Owner, OwnerMap
+from uring.client.partitions.owner_lookup import OwnerMap
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.partition_count import check_count
 from uring.client.partitions.work_restarts import Work, serve
 from uring.client.partitions.worker import RETRY_SECONDS, Membership
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.partitions.worker_problems import WorkerProblems
+from uring.client.results import Owner
+from uring.client.workers.tracing import WorkScopes
 from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys, partition_number
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, Task

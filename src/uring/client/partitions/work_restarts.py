@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias
 
 from uring.client.fencing import LockLost
-from uring.client.jobs.error_text import describe_error
-from uring.client.jobs.tracing import Attributes, WorkScopes
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.worker_problems import FAILURES_REPORTED
+from uring.client.workers.error_text import describe_error
+from uring.client.workers.tracing import Attributes, WorkScopes
 from uring.utils.runtime.base import Runtime
 
 PAUSE_SECONDS = 1.0

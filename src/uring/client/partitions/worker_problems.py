@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
 from typing import TYPE_CHECKING
 
-from uring.client.problems import Problem
+from uring.client.problems import Problem, ProblemGroup
 from uring.core.recipes.assignments import PARTITIONS_PREFIX
 
 if TYPE_CHECKING:
@@ -15,34 +14,6 @@ GRACE_SECONDS = 3.0
 """How long a worker's requests may fail before it reports a problem.  This covers a failover."""
 FAILURES_REPORTED = 3
 """The number of consecutive failures after which work is reported as failing."""
-
-
-class ProblemGroup:
-    """Combines the problems of many partitions or items into a single Problem.
-
-    The report describes the first affected partition or item, and counts the others.
-    """
-
-    def __init__(self, problem: Problem, text: str) -> None:
-        self._problem = problem
-        self._text = text
-        self._details: dict[Hashable, str] = {}
-
-    def report(self, member: Hashable, detail: str) -> None:
-        self._details[member] = detail
-        self._update()
-
-    def resolve(self, member: Hashable) -> None:
-        if self._details.pop(member, None) is not None:
-            self._update()
-
-    def _update(self) -> None:
-        if not self._details:
-            self._problem.resolve()
-            return
-        others = len(self._details) - 1
-        more = f" (and {others} more)" if others else ""
-        self._problem.report(f"{self._text}: {next(iter(self._details.values()))}{more}")
 
 
 class WorkerProblems:

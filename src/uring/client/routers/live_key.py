@@ -7,9 +7,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias
 
-from uring.client.jobs.error_text import describe_error
-from uring.client.partitions.worker_problems import ProblemGroup
-from uring.client.problems import LOG_SECONDS, LapsingProblem, Problem
+from uring.client.problems import LOG_SECONDS, LapsingProblem, Problem, ProblemGroup
 from uring.client.routers import endings
 from uring.client.routers.descriptors import is_exhaustion
 from uring.client.routers.failures import log_failure
@@ -18,6 +16,7 @@ from uring.client.routers.interruptions import Interruptions
 from uring.client.routers.options import KeyOptions, Lifespan
 from uring.client.routers.refusal import Refusal
 from uring.client.routers.uses import Use
+from uring.client.workers.error_text import describe_error
 from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Condition, Task
 

@@ -8,7 +8,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
-from uring.client.named_rings.errors import SessionEnded, StepFailed
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership, host_id
@@ -20,6 +19,7 @@ from uring.client.routers.search import Search
 from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use, UseKind
 from uring.client.workers.channel import Channel, Hello
+from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.client.workers.handshake import FORWARDING
 from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler, Port
 from uring.client.workers.port_options import PortOptions

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
 from attrs import evolve
 
 from uring.client.errors import RETRY_SECONDS
-from uring.client.named_rings.errors import JoinRefused, SessionEnded, StepFailed
+from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.membership.membership import REFUSED_SECONDS
+from uring.client.named_rings.membership.membership import REFUSED_SECONDS, Membership
 from uring.client.named_rings.options import JoinOptions
 from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.serving.blocks import Admission
 from uring.client.named_rings.storage.storage import VnodeStorage
 from uring.client.named_rings.worker import RingWorker
 from uring.client.partitions.worker_problems import GRACE_SECONDS
@@ -28,6 +30,7 @@ from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use
 from uring.client.routers.vnode_keys import NOT_SERVED, VnodeKeys
 from uring.client.workers.channel import HANDSHAKE_SECONDS, Channel, Hello
+from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.problems import ring_worker_subject
@@ -75,6 +78,7 @@ class RingOwners:
         self._join_options = evolve(join_options, stop_seconds=stop_seconds)
         self._storage = storage
         self._worker: RingWorker | None = None
+        self._membership: Membership | None = None
         self._keys: VnodeKeys | None = None
         """Set once the worker has joined."""
         self._secret = b""
@@ -88,7 +92,7 @@ class RingOwners:
 
     @property
     def identity(self) -> Identity | None:
-        session = None if self._worker is None else self._worker._get_session()
+        session = None if self._membership is None else self._membership.session
         if session is not None:
             self._secret = session.secret
         if not self._secret:
@@ -141,9 +145,8 @@ class RingOwners:
         self._problem.resolve()
 
     async def _join(self) -> None:
-        options = self._join_options
         self._worker = RingWorker(
-            self._context, self._ring, options, self._storage, self._note_joined, self
+            self._context, self._ring, self._join_options, self._storage, router_hooks=self
         )
         try:
             await self._worker.__aenter__()
@@ -151,10 +154,11 @@ class RingOwners:
             self._keys = None
             raise
 
-    def _note_joined(self, follower: RingFollower, size: int) -> None:
-        worker = self._worker
-        assert worker is not None and worker._admission is not None
-        self._keys = VnodeKeys(worker._resources, worker._admission, self.table, self.stopping)
+    def note_joined(
+        self, resources: Resources, membership: Membership, admission: Admission
+    ) -> None:
+        self._membership = membership
+        self._keys = VnodeKeys(resources, admission, self.table, self.stopping)
         self._observe()
 
     def _observe(self) -> None:
@@ -200,10 +204,9 @@ class RingOwners:
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
 
     def _explain(self, refusal: Refusal) -> Refusal | None:
-        worker = self._worker
-        if worker is None or self._keys is None or worker.has_left:
+        if self._membership is None or self._keys is None or self._membership.has_left:
             return refusal
-        session = worker._get_session()
+        session = self._membership.session
         return explain(refusal, None if session is None else session.lease)
 
     async def _offer(self, key: str, attempt: Attempt, lease: int) -> Refusal | None:
@@ -254,4 +257,5 @@ class RingOwners:
         self._problem.withdraw()
         self._follower.observers.remove(self._observe)
         if self._worker is not None and self._keys is not None:
-            await self._worker._exit_block()
+            with suppress(JoinRefused):  # the worker has logged it
+                await self._worker.__aexit__(None)

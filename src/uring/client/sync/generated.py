@@ -43,11 +43,10 @@ if TYPE_CHECKING:
     from uring.client.named_rings.ring import Ring as CoreRing
     from uring.client.named_rings.storage.storage import BlockingStorage as VnodeStorage
     from uring.client.named_rings.worker import RingWorker as CoreRingWorker
-    from uring.client.partitions.owner_lookup import Owner
     from uring.client.partitions.partition import Partition as CorePartition
     from uring.client.partitions.partitions import Partitions as CorePartitions
     from uring.client.rate_limits.rate_limit import RateLimit as CoreRateLimit
-    from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
+    from uring.client.results import Item, Owner, Page, Reply, RingNode, Swap, TxnResult
     from uring.client.values import Value
     from uring.client.watches.subscription import T
     from uring.client.watches.watch import News

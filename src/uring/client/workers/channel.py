@@ -21,8 +21,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
-from uring.client.named_rings.errors import StepFailed
-from uring.client.named_rings.storage.storage import PIECE_BYTES_MAX, REASON_LENGTH
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import Parties, ShortId
 from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Condition, Runtime
@@ -30,6 +29,8 @@ from uring.utils.runtime.network import Receiver, Stream
 
 HANDSHAKE_SECONDS = 5.0
 NONCE_BYTES = 16
+PIECE_BYTES_MAX = 16 << 20
+REASON_LENGTH = 300
 BATCH_MAX = 256
 """The maximum number of vnodes in one transfer."""
 WINDOW_BYTES = 2 << 20

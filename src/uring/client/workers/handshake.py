@@ -7,7 +7,6 @@ import hmac
 
 import msgspec
 
-from uring.client.named_rings.errors import StepFailed
 from uring.client.workers.channel import (
     HANDSHAKE_SECONDS,
     NONCE_BYTES,
@@ -17,6 +16,7 @@ from uring.client.workers.channel import (
     Hello,
     Welcome,
 )
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import Parties
 from uring.errors import UringError
 from uring.utils.runtime.base import Runtime

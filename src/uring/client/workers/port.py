@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from uring.client.named_rings.errors import SessionEnded, StepFailed
 from uring.client.problems import LOG_SECONDS
 from uring.client.workers.channel import Channel, Hello, Refusal
+from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.client.workers.handshake import challenge, welcome
 from uring.client.workers.port_options import PortOptions
 from uring.errors import UringError

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Callable
 from copy import copy
 
-from uring.client.jobs.error_text import describe_error
 from uring.client.routers.failures import log_failure
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.uses import Use, UseKind
+from uring.client.workers.error_text import describe_error
 from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.exchange import (
     BURST_MESSAGES,

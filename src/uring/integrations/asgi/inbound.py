@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar, cast
 
-from uring.client.jobs.error_text import describe_error
 from uring.client.routers import links
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.owners import Owners
 from uring.client.routers.refusal import Refusal
+from uring.client.workers.error_text import describe_error
 from uring.integrations.asgi.bodies import in_pieces, may_have_body
 from uring.integrations.asgi.call import AppCall, log_unless_disconnected
 from uring.integrations.asgi.exchange import BURST_MESSAGES, disconnect_message, refuse_send

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Container
 
 from uring.client.internal import context_of
-from uring.client.jobs.error_text import describe_error
 from uring.client.problems import Problem
+from uring.client.workers.error_text import describe_error
 from uring.integrations.celery.configuration import Configuration
 
 

@@ -12,8 +12,8 @@ from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: 
 from celery.schedules import crontab
 
 from uring.client.context import process_name
-from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.schedules.external import ExternalSchedules, Stored
+from uring.client.workers.error_text import describe_error
 from uring.core.recipes.due_times import TIME_MAX, Timetable
 from uring.core.recipes.schedules.state import Attempt, State
 from uring.integrations.celery import entries

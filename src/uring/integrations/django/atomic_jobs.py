@@ -10,8 +10,8 @@ from django.db import transaction
 from django.db.transaction import TransactionManagementError
 
 from uring.client import GiveUp
-from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.results import RolledBack
+from uring.client.workers.error_text import describe_error
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection
 from uring.integrations.sql.atomic_jobs import AtomicJob
 from uring.integrations.sql.preparation import begin_preparation, end_preparation

@@ -14,7 +14,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import IntegrityError, connections, reset_queries, transaction
 from django.db.transaction import TransactionManagementError
 
-from uring.client.jobs.tracing import without_root_spans
+from uring.client.workers.tracing import without_root_spans
 from uring.integrations.django.configuration import keep_days, name_prefix
 from uring.integrations.django.databases import bypass_pool, outbox_databases, relayed_sets
 from uring.integrations.django.job_connections import pool_of, release

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, TypeAlias
 
 from uring.client import HealthProblem
-from uring.client.jobs.error_text import describe_error
+from uring.client.workers.error_text import describe_error
 from uring.integrations.sql.backend import Backend
 from uring.integrations.sql.outbox import Outbox, total_backlog
 from uring.integrations.sql.outbox_problems import OldRows

@@ -16,7 +16,7 @@ from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.editing.changes import TimerChange
 from uring.client.jobs.timers.records import Replace
 from uring.client.jobs.timers.timers import prepare_change, prepare_changes
-from uring.client.jobs.tracing import current_trace
+from uring.client.workers.tracing import current_trace
 from uring.integrations.sql.backend import quoted
 from uring.integrations.sql.change_series import Series, Step
 from uring.integrations.sql.outbox_table import Row, timer_digest

@@ -23,8 +23,8 @@ from tests.client.named_rings.folders.support import (
 from uring.client.named_rings.errors import FilesInUse
 from uring.client.named_rings.folders import dumping, open_files, snapshot
 from uring.client.named_rings.folders.pieces import BLOCK_BYTES, PIECE_BYTES
-from uring.client.named_rings.storage.storage import REASON_LENGTH
 from uring.client.sync import FolderStorage
+from uring.client.workers.channel import REASON_LENGTH
 
 
 class ChangeTests(FolderTestCase):

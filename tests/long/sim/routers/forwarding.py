@@ -6,9 +6,9 @@ from functools import partial
 
 from tests.long.sim.actors import violated
 from tests.long.sim.remote import DELAY
-from uring.client.named_rings.errors import SessionEnded
 from uring.client.routers.refusal import Refusal
 from uring.client.workers.channel import Hello
+from uring.client.workers.errors import SessionEnded
 from uring.core.recipes.rings import Parties
 from uring.utils.runtime.base import resolve
 

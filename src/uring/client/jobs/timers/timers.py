@@ -52,9 +52,9 @@ from uring.client.jobs.timers.records import (
 )
 from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.worker import TimerWorker
-from uring.client.jobs.tracing import current_trace
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.values import Data
+from uring.client.workers.tracing import current_trace
 from uring.core.recipes.job_actions import FoundTimer, TimerAction, resume_timers, retry_timers
 from uring.core.recipes.timer_cancellation import Cancellation
 from uring.core.recipes.timer_filters import NoKey, TimerFilter, TimerSearch, TimerState

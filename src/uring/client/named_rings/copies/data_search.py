@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import ID_BYTES, PROVISIONAL, Mark
 
 ANSWER_SECONDS = 8.0

@@ -12,13 +12,13 @@ from uring.client.named_rings import rules
 from uring.client.named_rings.copies.data_search import DataSearch
 from uring.client.named_rings.copies.listing import Listing
 from uring.client.named_rings.copies.unusable_copies import UnusableCopies
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.rules import Action, Situation
 from uring.client.named_rings.tasks.retries import Retries
 from uring.client.named_rings.tasks.worker_tasks import WorkerTasks
 from uring.client.named_rings.transfers.handoffs import Handoffs
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.problems import FAILING_STEP
 from uring.core.recipes.rings import FORMAT, Mark, RingState, compress
 from uring.errors import UringError

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from uring.client.named_rings.directory.join_ids import JoinIds
-from uring.client.named_rings.errors import StepFailed
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import FORMAT, Mark, Memory, RingState, RunLength, compress, expand
 from uring.errors import Conflict
 from uring.utils.runtime.base import Condition, Runtime

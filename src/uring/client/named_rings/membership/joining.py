@@ -9,9 +9,10 @@ from uring.client.errors import field
 from uring.client.lease_renewal import HeldLease
 from uring.client.named_rings.copies.data_search import DataSearch
 from uring.client.named_rings.directory.join_ids import JoinIds
-from uring.client.named_rings.errors import JoinRefused, StepFailed
+from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.locks import new_lease_id
 from uring.core.recipes.rings import (
     FORMAT,

@@ -8,13 +8,14 @@ from functools import partial
 
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.named_rings.copies.reconciler import Reconciler
-from uring.client.named_rings.errors import JoinRefused, SessionEnded
+from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.membership.joining import Joining
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.storage.hanging_calls import HangingCalls
 from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
+from uring.client.workers.errors import SessionEnded
 from uring.core.recipes.problems import STUCK_HANDOFF
 from uring.core.recipes.rings import RingState, ring_command
 from uring.errors import Conflict, UringError

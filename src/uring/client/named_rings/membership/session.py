@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from attrs import define, field
 
 from uring.client.lease_renewal import HeldLease
-from uring.client.named_rings.errors import SessionEnded
 from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.rules import Situation
+from uring.client.workers.errors import SessionEnded
 from uring.core.recipes.rings import Mark, Parties, RingState
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from uring.client.partitions.worker_problems import ProblemGroup
+from uring.client.problems import ProblemGroup
 
 HANGING_SECONDS = 6.0
 """How long a call may outlast its task before it is reported."""

@@ -11,14 +11,13 @@ from operator import methodcaller
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from uring.client.errors import InvalidType
-from uring.client.named_rings.errors import FilesInUse, StepFailed, StorageRefused
+from uring.client.named_rings.errors import FilesInUse, StorageRefused
 from uring.client.named_rings.storage.storage_links import StorageLink
 from uring.client.problems import LOG_SECONDS
+from uring.client.workers.channel import PIECE_BYTES_MAX, REASON_LENGTH
+from uring.client.workers.errors import StepFailed
 from uring.utils.runtime.base import Runtime, Task
 from uring.utils.runtime.thread_pool import ReusedThreads
-
-PIECE_BYTES_MAX = 16 << 20
-REASON_LENGTH = 300
 
 T = TypeVar("T")
 Emit: TypeAlias = Callable[[bytes], Awaitable[None]]

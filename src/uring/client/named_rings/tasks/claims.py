@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 
-from uring.client.named_rings.errors import SessionEnded
 from uring.client.named_rings.tasks.changes import Changes
+from uring.client.workers.errors import SessionEnded
 from uring.utils.runtime.base import Runtime
 
 

@@ -7,7 +7,7 @@ from collections.abc import Hashable
 
 from attrs import define
 
-from uring.client.partitions.worker_problems import ProblemGroup
+from uring.client.problems import ProblemGroup
 from uring.utils.runtime.base import Runtime
 
 BACKOFF_SECONDS = 0.1

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.tasks.claims import Claims
 from uring.client.named_rings.tasks.retries import Retries
+from uring.client.workers.errors import StepFailed
 from uring.errors import UringError
 
 

@@ -15,7 +15,7 @@ from typing import Protocol
 from attrs import define
 
 from uring.client.named_rings.serving.gates import Gates
-from uring.client.partitions.worker_problems import ProblemGroup
+from uring.client.problems import ProblemGroup
 
 FIRST_SECONDS = 0.1
 SECOND_SECONDS = 2.0

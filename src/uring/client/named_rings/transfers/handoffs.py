@@ -12,7 +12,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.tasks.retries import Retries
@@ -20,6 +19,7 @@ from uring.client.named_rings.transfers.drains import DrainPolicy, Drains
 from uring.client.named_rings.transfers.restarts import QUIET_SECONDS, Restarts
 from uring.client.named_rings.transfers.sender import Transfer
 from uring.client.workers.channel import BATCH_MAX
+from uring.client.workers.errors import StepFailed
 from uring.core.recipes.problems import STUCK_HANDOFF
 from uring.core.recipes.rings import RingState
 

@@ -7,7 +7,6 @@ from contextlib import suppress
 from functools import partial
 
 from uring.client.named_rings import rules
-from uring.client.named_rings.errors import SessionEnded, StepFailed
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.workers.channel import (
@@ -23,6 +22,7 @@ from uring.client.workers.channel import (
     Received,
     frame_size,
 )
+from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler
 from uring.core.recipes.rings import Mark, Parties
 from uring.utils.runtime.base import Task

@@ -7,11 +7,11 @@ from contextlib import contextmanager, suppress
 from functools import partial
 
 from uring.client.errors import RETRY_SECONDS
-from uring.client.named_rings.errors import StepFailed
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.storage.storage import quiet_check_of
 from uring.client.workers.channel import Accepted, Channel, End, Offer, Received
+from uring.client.workers.errors import StepFailed
 from uring.client.workers.handshake import TRANSFER, connect
 from uring.core.recipes.rings import ID_BYTES, Mark, Parties
 from uring.errors import UringError

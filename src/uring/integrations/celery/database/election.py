@@ -13,9 +13,9 @@ from threading import Event, Thread
 from uring.client.errors import is_transient
 from uring.client.internal import context_of
 from uring.client.jobs.clock import JobClock
-from uring.client.jobs.error_text import describe_error
 from uring.client.problems import Problem
 from uring.client.sync import Leadership
+from uring.client.workers.error_text import describe_error
 from uring.core.recipes.celery_names import ACTIVE_BEAT, ELECTION
 from uring.errors import UringError
 from uring.integrations.celery.configuration import Configuration

@@ -16,9 +16,9 @@ from functools import partial
 from typing import TypeAlias
 
 from uring.client.configuration import TESTING_VARIABLE
-from uring.client.jobs.error_text import describe_error
 from uring.client.key_calls import KeyCalls
 from uring.client.problems import Problem
+from uring.client.workers.error_text import describe_error
 from uring.core.recipes.celery_names import DELAYED_TASKS
 from uring.errors import Forbidden, UringError
 from uring.integrations.sql.backend import Backend

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import Found, Operations, Step, all_hold
-from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.execution import Execution
 from uring.client.jobs.results import Result
 from uring.client.jobs.store import as_operations
@@ -20,6 +19,7 @@ from uring.client.jobs.timers.queues.due_queue import Due
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op
+from uring.client.workers.error_text import describe_error
 from uring.core.recipes.give_up_calls import add_call
 from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of, short_error

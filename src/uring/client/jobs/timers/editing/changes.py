@@ -16,11 +16,11 @@ from uring.client.jobs.results import lack_of_space
 from uring.client.jobs.store import BULK_WINDOW, as_operations
 from uring.client.jobs.timers.editing.job_space import JobSpace
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
-from uring.client.jobs.tracing import Trace
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds
 from uring.client.transport.json_text import encode_trusted
+from uring.client.workers.tracing import Trace
 from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.timer_history import add_cancellation, keep_of
 from uring.core.recipes.timer_store import CHARACTERS_MAX, OPERATIONS_MAX

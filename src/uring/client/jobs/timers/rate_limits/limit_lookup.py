@@ -7,10 +7,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.timers.limits import check_rate_limit
 from uring.client.problems import LapsingProblem, Problem
 from uring.client.rate_limits.rate_limit import RateLimit
+from uring.client.workers.error_text import describe_error
 from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:

@@ -1,0 +1,9 @@
+"""The errors that end a step of a worker.  They never reach the user's code."""
+
+
+class StepFailed(Exception):
+    """A step of a worker has failed, and will be retried.  The message says why."""
+
+
+class SessionEnded(Exception):
+    """The lease under which a task began has ended, so the task must not continue."""
