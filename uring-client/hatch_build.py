@@ -11,6 +11,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 FILES = (
     "uring/__init__.py",
     "uring/py.typed",
+    "uring/utils/backoff.py",
     "uring/utils/batching.py",
     "uring/_aliases/database.py",
     "uring/core/__init__.py",

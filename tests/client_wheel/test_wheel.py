@@ -91,7 +91,7 @@ class WheelTests(TestCase):
         packages = tuple(f"uring/{name}/" for name in packages)
         beside = {name for name in small if not name.startswith(packages)}
         shared = ("__init__.py", "database.py", "errors.py", "py.typed")
-        shared += ("core/__init__.py", "utils/__init__.py", "utils/batching.py")
+        shared += ("core/__init__.py", "utils/__init__.py", "utils/backoff.py", "utils/batching.py")
         self.assertEqual(beside, {f"uring/{name}" for name in shared})
 
     def test_no_compiler_on_macos_and_windows(self):

@@ -26,6 +26,7 @@ from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.connection import ClientCall, GrpcConnection
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, Refusal
 from uring.etcd_engine.reads import Reads
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
 
 PAUSE_SECONDS = 0.05
@@ -178,10 +179,11 @@ class EtcdWatch:
 
     async def _run(self) -> None:
         needs_snapshot = self.watch.begins_with_snapshot
-        pause = 0.0
+        retries = 0
         while self._is_open:
-            await self._runtime.sleep(pause)
-            pause = min(2 * pause + PAUSE_SECONDS, PAUSE_SECONDS_MAX)
+            pause = backoff_delay(retries, PAUSE_SECONDS, PAUSE_SECONDS_MAX + PAUSE_SECONDS)
+            await self._runtime.sleep(pause - PAUSE_SECONDS)  # the first attempt does not wait
+            retries += 1
             try:
                 if needs_snapshot:
                     await self._send_snapshot()
@@ -189,16 +191,16 @@ class EtcdWatch:
                 if self._is_open:
                     await self._receive()
             except _Behind:
-                pause = 0.0
+                retries = 0
             except _Compacted as problem:
                 needs_snapshot = True
-                pause = 0.0
+                retries = 0
                 (self._compacted,) = problem.args
                 if self.watch.read_snapshot is None:
                     self.end(Overloaded("the next changes are no longer kept"))
             except (CallFailed, Refusal, UringError) as error:
                 self._runtime.log.debug("restarting a watch: {error}", error=error)
-                pause = PAUSE_SECONDS if self._may_ask else pause
+                retries = 1 if self._may_ask else retries
                 if isinstance(error, Refusal) and error.says(errors.PERMISSION_DENIED):
                     self.end(error.to_error())
             self._may_ask = False

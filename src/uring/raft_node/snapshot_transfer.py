@@ -30,6 +30,7 @@ from uring.raft_node.raft.messages import InstallSnapshot
 from uring.raft_node.raft.types import SnapshotMeta
 from uring.raft_node.store.disk_thread import Job
 from uring.raft_node.store.snapshots import SnapshotReader, SnapshotSummary, SnapshotWriter
+from uring.utils.backoff import backoff_delay
 
 CHUNK_BYTES = 256 * 1024
 PART_BYTES = 2 << 20
@@ -290,7 +291,8 @@ class SnapshotTransfers:
     def tick(self, now: float) -> None:
         election = self.context.settings.election
         for outgoing in list(self._outgoing.values()):
-            timeout = max(2 * election, min(2 * election * 2**outgoing.retries, RETRY_SECONDS_MAX))
+            longest = max(2 * election, RETRY_SECONDS_MAX)
+            timeout = backoff_delay(outgoing.retries, 2 * election, longest)
             if not self.context.raft.is_leader:
                 self._cancel(outgoing)
             elif now - outgoing.acknowledged > PATIENCE_SECONDS:

@@ -10,6 +10,7 @@ from typing import Any, TypeAlias
 from uring.client.argument_checks import check_seconds
 from uring.client.errors import InvalidType, InvalidValue
 from uring.core.recipes.retry_and_crash_rules import retry_pause
+from uring.utils.backoff import backoff_delay
 
 Backoff: TypeAlias = (
     tuple[float | timedelta, float | timedelta] | Callable[[int], float | timedelta] | None
@@ -43,10 +44,9 @@ def check_backoff(backoff: Backoff) -> Callable[[int], float | timedelta]:
         if not first and failures == 1:
             return 0.0
         # Doubling a first delay of zero would stay at zero, so the second delay is one second.
-        doubled = (first or 0.5) * 2.0 ** min(failures - 1, 64)
         # Leave room for jitter below the longest delay.  Otherwise, jobs that failed together would
         # all retry at the same time once they reach that delay.
-        lowest = min(doubled, longest * (1 - JITTER))
+        lowest = backoff_delay(failures - 1, first or 0.5, longest * (1 - JITTER))
         return random.uniform(max(first, lowest), min(longest, lowest / (1 - JITTER)))
 
     return exponential

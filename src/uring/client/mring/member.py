@@ -33,6 +33,7 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
+from uring.utils.backoff import backoff_delay
 
 _PAGE = 1000
 _RETRY_SECONDS = 0.2
@@ -50,10 +51,10 @@ _log = Logger(namespace="uring.ring")
 
 
 class _Backoff(NamedTuple):
-    """A failed handoff's pause: when it ends, how long it is, and what has caused it."""
+    """A failed handoff's pause: when it ends, how many came in a row, and the last cause."""
 
     until: float = 0.0
-    seconds: float = 0.0
+    failures: int = 0
     reason: str = ""
 
 
@@ -486,9 +487,9 @@ class RingMember:
 
     def _back_off(self, vnode: int, error: Exception) -> None:
         previous = self._backoffs.get(vnode, _Backoff())
-        seconds = min(max(2 * previous.seconds, _RETRY_SECONDS), _BACKOFF_SECONDS_MAX)
+        seconds = backoff_delay(previous.failures, _RETRY_SECONDS, _BACKOFF_SECONDS_MAX)
         self._backoffs[vnode] = _Backoff(
-            self._seconds() + seconds, seconds, str(error) or repr(error)
+            self._seconds() + seconds, previous.failures + 1, str(error) or repr(error)
         )
         _log.warn("could not hand over vnode {vnode}: {error}", vnode=vnode, error=error)
 

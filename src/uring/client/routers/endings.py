@@ -26,6 +26,7 @@ from attrs import define, frozen
 
 from uring.client.routers.options import KeyOptions
 from uring.client.routers.uses import Use, UseKind
+from uring.utils.backoff import backoff_delay
 
 POLL_SECONDS = 0.1
 """How often the rules are applied while a key ends, because uses change without notice."""
@@ -173,7 +174,7 @@ class Move:
     is_slow: bool = False
     """Whether an attempt has ended before the keys did."""
     _wait_until: float = math.inf
-    _backoff: float = 0.0
+    _retries: int = 0
     _retry_at: float = -math.inf
     _stragglers: frozenset[Use] = frozenset()
     """The uses that have outlasted the last attempt, and that another one would not end either."""
@@ -205,9 +206,10 @@ class Move:
             self._wait_until = -math.inf
             self._stragglers = frozenset(filter(_is_straggler, uses))
         if has_interrupted or outcome is Outcome.FAILED:
-            longer = BACKOFF_FACTOR * self._backoff or BACKOFF_SECONDS
-            self._backoff = min(longer, BACKOFF_SECONDS_MAX)
-            self._retry_at = now + self._backoff
+            self._retry_at = now + backoff_delay(
+                self._retries, BACKOFF_SECONDS, BACKOFF_SECONDS_MAX, BACKOFF_FACTOR
+            )
+            self._retries += 1
 
 
 def has_listeners(uses: Iterable[Use]) -> bool:

@@ -35,6 +35,7 @@ from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.problems import ring_worker_subject
 from uring.errors import OutcomeUnknown, Unavailable
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
@@ -190,7 +191,7 @@ class RingOwners:
     # -- requests ----------------------------------------------------------------------------------
 
     async def route(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
-        pause = PAUSE_SECONDS
+        retries = 0
         while True:
             refusal = await self._offer(key, attempt, 0)
             if refusal is not None and refusal.owner in self._leases:
@@ -198,10 +199,11 @@ class RingOwners:
             if refusal is None or refusal.code in ("failed", "full"):
                 return refusal
             has_given_up = self._keys is None and self._joining.is_done
+            pause = backoff_delay(retries, PAUSE_SECONDS, PAUSE_SECONDS_MAX)
             if has_given_up or deadline - self._runtime.seconds() <= pause:
                 return self._explain(refusal)
             await self._changed.wait(pause)
-            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+            retries += 1
 
     def _explain(self, refusal: Refusal) -> Refusal | None:
         if self._membership is None or self._keys is None or self._membership.has_left:

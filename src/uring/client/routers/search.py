@@ -15,6 +15,7 @@ from uring.client.routers.membership import Membership
 from uring.client.routers.owners import Attempt, Peer
 from uring.client.routers.records import NOT_JOINED
 from uring.client.routers.refusal import Refusal
+from uring.utils.backoff import backoff_delay
 
 REMEMBERED_MAX = 20_000
 """For how many keys an entry remembers the owner.  The least recently used one is forgotten."""
@@ -39,7 +40,7 @@ class Search:
 
     async def route(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
         membership = self._membership
-        pause = PAUSE_SECONDS
+        retries = 0
         attended_at = self._runtime.seconds()
         while True:
             refusal = await self._round(key, attempt, deadline)
@@ -50,10 +51,11 @@ class Search:
                 attended_at = now
             # The next round can itself wait for a stopping owner.
             give_up_at = min(deadline, attended_at + ALL_STOPPING_SECONDS - STOPPING_SECONDS)
+            pause = backoff_delay(retries, PAUSE_SECONDS, PAUSE_SECONDS_MAX)
             if give_up_at - now <= pause:
                 return refusal
             await membership.changed.wait(pause)
-            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+            retries += 1
 
     def _are_all_stopping(self) -> bool:
         workers = self._membership.workers.values()

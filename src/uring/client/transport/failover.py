@@ -26,6 +26,7 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime import endpoints as addresses
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.errors import most_informative, none_reachable
@@ -290,7 +291,7 @@ class Transport(ABC):
         limits = limits or self.limits
         began = self.seconds()
         left = limits.timeout
-        pause = PAUSE_SECONDS
+        retries = 0
         is_in_doubt = False
         failures: dict[str, UringError] = {}
         generation = self.cluster.generation
@@ -333,9 +334,10 @@ class Transport(ABC):
             may_go_on = has_new_token or _is_worth_another_round(failures, limits, left)
             if left <= PAUSE_SECONDS or not may_go_on:
                 raise _failure(failures, is_in_doubt)
-            await self._pause(min(pause, left / 2))
+            longest = min(PAUSE_SECONDS_MAX, limits.ttl / 12, left / 2)
+            await self._pause(backoff_delay(retries, PAUSE_SECONDS, longest))
             left = began + limits.timeout - self.seconds()
-            pause = min(2 * pause, PAUSE_SECONDS_MAX, limits.ttl / 12)
+            retries += 1
 
     def _has_new_token(self, errors: Collection[UringError], used: Mapping[str, str]) -> bool:
         """Return whether a node refused the token in ``used``, and its file has another one.

@@ -16,6 +16,7 @@ from uring.client.watches.sources import open_watch
 from uring.client.watches.subscription import Subscription
 from uring.core.recipes.known_cluster import KnownCluster
 from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
@@ -253,7 +254,7 @@ class Watch(Subscription[News]):
     async def _subscribe_again_and_again(self) -> None:
         runtime = self._context.runtime
         transport = self._context.transport
-        pause = PAUSE_SECONDS
+        retries = 0
         rejected_for = 0.0
         deadline = runtime.seconds() + self._context.timeout
         while self._end is None:
@@ -277,9 +278,13 @@ class Watch(Subscription[News]):
                 continue
             transport.move_on_after(moves)
             if self._next != resumed_at:
-                pause = PAUSE_SECONDS
+                retries = 0
                 rejected_for = 0.0
-            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+            retries += 1
+            if self._subscribed and self._rejection is None:
+                retries = 0
+                rejected_for = 0.0
+            pause = backoff_delay(retries, PAUSE_SECONDS, PAUSE_SECONDS_MAX)
             if self._rejection is not None:
                 transport.reload_token()
                 if rejected_for >= REJECTED_SECONDS:
@@ -287,9 +292,6 @@ class Watch(Subscription[News]):
                     if self._end is not None:
                         return
                 rejected_for += pause
-            elif self._subscribed:
-                pause = PAUSE_SECONDS
-                rejected_for = 0.0
             await runtime.sleep(pause)
 
     async def _try_to_subscribe(self) -> None:

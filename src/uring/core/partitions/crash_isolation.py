@@ -35,6 +35,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from uring.core.partitions.model import elapsed
+from uring.utils.backoff import backoff_delay
 
 WATCHED_SECONDS = 120.0
 """A partition stops being a suspect once it has run on one worker for this long."""
@@ -103,7 +104,7 @@ class Suspect(Struct, frozen=True, omit_defaults=True):
 
     @property
     def aside_seconds(self) -> float:
-        return min(ASIDE_SECONDS * 2.0 ** min(self.asides - 1, 20), ASIDE_SECONDS_MAX)
+        return backoff_delay(self.asides - 1, ASIDE_SECONDS, ASIDE_SECONDS_MAX)
 
     @property
     def is_single(self) -> bool:

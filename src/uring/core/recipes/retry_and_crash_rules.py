@@ -13,6 +13,8 @@ from typing import Literal, TypeAlias
 import msgspec
 from attrs import frozen
 
+from uring.utils.backoff import backoff_delay
+
 RETRY_MS = 1000
 """The initial backoff after a failed attempt.  It doubles with each failure."""
 RETRY_MS_MAX = 60_000
@@ -87,7 +89,7 @@ def isolation_time(crashes: int) -> int:
 
 
 def _doubled(first: int, times: int, maximum: int) -> int:
-    return 0 if times < 0 else min(first << min(times, maximum.bit_length()), maximum)
+    return 0 if times < 0 else int(backoff_delay(times, first, maximum))
 
 
 @frozen

@@ -20,6 +20,7 @@ from uring.etcd_engine.grpc.connection import ClientCall, Dialer, GrpcConnection
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import AUTHENTICATE, RANGE, Method, R
 from uring.etcd_engine.translation import Translation
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Runtime, Task, resolve
 from uring.utils.runtime.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
 from uring.utils.runtime.network import Network
@@ -131,7 +132,7 @@ class Channel:
         data = encode(request)
         seconds = self._runtime.seconds
         deadline = seconds() + self._timeout
-        pause = PAUSE_SECONDS
+        retries = 0
         repeatable = repeatable or method.is_read
         is_in_doubt = False
         failures: dict[str, Exception] = {}
@@ -167,10 +168,11 @@ class Channel:
                 # be slow.
                 if seconds() - began >= limit:
                     attempt_seconds *= 2
+            pause = backoff_delay(retries, PAUSE_SECONDS, PAUSE_SECONDS_MAX)
             if deadline - seconds() <= pause or not self._is_worth_another_round(failures):
                 raise _summary(failures, is_in_doubt)
             await self._runtime.sleep(pause)
-            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+            retries += 1
 
     async def call_at(self, endpoint: str, method: Method[R], request: Message) -> R:
         """Send ``request`` to one member, without failover.

@@ -20,6 +20,7 @@ from uring.integrations.celery import entries
 from uring.integrations.celery.broker import is_refusal
 from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
 from uring.integrations.celery.entry_problems import EntryProblems
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.threaded import run
 
 POLL = timedelta(seconds=0.2)
@@ -71,8 +72,8 @@ class Sender:
         self._entries: dict[str, ScheduleEntry] = {}
         self._timetables: dict[str, Timetable] = {}
         self._plans: dict[str, _Plan] = {}
-        self._backoff: dict[str, float] = {}
-        """The current retry delay in seconds for each entry whose ``is_due`` raised an error."""
+        self._retries: dict[str, int] = {}
+        """The number of retries so far for each entry whose ``is_due`` raised an error."""
         self._last_sent: dict[str, str] = {}
         """The ID of the run that this beat has sent last, for each entry.
 
@@ -175,7 +176,7 @@ class Sender:
 
     def _resolve_unless_failing(self, name: str, state: State) -> None:
         was_refused = state.last is not None and state.last.error not in (None, TOO_LATE)
-        if state.current is None and name not in self._backoff and not was_refused:
+        if state.current is None and name not in self._retries and not was_refused:
             self._problems.resolve(name)
 
     def _is_adopted(self, name: str, state: State) -> bool:
@@ -225,10 +226,12 @@ class Sender:
         except Exception as error:
             log.exception("beat: Cannot tell whether %s is due", entry.name)
             self._problems.report(name, error)
-            pause = self._backoff[name] = min(default, 2 * self._backoff.get(name, 0.5))
+            retries = self._retries.get(name, 0)
+            self._retries[name] = retries + 1
+            pause = backoff_delay(retries, 1.0, default)
             self._plans[name] = _Plan(stored, self._now() + timedelta(seconds=pause))
             return False, state
-        self._backoff.pop(name, None)
+        self._retries.pop(name, None)
         self._resolve_unless_failing(name, state)
         if is_due:
             entry.last_run_at = entry.default_now()

@@ -49,6 +49,7 @@ from uring.integrations.sql.preparation import (
 )
 from uring.integrations.sql.table_access import pin_outbox
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
+from uring.utils.backoff import backoff_delay
 
 RETRY_SECONDS = 0.05
 RETRY_SECONDS_MAX = 10.0
@@ -102,7 +103,7 @@ class AtomicJob:
         except Exception as error:
             if self.is_local or phase_of(self.run) == "preparing" or not self._is_innocent(error):
                 raise
-            longest = min(RETRY_SECONDS * 2 ** min(self.run.attempt, 16), RETRY_SECONDS_MAX)
+            longest = backoff_delay(self.run.attempt, RETRY_SECONDS, RETRY_SECONDS_MAX)
             raise RolledBack(self.backend.context.runtime.uniform(longest / 2, longest)) from error
         finally:
             # Even after an error, the transaction may have committed.

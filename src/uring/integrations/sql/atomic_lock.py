@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -14,6 +15,7 @@ from uring.client.argument_checks import check_timeout
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import FenceTable, Holder, require_held
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import monotonic
 
 L = TypeVar("L", bound=Holder)
@@ -44,8 +46,8 @@ def fenced_lock(
     connection.driver()
     deadline = monotonic() + (math.inf if wait is None else wait)
     left = wait
-    row_seconds = ROW_SECONDS
-    while True:
+    for retries in itertools.count():
+        row_seconds = backoff_delay(retries, ROW_SECONDS, ROW_SECONDS_MAX)
         with _turn(backend, make_lock(left)) as lock, ExitStack() as block:
             seconds = max(0.0, min(row_seconds, deadline - monotonic()))
             try:
@@ -62,7 +64,6 @@ def fenced_lock(
                 f"the lock {lock.name!r} was not free within {wait:g} s: another transaction has "
                 "locked its row in the database"
             )
-        row_seconds = min(2 * row_seconds, ROW_SECONDS_MAX)
 
 
 @contextmanager

@@ -13,6 +13,7 @@ cancelled.  Relays hold no database lock while they wait for the cluster.
 
 from __future__ import annotations
 
+import itertools
 import math
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
@@ -43,6 +44,7 @@ from uring.integrations.sql.outbox_guards import (
 )
 from uring.integrations.sql.outbox_known_guards import KnownGuards
 from uring.integrations.sql.outbox_table import OutboxTable, Reservation, Row
+from uring.utils.backoff import backoff_delay
 
 T = TypeVar("T")
 _FIRST_PAUSE_SECONDS = 0.002
@@ -147,15 +149,14 @@ class Relay:
         backend = self.table.backend
         runtime = backend.context.runtime
         deadline = min(runtime.seconds() + self.seconds, self.deadline)
-        pause = _FIRST_PAUSE_SECONDS
-        while True:
+        for retries in itertools.count():
             waiting = {
                 row.digest: row.change_id for row in self._try(keys, waiting, snapshot, hint)
             }
             if not waiting or runtime.seconds() > deadline:
                 return
+            pause = backoff_delay(retries, _FIRST_PAUSE_SECONDS, _PAUSE_SECONDS_MAX)
             backend.wait(runtime.sleep(runtime.uniform(0, pause)))
-            pause = min(2 * pause, _PAUSE_SECONDS_MAX)
             snapshot = self._read(keys, waiting)
 
     def _try(

@@ -25,6 +25,7 @@ from uring.raft_node.backup.directory import Archive, ArchiveError, Kept
 from uring.raft_node.backup.streaming import PATIENCE_SECONDS, Backup
 from uring.raft_node.context import Context
 from uring.raft_node.interfaces import Thread
+from uring.utils.backoff import backoff_delay
 
 CHECK_SECONDS = 1.0
 RETRY_SECONDS = 300.0
@@ -73,7 +74,7 @@ class PeriodicBackups:
     _since: float = field(default=0.0, init=False)
     """The time since which the node has been running and part of a cluster."""
     _not_before: float = field(default=0.0, init=False)
-    _backoff: float = field(default=CHECK_SECONDS, init=False)
+    _retries: int = field(default=0, init=False)
     _rescan_at: float = field(default=math.inf, init=False)
     _is_stopped: bool = field(default=False, init=False)
 
@@ -152,7 +153,7 @@ class PeriodicBackups:
             return
         if result is None:
             self._failure = None
-            self._backoff = CHECK_SECONDS
+            self._retries = 0
         else:
             hangs = isinstance(result.value, CancelledError | defer.TimeoutError)
             self._failure = _HANGS if hangs else result.getErrorMessage() or repr(result.value)
@@ -160,9 +161,10 @@ class PeriodicBackups:
             # Retry a UringError with exponential backoff, because its cause, such as an election,
             # is temporary.  Any other error is a disk problem, so retry only after the maximum
             # delay.
-            delay = 2 * self._backoff if isinstance(result.value, UringError) else RETRY_SECONDS
-            self._backoff = min(delay, self.interval, RETRY_SECONDS)
-            self._not_before = self.context.clock.seconds() + self._backoff
+            first = CHECK_SECONDS if isinstance(result.value, UringError) else RETRY_SECONDS
+            self._retries += 1
+            delay = backoff_delay(self._retries, first, min(self.interval, RETRY_SECONDS))
+            self._not_before = self.context.clock.seconds() + delay
             self.context.log.error("periodic backup failed: {reason}", reason=self._failure)
         self._publish()
 

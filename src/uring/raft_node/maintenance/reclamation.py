@@ -19,6 +19,7 @@ from uring.core.keyspace.history import floor, present
 from uring.raft_node.context import Context
 from uring.raft_node.maintenance.log_compaction import Compaction
 from uring.raft_node.store.disk_thread import Job
+from uring.utils.backoff import backoff_delay
 
 QUOTA_SHARE = 0.7
 """Space is reclaimed from this share of the quota, before the doctor and the alert warn."""
@@ -43,7 +44,7 @@ class Reclamation:
     """The total size of all changes when the last pass started."""
     _finished_at: float = field(default=-math.inf, init=False)
     _rest_seconds: float = field(default=0.0, init=False)
-    _retry_seconds: float = field(default=RETRY_SECONDS, init=False)
+    _retries: int = field(default=0, init=False)
 
     def for_reserve(self) -> None:
         """Reclaim space on a nearly full disk, where the change history counts too."""
@@ -74,10 +75,11 @@ class Reclamation:
     def _start_if_useful(self, has_changed: bool) -> None:
         if self._compaction.is_flushing:
             return
-        if not has_changed and self._idle_seconds() < self._retry_seconds:
+        delay = backoff_delay(self._retries, RETRY_SECONDS, math.inf)
+        if not has_changed and self._idle_seconds() < delay:
             return
         state = self.context.directory.state
-        self._retry_seconds = RETRY_SECONDS if has_changed else 2 * self._retry_seconds
+        self._retries = 0 if has_changed else self._retries + 1
         self._floor = floor(state)
         self._history_bytes = present(state)[1]
         self._is_running = True

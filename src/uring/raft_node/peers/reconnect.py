@@ -13,6 +13,7 @@ from twisted.python.failure import Failure
 
 from uring.errors import stops_node_on_error
 from uring.raft_node.peers.connection import PeerConnection
+from uring.utils.backoff import backoff_delay
 
 RETRY_SECONDS_MIN = 0.05
 RETRY_SECONDS_MAX = 2.0
@@ -61,7 +62,7 @@ class Dialler:
         self.connection = None
         if self._stopped or self._waiting is not None:
             return
-        pause = min(RETRY_SECONDS_MAX, RETRY_SECONDS_MIN * RETRY_FACTOR ** min(self._attempts, 20))
+        pause = backoff_delay(self._attempts, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX, RETRY_FACTOR)
         self._attempts += 1
         self._waiting = self.clock.callLater(pause * self.random.uniform(0.5, 1.0), self.dial)
 

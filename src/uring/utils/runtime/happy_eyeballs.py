@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Generic, TypeVar
 
 from uring.errors import Unavailable, UringError
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Runtime, Task
 from uring.utils.runtime.errors import most_informative
 from uring.utils.runtime.step_timer import StepTimer
@@ -96,8 +97,7 @@ async def hedge(
             else:
                 if due > 1:
                     running.cancel_one(due - 1)
-                delay = min(2 * delay, HEDGE_SECONDS_MAX)
-                running.schedule(due + 1, delay)
+                running.schedule(due + 1, backoff_delay(due, delay, HEDGE_SECONDS_MAX))
                 running.start(due, attempt())
     finally:
         running.cancel()

@@ -8,13 +8,14 @@ from collections.abc import Hashable
 from attrs import define
 
 from uring.client.problems import ProblemGroup
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Runtime
 
 BACKOFF_SECONDS = 0.1
 BACKOFF_SECONDS_MAX = 5.0
 FAILURES_REPORTED = 2
 """The number of consecutive failures that make a problem.  One is normal when a process dies."""
-_DOUBLINGS_MAX = 6
+_PATIENCE_FACTOR_MAX = 64
 
 
 @define
@@ -44,7 +45,7 @@ class Retries:
     def patience(self, work: Hashable, seconds: float) -> float:
         """Double ``seconds`` for each failure, so that slow work succeeds in the end."""
         failures = self._failures.get(work, _Failures())
-        return seconds * (1 << min(failures.count, _DOUBLINGS_MAX))
+        return backoff_delay(failures.count, seconds, _PATIENCE_FACTOR_MAX * seconds)
 
     def next_retry(self, after: float) -> float:
         """Return the time of the first retry that becomes due after the time ``after``."""
@@ -53,8 +54,8 @@ class Retries:
 
     def fail(self, work: Hashable, text: str, is_certain: bool = False, pause: float = 0.0) -> None:
         """Note a failure.  ``pause`` is added to the usual delay."""
-        delay = pause + min(self.patience(work, BACKOFF_SECONDS), BACKOFF_SECONDS_MAX)
         failures = self._failures.setdefault(work, _Failures())
+        delay = pause + backoff_delay(failures.count, BACKOFF_SECONDS, BACKOFF_SECONDS_MAX)
         failures.count += 1
         failures.retry_at = self._runtime.seconds() + delay
         if is_certain or failures.count >= FAILURES_REPORTED:

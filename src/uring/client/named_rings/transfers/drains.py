@@ -16,6 +16,7 @@ from attrs import define
 
 from uring.client.named_rings.serving.gates import Gates
 from uring.client.problems import ProblemGroup
+from uring.utils.backoff import backoff_delay
 
 FIRST_SECONDS = 0.1
 SECOND_SECONDS = 2.0
@@ -53,7 +54,7 @@ class _Failure:
     since: float
     blocks: frozenset[object] = frozenset()
     """The blocks that were open when the last drain failed."""
-    next_seconds: float = SECOND_SECONDS
+    count: int = 0
 
 
 class Drains:
@@ -74,7 +75,9 @@ class Drains:
 
     def patience(self, number: int) -> float:
         failure = self._failures.get(number)
-        return FIRST_SECONDS if failure is None else failure.next_seconds
+        if failure is None:
+            return FIRST_SECONDS
+        return backoff_delay(failure.count - 1, SECOND_SECONDS, SECONDS_MAX)
 
     @contextmanager
     def draining(self, numbers: Sequence[int]) -> Iterator[None]:
@@ -83,11 +86,8 @@ class Drains:
             self._fail(number)
 
     def _fail(self, number: int) -> None:
-        if (failure := self._failures.get(number)) is None:
-            failure = _Failure(self._seconds())
-            self._failures[number] = failure
-        else:
-            failure.next_seconds = min(2 * failure.next_seconds, SECONDS_MAX)
+        failure = self._failures.setdefault(number, _Failure(self._seconds()))
+        failure.count += 1
         failure.blocks = self._gates.blocks(number)
 
     def forget(self, number: int) -> None:

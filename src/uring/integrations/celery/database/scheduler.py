@@ -27,6 +27,7 @@ from uring.integrations.celery.database.recorder import Recorder
 from uring.integrations.celery.database.rows import OutdatedEntry, RowEntry
 from uring.integrations.celery.entry_problems import EntryProblems
 from uring.integrations.private_parts import ALL_AS_SCHEDULE, DEFAULT_NOW, SCHEDULE_CHANGED
+from uring.utils.backoff import backoff_delay
 
 CONNECTION_SECONDS = 5.0
 """The minimum time to keep a database connection open, because reconnecting delays tasks."""
@@ -64,8 +65,8 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         self._load_seconds = 0.0
         self._invalid_rows: dict[str, Exception] = {}
         """The errors of the rows that the last load skipped, by name."""
-        self._backoff: dict[str, float] = {}
-        """The current retry delay in seconds for each entry whose task could not be sent."""
+        self._retries: dict[str, int] = {}
+        """The number of retries so far for each entry whose task could not be sent."""
         self._refused: dict[str, object] = {}
         """Maps the name of each task that Celery rejected as invalid to its row's ``date_changed``.
 
@@ -174,7 +175,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             self._recorder.take_over()
             self._send_due_tasks(term)
         finally:
-            self._backoff.clear()
+            self._retries.clear()
             self._problems.keep_only(())
             self._outdated.keep_only(())
             self._recorder.problems.keep_only(())
@@ -213,7 +214,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
 
     def _review(self, entries: dict[str, RowEntry]) -> None:
         """After a reload, handle the rows that were disabled, deleted or found to be invalid."""
-        self._backoff = {name: delay for name, delay in self._backoff.items() if name in entries}
+        self._retries = {name: count for name, count in self._retries.items() if name in entries}
         self._refused = {name: at for name, at in self._refused.items() if name in entries}
         self._problems.keep_only(entries.keys() | self._invalid_rows.keys())
         self._outdated.keep_only(entries)
@@ -272,10 +273,11 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             return wait
         error = self._try_to_send(entry)
         if error is not None and not is_refusal(error):
-            delay = min(BACKOFF_MAX_SECONDS, 2 * self._backoff.get(name, 0) or RETRY_SECONDS)
-            self._backoff[name] = delay
+            retries = self._retries.get(name, 0)
+            self._retries[name] = retries + 1
+            delay = backoff_delay(retries, RETRY_SECONDS, BACKOFF_MAX_SECONDS)
             return min(delay, max(wait, RETRY_SECONDS))
-        self._backoff.pop(name, None)
+        self._retries.pop(name, None)
         entries[name] = self._recorder.record(entry, task_id, now)
         if error is not None:
             self._refused[name] = entries[name].changed_at

@@ -27,6 +27,7 @@ from uring.integrations.sql.divergence.pairs import Pairs
 from uring.integrations.sql.divergence.rows import CounterRow, Unusable
 from uring.integrations.sql.item_backend import ItemBackend
 from uring.integrations.sql.table_access import Access
+from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Task
 
 CHECK_SECONDS = 10.0
@@ -253,7 +254,7 @@ class Detector:
 
     async def _pause(self) -> None:
         self._changed.notify()
-        longest = min(PAUSE_SECONDS * 2 ** min(self._failures, 4), CHECK_SECONDS / 2)
+        longest = backoff_delay(self._failures, PAUSE_SECONDS, CHECK_SECONDS / 2)
         seconds = self._runtime.uniform(longest * 0.9, longest)
         await self._changed.until(lambda: self._is_stopping, seconds)
 
