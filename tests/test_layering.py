@@ -72,6 +72,18 @@ BRIDGE = (
 SCHEDULER = ("uring", "uring.integrations.celery.database")
 """The only import from a higher package: it happens when Celery looks up ``uring.database``."""
 
+FEATURES = {
+    "assignments": ("partitions", "jobs.background"),
+    "jobs": ("rate_limits", "locks.queue"),
+    "locks": ("jobs.background",),
+    "mring": (),
+    "named_rings": (),
+    "partitions": ("jobs.background",),
+    "rate_limits": (),
+    "routers": ("named_rings",),
+}
+"""The client's features, and what each is built on.  What they share is in ``client/workers``."""
+
 CLIENT_USERS = ("uring.cli", "uring.integrations")
 """Packages that reach private members of client objects only through ``client/internal.py``."""
 
@@ -185,6 +197,10 @@ def package_of(module: str) -> str:
 def below(name: str, packages: Iterable[str]) -> bool:
     """Return whether ``name`` is one of ``packages`` or in one of them."""
     return any(name == package or name.startswith(package + ".") for package in packages)
+
+
+def in_client(module: str, packages: Iterable[str]) -> bool:
+    return below(module, [f"uring.client.{package}" for package in packages])
 
 
 def is_for_etcd(module: str, target: str) -> bool:
@@ -307,6 +323,25 @@ class LayeringTests(SynchronousTestCase):
         for place, (package, others) in enumerate(PACKAGES.items()):
             for other in others:
                 self.assertTrue(any(below(it, [other]) for it in order[:place]), (package, other))
+
+    def test_features_import_only_what_they_are_built_on(self) -> None:
+        wrong = [
+            f"{module} imports {target}"
+            for feature, bases in FEATURES.items()
+            for module in self.modules
+            if in_client(module, [feature])
+            for target in sorted(self.imported(module))
+            if in_client(target, FEATURES) and not in_client(target, [feature, *bases])
+        ]
+        self.assertEqual(wrong, [])
+
+    def test_shared_code_of_workers_imports_no_feature_even_indirectly(self) -> None:
+        reached: set[str] = set()
+        found = {module for module in self.modules if in_client(module, ["workers"])}
+        while found:
+            reached |= found
+            found = {it for module in found for it in self.imported(module) & self.known} - reached
+        self.assertEqual([module for module in reached if in_client(module, FEATURES)], [])
 
     def test_no_cycles(self) -> None:
         """No module imports itself by way of others, not even within a package."""

@@ -1,7 +1,7 @@
 """The findings of ``uring doctor``: what each one means, and its remedy."""
 
 from docs.generate.markdown import require_described, size, table
-from uring.client.partitions.worker_problems import FAILURES_REPORTED
+from uring.client.workers.restarts import FAILURES_REPORTED
 from uring.core.diagnosis import disks
 from uring.core.diagnosis.diagnose import CLOCK_SECONDS
 from uring.core.diagnosis.findings import Kind

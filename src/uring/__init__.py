@@ -68,7 +68,7 @@ A program:
   - ``partitions`` and ``assignments``: the workers that run partitions and named items.
   - ``named_rings`` and ``mring``: the workers that serve vnodes and hand their data over.
   - ``routers``: which process owns a web request's key.
-  - ``workers``: what all workers share, such as the port on which they accept each other.
+  - ``workers``: what all workers share: joining again, restarting work, and their ports.
   - ``witness``: the helper process that revokes a dead program's leases.
 
 - ``integrations``: support for other libraries.

@@ -174,7 +174,7 @@ class FixedTokenTests(RefusalTestCase):
     def assert_raises_the_rejection(self, work):
         running = self.start(work)
         self.remove_token()
-        self.failureResultOf(running, self.rejection)
+        self.failureResultOf(running, Unauthorized)
 
     def test_idle_timer_worker_raises(self):
         self.assert_raises_the_rejection(self.program.timers("set", ttl=60).run(self.hold))
@@ -195,7 +195,7 @@ class FixedTokenTests(RefusalTestCase):
 
     def test_item_worker_raises(self):
         self.assert_raises_the_rejection(self.program.assignments("bots", 1).run(self.hold))
-        self.flushLoggedErrors(self.rejection)
+        self.flushLoggedErrors(Unauthorized)
 
     def test_observer_raises(self):
         self.assert_raises_the_rejection(self.collect(self.program.group("web").observe()))
@@ -204,7 +204,7 @@ class FixedTokenTests(RefusalTestCase):
         self.program.election("boss", TTL).start(self.hold)
         self.remove_token()
         self.assertIn("has stopped", str(self.program.health().problems))
-        self.assertEqual(len(self.flushLoggedErrors(self.rejection)), 1)
+        self.assertEqual(len(self.flushLoggedErrors(Unauthorized)), 1)
 
     def test_member_is_unhealthy_until_it_is_closed(self):
         member = self.done(self.program.group("web", TTL).join("me").start())

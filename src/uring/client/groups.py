@@ -15,6 +15,7 @@ from uring.client.problems import Problem
 from uring.client.session import Session
 from uring.client.values import Value, check_value
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.client.workers.joining import JoinLoop, join_once
 from uring.core.recipes.locks import GROUPS_PREFIX, SUFFIX_LENGTH
 
 if TYPE_CHECKING:
@@ -30,10 +31,12 @@ class _GroupSession(Session):
     def __init__(
         self, context: Context, folder: str, value: Value, ttl: float, witness: bool
     ) -> None:
-        super().__init__(context, folder, ttl, uses_witness=witness)
+        subject = f"this member of {folder}"
+        self._problem = Problem(context, subject, kind="cluster")
+        joining = JoinLoop(context, subject, self._problem, reports_outages=False)
+        super().__init__(context, folder, ttl, joining, uses_witness=witness)
         self._own_value = value
         self._followed: FollowedKeys | None = None
-        self._departure = Problem(context, "this process", kind="cluster")
 
     def _value(self) -> Value:
         return self._own_value
@@ -48,10 +51,11 @@ class _GroupSession(Session):
 
     def _on_closed(self) -> None:
         if self.error is not None and not isinstance(self.error, self.runtime.Cancelled):
-            self._departure.report(f"has left {self._folder}: {self.error}")
+            self._problem.withdraw()  # or the log would omit this as a repetition
+            self._problem.report(f"has left: {self.error}")
 
     async def close(self) -> None:
-        self._departure.withdraw()
+        self._problem.withdraw()
         await super().close()
 
     async def _dispose(self) -> None:
@@ -68,6 +72,7 @@ class Member:
     def __init__(
         self, context: Context, folder: str, value: Value, ttl: float, witness: bool
     ) -> None:
+        self._context = context
         self._runtime = context.runtime
         self._new_session = partial(
             _GroupSession, context, folder, check_value(value), ttl, witness
@@ -105,7 +110,7 @@ class Member:
         session = self._session = self._new_session()
         self._in_loop = self._runtime.threadsafe()
         try:
-            await session.publish()
+            await join_once(self._context, session.publish())
         except BaseException as error:
             await self.__aexit__(type(error))
             raise

@@ -10,7 +10,6 @@ from attrs import evolve, field, frozen
 from uring.client.jobs.lifecycle import Service
 from uring.client.jobs.session import JobSession
 from uring.client.problems import current_reports
-from uring.client.session import Session
 from uring.client.watches.recipe_watch import RecipeWatch
 from uring.core.recipes.problems import ProblemKind
 
@@ -108,19 +107,12 @@ def _problems(state: LoopState, now: float) -> Iterator[HealthProblem]:
         if isinstance(session, JobSession) and session.error is None and session.clock.ahead:
             text = f"this machine's clock is {session.clock.ahead} s ahead of the cluster's"
             yield HealthProblem(text, "clock")
-        if isinstance(session, Session) and session.fails_health and (refusal := session.refusal):
-            yield HealthProblem(refusal, "cluster")
 
 
 def _notices(state: LoopState) -> Iterator[HealthProblem]:
     yield from _reported(state, fails_health=False)
     for each in list(state.resources):
-        text = None
-        if isinstance(each, RecipeWatch):
-            text = each.outage
-        elif isinstance(each, Session) and not each.fails_health:
-            text = each.refusal
-        if text:
+        if isinstance(each, RecipeWatch) and (text := each.outage):
             yield HealthProblem(text, "cluster")
 
 

@@ -224,7 +224,7 @@ class Settings(Mapping[str, Decoded]):
 
     def _is_locked_out(self, following: Task[None]) -> bool:
         """Return whether reads must keep the last values, because no new watch can succeed."""
-        return self._is_filled and self._context.transport.is_locked_out(following.error)
+        return self._is_filled and self._context.transport.lockout(following.error) is not None
 
     async def _until_filled(self, following: Task[None]) -> None:
         timeout = self._context.timeout

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
 from uring.client.session import Session
+from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.problems import (
     PREFIX,
     PROBLEMS_MAX,
@@ -230,10 +231,9 @@ class _ProblemSession(Session):
     ``health()``.
     """
 
-    fails_health = False
-
     def __init__(self, context: Context, board: _Board) -> None:
-        super().__init__(context, PREFIX, TTL, uses_witness=False)
+        joining = JoinLoop(context, "the publisher of this process's problems", is_starting=True)
+        super().__init__(context, PREFIX, TTL, joining, uses_witness=False)
         self._board = board
         self._closing: Task[None] | None = None
 

@@ -6,19 +6,18 @@ from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
-from uring.client.errors import RETRY_SECONDS, is_transient
+from uring.client.errors import RETRY_SECONDS
 from uring.client.lease_renewal import RELEASE_SECONDS, RENEWALS, HeldLease
 from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value
+from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.locks import lock_key
-from uring.errors import Conflict, Forbidden, TooManyFailures, Unauthorized, UringError
+from uring.errors import Conflict, UringError
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-
-_TOKEN_ERRORS = Unauthorized, Forbidden, TooManyFailures
 
 
 class KeyChanges(Protocol):
@@ -40,14 +39,12 @@ class Session:
     ``silent_for`` seconds.
     """
 
-    fails_health = True
-    """Whether ``health()`` lists :attr:`refusal` as a problem, rather than as a notice."""
-
     def __init__(
         self,
         context: Context,
         folder: str,
         ttl: float,
+        joining: JoinLoop,
         silent_for: float | None = None,
         uses_witness: bool = True,
     ) -> None:
@@ -62,9 +59,7 @@ class Session:
         self.revision = 0
         self.error: BaseException | None = None
         """The exception that closed the session, or None while it is open."""
-        self.refusal: str | None = None
-        """A sentence for ``health()`` while the access token keeps the session from registering."""
-        self._has_registered = False
+        self.joining = joining
         self._context = context
         self._state = context.state
         self._folder = folder.removesuffix("/")
@@ -135,10 +130,10 @@ class Session:
         if self.error is not None:
             return
         self.error = error
-        self.refusal = None
         self.lose_lease("the client was closed")
         for task in self._tasks:
             task.cancel()
+        self.joining.stop()
         self._on_closed()
         self._changed.notify()
 
@@ -150,26 +145,10 @@ class Session:
     # -- the lease and the key -------------------------------------------------------------------
 
     async def _stay_registered(self) -> None:
-        has_failed = False
         while True:
             # With Twisted, closing the session can wake this task before cancelling it.
             await self._changed.until(lambda: not self._is_published and self.error is None)
-            try:
-                await self.publish()
-                has_failed = False
-                self.refusal = None
-            except UringError as error:
-                if self._state.transport.is_locked_out(error):
-                    raise
-                if self._has_registered and isinstance(error, _TOKEN_ERRORS):
-                    self.refusal = f"this process cannot register in {self._folder}: {error}"
-                elif not is_transient(error):
-                    raise
-                self._is_published = False
-                if not has_failed:
-                    text = "this process cannot register in {folder} yet and will retry: {error}"
-                    self.runtime.log.warn(text, folder=self._folder, error=error)
-                has_failed = True
+            await self.joining.run(self.publish)
             # Pause, so that several quick changes to the value result in a single write.
             await self.runtime.sleep(RETRY_SECONDS)
 
@@ -197,7 +176,6 @@ class Session:
             self.lose_lease("the lease expired or was revoked")
             return
         lease.own_key = own_key
-        self._has_registered = True
         if self.lease is lease and not self.registered_at:
             self.registered_at = done.revision
             self._on_registered()

@@ -11,10 +11,11 @@ from tests.support.simulated_process import Process
 from uring.client import put_op
 from uring.client.assignments import follower
 from uring.client.assignments.error_store import RETRY_SECONDS, ErrorStore
-from uring.client.assignments.runner import RECOVERED_SECONDS, RETURNED, STUCK, STUCK_SECONDS
+from uring.client.assignments.runner import RETURNED, STUCK, STUCK_SECONDS
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.client.workers.restarts import RECOVERED_SECONDS
 from uring.core.recipes.assignments import AssignmentKeys
 from uring.errors import Forbidden, Unavailable
 

@@ -9,8 +9,9 @@ from tests.selection import slow
 from tests.support.waiting import until
 from uring.client import Client
 from uring.client.assignments import follower
-from uring.client.assignments.runner import RECOVERED_SECONDS, STUCK_SECONDS
+from uring.client.assignments.runner import STUCK_SECONDS
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.client.workers.restarts import RECOVERED_SECONDS
 from uring.core.recipes.problems import PREFIX
 from uring.errors import BadRequest, Forbidden
 from uring.testing import start_node

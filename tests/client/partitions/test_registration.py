@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred
 
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
 from uring.client import Partition
-from uring.client.partitions.work_restarts import PAUSE_SECONDS_MAX
 from uring.client.transactions import delete_op, put_op
+from uring.client.workers.restarts import PAUSE_SECONDS_MAX
 
 
 class RegistrationTestCase(PartitionsTestCase):

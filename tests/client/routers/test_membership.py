@@ -6,9 +6,9 @@ from tests.client.routers.scenario import Scenario
 from tests.long.sim.routers.plots import Replacement
 from uring.client.routers import recorded_owners
 from uring.client.routers.calls import RouterCalls
-from uring.client.routers.membership import REFUSED_SECONDS
 from uring.client.transactions import put_op
 from uring.client.transport.rest_operations import ROUTES
+from uring.client.workers.joining import REFUSED_SECONDS
 from uring.client.workers.port_options import PortOptions
 from uring.core.recipes.routers import workers_prefix
 from uring.errors import Forbidden, PreconditionFailed, Unavailable

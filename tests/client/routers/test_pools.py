@@ -11,13 +11,13 @@ from tests.client.routers.fake_stream import (
     pass_time,
     settle,
 )
-from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.routers import pools
 from uring.client.routers.links import SILENCE_SECONDS, Goodbye, Ping, Wanted
 from uring.client.routers.owners import Identity, Peer
 from uring.client.routers.pools import CHECK_SECONDS, Pools
 from uring.client.workers.channel import HANDSHAKE_SECONDS
 from uring.client.workers.errors import StepFailed
+from uring.client.workers.joining import GRACE_SECONDS
 
 PEER = Peer("b", 2, "worker:1")
 PATIENCE = 20.0

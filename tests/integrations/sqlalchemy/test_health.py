@@ -18,8 +18,8 @@ from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.integrations.sqlalchemy.support import Base
 from tests.support.probes import probe
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, wait_until
-from uring.client.assignments import runner
 from uring.client.sync import Client
+from uring.client.workers import restarts
 from uring.integrations.application import probes
 from uring.integrations.sql import bounded_calls, health
 from uring.integrations.sqlalchemy import Database
@@ -91,8 +91,8 @@ class BlockingTests(OutboxTestCase):
         self.assertEqual(problem.kind, "database")
 
     def test_item_that_failed_in_an_outage_of_the_database_is_only_a_notice(self):
-        self.patch(runner, "PAUSE_SECONDS", 0.01)
-        self.patch(runner, "RECOVERED_SECONDS", TEST_SECONDS)
+        self.patch(restarts, "PAUSE_SECONDS", 0.01)
+        self.patch(restarts, "RECOVERED_SECONDS", TEST_SECONDS)
         accounts = self.database.assignments("accounts", count=1)
         self.addCleanup(Base.metadata.remove, Base.metadata.tables["uring_item_outbox"])
         Base.metadata.create_all(self.engine)

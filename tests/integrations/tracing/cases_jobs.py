@@ -15,8 +15,8 @@ from tests.client.all_classes.base import for_all_classes
 from tests.integrations.tracing.sdks import Sdks, instrument, request, tracer
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, RateLimited, Snooze
-from uring.client.assignments import runner
 from uring.client.sync import Client
+from uring.client.workers import restarts
 from uring.client.workers.tracing import CHAIN_MAX
 from uring.integrations import opentelemetry, sentry
 from uring.testing.node import fresh_node
@@ -210,7 +210,7 @@ class BlockingTests(SynchronousTestCase):
                     raise errors.pop(0)
                 account.wait_lost()
 
-            with mock.patch.object(runner, "PAUSE_SECONDS", 0.01), ThreadPoolExecutor(1) as pool:
+            with mock.patch.object(restarts, "PAUSE_SECONDS", 0.01), ThreadPoolExecutor(1) as pool:
                 pool.submit(accounts.run, poll)
                 try:
                     wait_until(lambda it=accounts: "KeyError" in (it.get("ada").error or ""))

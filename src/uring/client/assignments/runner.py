@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from typing import Any
 
 from attrs import define, field
@@ -11,13 +12,14 @@ from attrs import define, field
 from uring.client.assignments.assignment import Assignment
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
-from uring.client.fencing import LockLost
 from uring.client.partitions.partition import Partition
-from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_MAX
-from uring.client.partitions.worker_problems import FAILURES_REPORTED
 from uring.client.problems import ProblemGroup
 from uring.client.results import Item
 from uring.client.workers.error_text import describe_error
+from uring.client.workers.restarts import (
+    FAILURES_REPORTED,
+    RestartLoop,
+)
 from uring.client.workers.tracing import Attributes, WorkScopes
 from uring.core.recipes.assignments import ItemRecord
 from uring.utils.runtime.base import Runtime
@@ -26,8 +28,6 @@ THREADS_MAX = 2000
 """The default ``max_items`` for blocking work."""
 TASKS_MAX = 50_000
 """The default ``max_items`` for coroutines."""
-RECOVERED_SECONDS = PAUSE_SECONDS_MAX
-"""An item's error is cleared once its work function has run this long without failing."""
 STUCK_SECONDS = 3.0
 """A work function that is still running this long after losing its item is reported as stuck."""
 RETURNED = "the function returned while it still held the item"
@@ -36,6 +36,10 @@ STUCK = "the function is still running after losing the item"
 
 class _NoRoom(Exception):
     """Raised when an item cannot start because the worker already runs ``max_items`` items."""
+
+
+class _Returned(Exception):
+    """Raised when the work returns, although it should run for as long as it has the item."""
 
 
 @define(eq=False)
@@ -72,11 +76,13 @@ class Work:
         return _NoRoom(text)
 
 
-class Runner:
+class Runner(RestartLoop):
     """Runs the work for one revision of an item.
 
     ``report`` is called with each new error, and with None once the work has recovered.
     """
+
+    _quick_restarts = 1
 
     def __init__(
         self,
@@ -87,43 +93,15 @@ class Runner:
         report: Callable[[str | None], None],
     ) -> None:
         self.item = Assignment(part, name, stored, self._limit_stop)
+        super().__init__(self.item, partial(work.open_scopes, {"uring.item": name}), work.on_exit)
         self.stored = stored
         self._work = work
-        self._runtime = work.runtime
         self._part = part
         self._report = report
         self._is_confirmed = False
-        self._backoff = PAUSE_SECONDS
         self._error: str | None = None
-        self._failures = 0
         self._problems = part._problems
         self._stop_limits = ExitStack()
-
-    async def serve(self) -> None:
-        item = self.item
-        runtime = self._runtime
-        while item._loss is None:
-            recovery = runtime.call_later(RECOVERED_SECONDS, self._recover)
-            scopes = self._work.open_scopes({"uring.item": item.name})
-            try:
-                await item.run(self._attempt(scopes))
-                self._fail(scopes, RETURNED)
-            except _NoRoom as error:
-                self._store(str(error), self._problems.full)
-            except GeneratorExit:
-                raise
-            except SystemExit as error:
-                self._work.on_exit(error)
-                return
-            except BaseException as error:
-                if runtime.is_cancelling():
-                    raise
-                if item.is_held or not isinstance(error, runtime.Cancelled | LockLost):
-                    self._fail(scopes, describe_error(error), error)
-            finally:
-                recovery.cancel()
-            backoff, self._backoff = self._backoff, min(2 * self._backoff, PAUSE_SECONDS_MAX)
-            await item._changed.until(lambda: item._loss, backoff)
 
     def close(self) -> None:
         """Clean up after :meth:`serve`, even if it was cancelled before it started."""
@@ -132,6 +110,10 @@ class Runner:
         self._problems.failing.resolve(self)
         self._problems.full.resolve(self)
         self._problems.stuck.resolve(self)
+
+    async def _call(self, scopes: WorkScopes) -> None:
+        await self.item.run(self._attempt(scopes))
+        raise _Returned
 
     async def _attempt(self, scopes: WorkScopes) -> None:
         if not self._is_confirmed:
@@ -143,19 +125,21 @@ class Runner:
         self.item.data = self._work.data_type.from_json(record.data)
         await self._work.call(self.item, scopes)
 
-    def _fail(
-        self, scopes: WorkScopes, text: str | None, error: BaseException | None = None
-    ) -> None:
+    def _on_failure(self, error: BaseException, scopes: WorkScopes) -> None:
         """Log and store an error from the item's work.
 
         A repeat of the previous error is logged only at info level, because thousands of items may
         keep failing.
         """
+        if isinstance(error, _NoRoom):
+            self._store(str(error), self._problems.full)
+            return
+        text = RETURNED if isinstance(error, _Returned) else describe_error(error)
         log = self._runtime.log
         title = self.item.title
         if text == self._error:
             log.info("the work on {item} has failed again: {error}", item=title, error=text)
-        elif error is None:
+        elif isinstance(error, _Returned):
             log.warn("{item} is restarted: {error}", item=title, error=text)
         else:
             with scopes.reporting(error):
@@ -165,7 +149,6 @@ class Runner:
     def _store(self, error: str | None, group: ProblemGroup) -> None:
         if self.item._loss is not None:
             return
-        self._failures += 1
         if group is not self._problems.full:
             self._problems.full.resolve(self)
         if self._failures >= FAILURES_REPORTED:
@@ -176,9 +159,8 @@ class Runner:
 
     def _recover(self) -> None:
         if self.item._loss is None:
-            self._backoff = PAUSE_SECONDS
+            super()._recover()
             self._error = None
-            self._failures = 0
             self._problems.failing.resolve(self)
             self._problems.full.resolve(self)
             self._report(None)

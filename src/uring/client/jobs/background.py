@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.lifecycle import Service
-from uring.errors import DiskFull, UringError
-from uring.utils.runtime.base import Condition
+from uring.client.workers.joining import JoinLoop
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -32,7 +30,7 @@ class BackgroundWorker(Service):
         self._description = title
         self._serve = serve
         self._interrupt = interrupt
-        self._changed = Condition(self._runtime)
+        self._join_loop = JoinLoop(context, f"the worker for {title}", is_starting=True)
         self._is_serving = False
 
     @property
@@ -66,27 +64,18 @@ class BackgroundWorker(Service):
                 del workers[each]
 
     def _wake(self) -> None:
-        self._changed.notify()
+        self._join_loop.stop()
         if self._is_serving:
             self._interrupt()
 
     async def _keep_trying(self, previous: BackgroundWorker | None) -> None:
         if previous is not None:
             await previous._until_stopped()
-        has_warned = False
-        while not self._is_stopping:
-            self._is_serving = True
-            try:
-                await self._serve()
-                return
-            except UringError as error:
-                may_pass = is_transient(error) or isinstance(error, DiskFull)
-                if not may_pass or self._context.transport.is_locked_out(error):
-                    raise
-                if not has_warned:
-                    has_warned = True
-                    text = "cannot serve {name} yet, will retry: {error}"
-                    self._runtime.log.warn(text, name=self._title, error=error)
-            finally:
-                self._is_serving = False
-            await self._changed.until(lambda: self._is_stopping, RETRY_SECONDS)
+        await self._join_loop.run(self._serve_once)
+
+    async def _serve_once(self) -> None:
+        self._is_serving = True
+        try:
+            await self._serve()
+        finally:
+            self._is_serving = False

@@ -9,7 +9,8 @@ from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.clock import JobClock
 from uring.client.problems import LapsingProblem, Problem
 from uring.client.session import Session
-from uring.errors import DiskFull, UringError
+from uring.client.workers.joining import JoinLoop
+from uring.errors import UringError
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -19,9 +20,18 @@ class JobSession(Session):
     """A Session for running jobs.  It adds a clock for due times, and reports a full cluster."""
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
-        super().__init__(context, folder, ttl, silent_for)
-        self.no_space = LapsingProblem(context, f"the worker in {folder}", kind="cluster")
-        self._unregistered = Problem(context, f"the worker in {folder}", kind="cluster")
+        subject = f"the worker in {folder}"
+        self.no_space = LapsingProblem(context, subject, kind="cluster")
+        self._refusal = Problem(context, subject, kind="cluster")
+        joining = JoinLoop(
+            context,
+            subject,
+            self._refusal,
+            "cannot register",
+            reports_outages=False,
+            is_starting=True,
+        )
+        super().__init__(context, folder, ttl, joining, silent_for)
         self.clock = JobClock(context, self.publish_soon)
 
     def open(self, *tasks: Awaitable[None]) -> None:
@@ -30,17 +40,9 @@ class JobSession(Session):
     async def _prepare(self) -> None:
         await self.clock.compare(self.ttl)
 
-    async def publish(self) -> None:
-        try:
-            await super().publish()
-        except DiskFull as error:
-            self._unregistered.report(f"cannot register: {error}")
-            raise
-        self._unregistered.resolve()
-
     def _on_closed(self) -> None:
         self.no_space.resolve()
-        self._unregistered.resolve()
+        self._refusal.withdraw()
 
     async def tried(self, work: Awaitable[object]) -> bool:
         """Await ``work``, and return True.  After a transient error, sleep and return False."""

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, field, frozen
 
 from uring.client.argument_checks import check_ttl
 from uring.client.context import process_name
-from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.fencing import FencedKey, LockLost
 from uring.client.locks.lock import Lock
 from uring.client.locks.queue import Place, check_name, read_queue
@@ -19,7 +19,7 @@ from uring.client.problems import LapsingProblem
 from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value, check_value
-from uring.errors import TooManyFailures, Unauthorized, UringError
+from uring.client.workers.joining import JoinLoop
 from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -103,6 +103,7 @@ class Election:
     """
     _running: Task[None] | None = field(default=None, init=False)
     _candidacy: Leadership | None = field(default=None, init=False)
+    _join_loop: JoinLoop | None = field(default=None, init=False)
     _is_stopping: bool = field(default=False, init=False)
     _background: BackgroundWorker | None = field(default=None, init=False)
 
@@ -192,6 +193,8 @@ class Election:
     def _interrupt(self) -> None:
         self._is_stopping = True
         candidacy = self._candidacy
+        if self._join_loop is not None:
+            self._join_loop.stop()
         if candidacy is not None and candidacy.token:
             candidacy._step_down()
         elif candidacy is not None:
@@ -202,45 +205,41 @@ class Election:
             await self._running.wait()
 
     async def _campaign_again(self, lead: Callable[[Leadership], Any], value: Value) -> None:
-        uses_witness = self.witness is not False
         subject = f"the candidate in the election {self.name!r}"
+        # The problem must lapse, because a standby's attempt does not return until it wins.
         problem = LapsingProblem(self._context, subject, kind="cluster")
-        was_queued = False
+        self._join_loop = JoinLoop(
+            self._context, subject, problem, "is refused", reports_outages=False, is_starting=True
+        )
         try:
             while not self._is_stopping:
-                own = Leadership(self._context, self.name, self.ttl, None, value, uses_witness)
-                self._candidacy = own
+                own = await self._join_loop.run(partial(self._win, value, self._join_loop))
+                if own is None:
+                    return
                 try:
-                    if await self._win(own, was_queued, problem) and await self._lead(lead, own):
+                    if own.is_held and not self._is_stopping and await self._lead(lead, own):
                         return
                 finally:
                     self._candidacy = None
                     await own.release()
-                was_queued |= own._was_queued
         finally:
+            self._candidacy = None
             problem.resolve()
 
-    async def _win(self, candidacy: Leadership, was_queued: bool, problem: LapsingProblem) -> bool:
-        """Campaign once.  Raise a refusal if it is final, or if no candidacy was ever accepted."""
+    async def _win(self, value: Value, join_loop: JoinLoop) -> Leadership:
+        """Campaign once, until this process is elected or told to stop."""
         runtime = self._context.runtime
+        own = Leadership(self._context, self.name, self.ttl, None, value, self.witness is not False)
+        self._candidacy = own
         try:
-            await candidacy.acquire()
-            problem.resolve()
+            await own.acquire()
         except runtime.Cancelled:
             if not self._is_stopping or runtime.is_cancelling():
                 raise
-        except UringError as error:
-            if self._context.transport.is_locked_out(error):
-                raise
-            if is_transient(error) and not isinstance(error, Unauthorized | TooManyFailures):
-                text = "will retry the election {name}: {error}"
-                runtime.log.warn(text, name=self.name, error=error)
-            elif was_queued or candidacy._was_queued or isinstance(error, TooManyFailures):
-                problem.report(f"is refused: {error}")
-            else:
-                raise
-            await runtime.sleep(RETRY_SECONDS)
-        return candidacy.is_held and not self._is_stopping
+        finally:
+            if own._was_queued:
+                join_loop.is_starting = False
+        return own
 
     async def _lead(self, lead: Callable[[Leadership], Any], leadership: Leadership) -> bool:
         """Run ``lead``.  Return True if it finished by itself, or False if leadership was lost."""

@@ -22,6 +22,7 @@ from uring.client.problems import Problem
 from uring.client.tls import Trust
 from uring.client.twisted import Client
 from uring.client.websocket_session import WebSocketSession
+from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.known_cluster import REPLACED
 from uring.core.recipes.problems import STUCK_HANDOFF, ring_worker_subject
 from uring.core.recipes.rings import RESERVED_NAME
@@ -111,6 +112,7 @@ class RingMember:
     """The pending handoffs: vnodes that this member still owns, but must send to other members."""
     _last_transfer: int = field(default=0, init=False)
     _seconds: Callable[[], float] = field(init=False)
+    _join_loop: JoinLoop = field(init=False)
     _backoffs: dict[int, _Backoff] = field(factory=dict, init=False)
     _lease: HeldLease | None = field(default=None, init=False)
     """The latest lease, even if it is lost.  None if this member has not joined the cluster."""
@@ -182,13 +184,16 @@ class RingMember:
         Raises RuntimeError if the member owns vnodes but cannot open any of them.  Raises
         PreconditionFailed if the ring holds vnodes for another ``instance`` with this name.
         """
+        self._join_loop = JoinLoop(
+            self._client._context, self.name, is_server=True, final=PreconditionFailed
+        )
         self._running = True
         self._lease = None
         endpoint = TCP4ServerEndpoint(self._client.reactor, self.port, interface=self.host)
         self._port = await endpoint.listen(factory(lambda: Receiver(self.vnodes, self._refusal)))
         self.port = self._port.getHost().port
         try:
-            await self._until_done(self._join, final=PreconditionFailed)
+            await self._join_loop.run(self._join)
         except PreconditionFailed:
             self.stop()
             raise
@@ -203,7 +208,9 @@ class RingMember:
 
         The member keeps its vnodes, and serves them again when it is restarted.
         """
-        self._running = False
+        if self._running:
+            self._running = False
+            self._join_loop.stop()
         self._stuck.withdraw()
         if self._lease is not None:
             self._lease.stop()
@@ -230,21 +237,13 @@ class RingMember:
         self.stop()
 
     async def _until_done(
-        self,
-        action: Callable[[], Awaitable[None]],
-        retried: type[Exception] = UringError,
-        final: type[Exception] | tuple[()] = (),
+        self, action: Callable[[], Awaitable[None]], retried: type[Exception] = UringError
     ) -> None:
-        """Retry ``action`` after each ``retried`` error, until it succeeds or the member stops.
-
-        A ``final`` error is raised instead.
-        """
+        """Retry ``action`` after each ``retried`` error, until it works or the member stops."""
         while self._running:
             try:
                 await action()
                 return
-            except final:
-                raise
             except retried as error:
                 _log.info("{name} tries again: {error}", name=self.name, error=error)
             await deferLater(self._client.reactor, _RETRY_SECONDS)
@@ -315,7 +314,7 @@ class RingMember:
         """Replace the lease ``previous``, unless another task has already done so."""
         async with self._joining:
             if self._lease is previous:
-                await self._until_done(self._join, final=PreconditionFailed)
+                await self._join_loop.run(self._join)
 
     def _lease_lost(self, reason: str) -> None:
         _log.warn("{name} has lost its lease: {reason}", name=self.name, reason=reason)

@@ -31,6 +31,7 @@ from uring.client.named_rings.storage.storage import Binding, VnodeStorage
 from uring.client.named_rings.transfers.receiver import Reception
 from uring.client.problems import Problem
 from uring.client.workers.handshake import FORWARDING, TRANSFER
+from uring.client.workers.joining import join_once
 from uring.client.workers.port import Port
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.problems import FAILING_STEP
@@ -206,7 +207,7 @@ class RingWorker:
         if self._router_hooks is not None:
             self._port.services[FORWARDING] = self._router_hooks.handler_for
         try:
-            await self._join(self._port)
+            await join_once(self._context, self._join(self._port))
         except GeneratorExit:
             raise
         except BaseException:

@@ -13,16 +13,17 @@ from attrs import define, field
 from uring.client.abandoned_leases import LeaseCalls
 from uring.client.argument_checks import check_length, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
-from uring.client.errors import InvalidValue, is_transient
+from uring.client.errors import InvalidValue
 from uring.client.partitions import partition_count
 from uring.client.partitions.owner_lookup import OwnerMap
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.partition_count import check_count
-from uring.client.partitions.work_restarts import Work, serve
-from uring.client.partitions.worker import RETRY_SECONDS, Membership
+from uring.client.partitions.runner import Runner, Work
+from uring.client.partitions.worker import Membership
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.results import Owner
+from uring.client.workers.joining import REFUSED_SECONDS, JoinLoop, join_once
 from uring.client.workers.tracing import WorkScopes
 from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys, partition_number
 from uring.errors import NotFound, UringError
@@ -34,11 +35,6 @@ if TYPE_CHECKING:
 
 HURRY_SECONDS = 2.0
 """If a worker is cancelled while it is leaving, it gets this long to hand over its partitions."""
-REFUSED_SECONDS = 1.0
-"""The delay before a worker tries to join again after a node has refused it."""
-WATCHED_SECONDS = 10.0
-"""After a worker's watch has failed, the problem counts as resolved once its new watches have run
-for this long."""
 
 
 def check_name(name: str) -> str:
@@ -198,8 +194,7 @@ class Partitions:
         self._in_loop = self._runtime.threadsafe()
         self._context.state.workers[self] = None
         self._start_keepers()
-        await self._create()
-        await self._join()
+        await join_once(self._context, self._create_and_join())
         self._is_member = True
         # Watch the count separately, because a worker without partitions would not see a resize.
         self._followed = OwnerMap(self._context, self.name, "count")
@@ -232,7 +227,8 @@ class Partitions:
         self._interrupt()
         self._followed.stop()
         self._joining.cancel()
-        self._problems.joining.resolve()
+        self._problems.joining.withdraw()
+        self._problems.watching.resolve()
         try:
             if self._exit is not None and (self._exit.code or not self._worker.name):
                 # The work called sys.exit(), and might make the next owner exit too.  Leave as if
@@ -379,14 +375,14 @@ class Partitions:
         async with self:
             async for part in self:
                 part.stop_within = stop_within
-                self._runtime.spawn(serve(self._runtime, part, work, scopes, self._stop_and_exit))
+                self._runtime.spawn(Runner(part, work, scopes, self._stop_and_exit).serve())
         if self._exit is not None:
             raise self._exit
 
     # -- the lease -------------------------------------------------------------------------------
 
-    async def _create(self) -> None:
-        """Read the number of partitions, creating the set if it does not exist yet."""
+    async def _create_and_join(self) -> None:
+        """Join for the first time, creating the set if it does not exist yet."""
         self._count = await partition_count.create(self._calls, self.name, self._wanted)
         if self._wanted is not None and self._wanted != self._count:
             self._runtime.log.warn(
@@ -396,6 +392,7 @@ class Partitions:
                 wanted=self._wanted,
                 advice=partition_count.advice(self.name, self._count, self._wanted),
             )
+        await self._join()
 
     async def _join(self) -> None:
         membership = Membership(
@@ -417,46 +414,34 @@ class Partitions:
 
     async def _join_again(self) -> None:
         """Rejoin with a new lease whenever this worker loses its lease or its key."""
-        problem = self._problems.joining
-        trial_seconds = 0.0
         while self._rejection is None and (ended := self._membership) is not None:
-            recovery = self._runtime.call_later(trial_seconds, problem.resolve)
-            try:
-                await ended.until_over()
-            finally:
-                recovery.cancel()
+            await ended.until_over()
             ended.close()
             self._runtime.log.info("this worker is rejoining {name}", name=self.name)
             if ended.error is None:
-                trial_seconds = 0.0
                 # Rejoin before freeing the old partitions, so that this worker can get them back.
-                await self._replace(ended)
+                await self._replace_membership()
                 await self._hand_back(ended)
             else:
-                trial_seconds = WATCHED_SECONDS
-                problem.report(f"cannot watch its partitions: {ended.error}")
+                text = f"cannot watch its partitions: {ended.error}"
+                self._problems.watching.report(text, REFUSED_SECONDS)
                 await self._hand_back(ended)
                 await self._runtime.sleep(REFUSED_SECONDS)
-                await self._replace(ended)
+                await self._replace_membership()
 
-    async def _replace(self, ended: Membership) -> None:
-        while self._membership is ended:
-            try:
-                # Recreate the set if necessary.  It may have been deleted, or an older backup may
-                # have been restored.
-                self._count = await partition_count.create(self._calls, self.name, self.count)
-                await self._join()
-            except UringError as error:
-                self._runtime.log.info(
-                    "joining {name} has failed: {error}", name=self.name, error=error
-                )
-                is_final = self._context.transport.is_locked_out(error)
-                self._problems.joining.report(f"cannot join: {error}", is_certain=is_final)
-                if is_final:
-                    self._rejection = error
-                    self._changed.notify()
-                    return
-                await self._runtime.sleep(RETRY_SECONDS if is_transient(error) else REFUSED_SECONDS)
+    async def _replace_membership(self) -> None:
+        async def attempt() -> None:
+            # The set may have been deleted, or an older backup may have been restored.
+            self._count = await partition_count.create(self._calls, self.name, self.count)
+            await self._join()
+
+        problems = self._problems
+        join_loop = JoinLoop(self._context, problems.subject, problems.joining)
+        try:
+            await join_loop.run(attempt)
+        except UringError as error:
+            self._rejection = error
+            self._changed.notify()
 
     async def _hand_back(self, ended: Membership) -> None:
         with suppress(UringError):

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from uring.client.problems import Problem, ProblemGroup
+from uring.client.problems import LapsingProblem, Problem, ProblemGroup
+from uring.client.workers.joining import GRACE_SECONDS
 from uring.core.recipes.assignments import PARTITIONS_PREFIX
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-
-GRACE_SECONDS = 3.0
-"""How long a worker's requests may fail before it reports a problem.  This covers a failover."""
-FAILURES_REPORTED = 3
-"""The number of consecutive failures after which work is reported as failing."""
 
 
 class WorkerProblems:
@@ -22,7 +18,9 @@ class WorkerProblems:
     def __init__(self, context: Context, name: str) -> None:
         kind = "assignments" if name.startswith(PARTITIONS_PREFIX) else "partitions"
         subject = f"the worker for {kind} {name.removeprefix(PARTITIONS_PREFIX)!r}"
-        self.joining = Problem(context, subject, GRACE_SECONDS, kind="cluster")
+        self.subject = subject
+        self.joining = Problem(context, subject, kind="cluster")
+        self.watching = LapsingProblem(context, subject, GRACE_SECONDS, kind="cluster")
         self.releasing = Problem(context, subject, GRACE_SECONDS, kind="cluster")
         self.replaced = Problem(context, subject, fails_health=False)
         """A newer worker has the same name.  After a restart, that one would be idle instead."""

@@ -11,25 +11,21 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from uring.client.errors import InvalidValue, is_transient
+from uring.client.errors import InvalidValue
 from uring.client.lease_renewal import HeldLease
-from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
 from uring.client.results import Item
 from uring.client.routers.calls import RouterCalls
 from uring.client.session import Session
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.client.workers.joining import JoinLoop
 from uring.client.workers.port_options import is_loopback
 from uring.core.recipes.locks import split_key
 from uring.core.recipes.routers import Worker, worker_subject, workers_prefix
-from uring.errors import PreconditionFailed, Unavailable, UringError
 from uring.utils.runtime.endpoints import host_and_port
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-
-REFUSED_SECONDS = 2.0
-"""The pause after a refusal that only an operator can end, such as a missing permission."""
 
 
 def host_id() -> str:
@@ -56,22 +52,28 @@ class Membership(Session):
         silent_for: float | None,
         on_end: Callable[[int, bool], None],
     ) -> None:
-        super().__init__(context, workers_prefix(name), ttl, silent_for)
+        self._problem = Problem(context, worker_subject(name), kind="cluster")
+        joining = JoinLoop(
+            context,
+            worker_subject(name),
+            self._problem,
+            is_server=True,
+            on_failure=lambda: self.changed.notify(),
+        )
+        super().__init__(context, workers_prefix(name), ttl, joining, silent_for)
         self.workers: dict[int, Worker] = {}
         """The running workers by their leases, including this one."""
         self.is_restoring = False
         """Whether a worker from before a restore may still hold keys that the backup lacks.  Its
         key has lost its value, and lasts as long as its lease could."""
         self.secret = b""
-        self.obstacle = ""
-        """Why this worker cannot join, if waiting will not help."""
         self.changed = self._changed
         self._name = name
         self._record = record
         self._on_end = on_end
         self.prepared: HeldLease | None = None
         """The lease for which :attr:`secret` was fetched."""
-        self._problem = Problem(context, worker_subject(name), GRACE_SECONDS, kind="cluster")
+        self._has_registered = False
 
     @property
     def held(self) -> HeldLease | None:
@@ -79,6 +81,13 @@ class Membership(Session):
         lease = self.lease
         is_listed = lease is not None and self.registered_at and lease.id in self.workers
         return lease if lease is not None and is_listed and lease.seconds_left else None
+
+    @property
+    def obstacle(self) -> str:
+        """Why this worker cannot join, if waiting will not help."""
+        if self.error is not None:
+            return "its client was closed"
+        return "" if self.registered_at else self.joining.refusal
 
     @property
     def has_joined_before(self) -> bool:
@@ -99,21 +108,9 @@ class Membership(Session):
         return self._record.encode()
 
     async def publish(self) -> None:
-        began = self.runtime.seconds()
-        try:
-            if self.lease is not None and self.prepared is not self.lease:
-                await self._prepare()
-            await super().publish()
-        except UringError as error:
-            is_lasting = isinstance(error, PreconditionFailed) or not is_transient(error)
-            if not self.registered_at:
-                self.obstacle = str(error) if is_lasting else ""
-                is_late = self.runtime.seconds() >= began + GRACE_SECONDS
-                self._problem.report(f"cannot join: {error}", is_certain=is_lasting or is_late)
-                self.changed.notify()
-            if is_lasting:
-                await self.runtime.sleep(REFUSED_SECONDS)
-            raise Unavailable(str(error)) from error
+        if self.lease is not None and self.prepared is not self.lease:
+            await self._prepare()
+        await super().publish()
 
     async def _prepare(self) -> None:
         lease = self.lease
@@ -138,8 +135,7 @@ class Membership(Session):
                 )
 
     def _on_registered(self) -> None:
-        self.obstacle = ""
-        self._problem.resolve()
+        self._has_registered = True
         self._on_keys(())
         self.changed.notify()
 
@@ -150,7 +146,6 @@ class Membership(Session):
             self._on_end(lease.id, True)
 
     def _on_closed(self) -> None:
-        self.obstacle = "its client was closed"
         self._problem.withdraw()
 
     # -- the other workers -------------------------------------------------------------------------

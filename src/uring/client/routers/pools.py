@@ -8,13 +8,13 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem, ProblemGroup
 from uring.client.routers.links import Frame, Goodbye, Link, Ping
 from uring.client.routers.owners import Owners, Peer
 from uring.client.workers.channel import HANDSHAKE_SECONDS, Channel
 from uring.client.workers.errors import StepFailed
 from uring.client.workers.handshake import FORWARDING, connect
+from uring.client.workers.joining import GRACE_SECONDS
 from uring.core.recipes.rings import Parties
 from uring.utils.runtime.base import Cancellable
 

@@ -8,16 +8,14 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
-from uring.client.errors import RETRY_SECONDS
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.membership.membership import REFUSED_SECONDS, Membership
+from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.options import JoinOptions
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.serving.blocks import Admission
 from uring.client.named_rings.storage.storage import VnodeStorage
 from uring.client.named_rings.worker import RingWorker
-from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
 from uring.client.routers.evictions import Evictions
 from uring.client.routers.key_table import KeyTable
@@ -31,10 +29,11 @@ from uring.client.routers.uses import Use
 from uring.client.routers.vnode_keys import NOT_SERVED, VnodeKeys
 from uring.client.workers.channel import HANDSHAKE_SECONDS, Channel, Hello
 from uring.client.workers.errors import SessionEnded, StepFailed
+from uring.client.workers.joining import JoinLoop
 from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler
 from uring.core.recipes.partitions import partition_number
 from uring.core.recipes.problems import ring_worker_subject
-from uring.errors import OutcomeUnknown, Unavailable
+from uring.errors import Unavailable
 from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Task
 
@@ -87,9 +86,16 @@ class RingOwners:
         self._leases: dict[int, str] = {}
         """The name of each running worker, by its lease."""
         self._is_opened = False
-        self._is_starting = True
         self._changed = Condition(context.runtime)
-        self._problem = Problem(context, self.subject, GRACE_SECONDS, kind="cluster")
+        self._problem = Problem(context, self.subject, kind="cluster")
+        self._join_loop = JoinLoop(
+            context,
+            self.subject,
+            self._problem,
+            is_server=True,
+            final=JoinRefused,
+            on_failure=self.note_opened,
+        )
 
     @property
     def identity(self) -> Identity | None:
@@ -108,14 +114,16 @@ class RingOwners:
         self._forwarding = forwarding
         self._follower = RingFollower.of(self._context, self._ring)
         self._follower.observers.append(self._observe)
-        self._joining = self._runtime.start(self._keep_joining(), self._changed.notify)
+        self._join_loop.is_starting = True
+        joining = self._join_loop.run(self._join, retried=Exception)  # also the storage's errors
+        self._joining = self._runtime.start(joining, self._changed.notify)
         try:
             await self._changed.until(lambda: self._is_opened or self._joining.is_done)
             await self._joining.wait(CONTACT_SECONDS)
             if self._context.transport.has_reached_cluster:
                 # The lease of this worker's previous process may have to expire first.
                 await self._joining.wait(self.patience)
-            self._is_starting = False
+            self._join_loop.is_starting = False
             if self._joining.is_done:
                 self._joining.result()
         except GeneratorExit:
@@ -127,23 +135,6 @@ class RingOwners:
     def note_opened(self) -> None:
         self._is_opened = True
         self._changed.notify()
-
-    async def _keep_joining(self) -> None:
-        while self._keys is None:
-            try:
-                await self._join()
-            except self._runtime.Cancelled:
-                raise
-            except Exception as error:
-                is_outage = isinstance(error, Unavailable | OutcomeUnknown)
-                if self._is_starting and not is_outage:
-                    raise
-                self.note_opened()
-                self._problem.report(f"cannot join: {error}", is_certain=not is_outage)
-                if isinstance(error, JoinRefused):
-                    return
-                await self._runtime.sleep(RETRY_SECONDS if is_outage else REFUSED_SECONDS)
-        self._problem.resolve()
 
     async def _join(self) -> None:
         self._worker = RingWorker(

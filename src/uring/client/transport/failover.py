@@ -208,12 +208,16 @@ class Transport(ABC):
             self._authorization = headers
             self.move_on()
 
-    def is_locked_out(self, error: BaseException | None) -> bool:
-        """Return whether ``error`` rejects credentials that only a restart can replace.
+    def lockout(self, error: BaseException | None) -> Unauthorized | None:
+        """Return Unauthorized if ``error`` rejects credentials that only a restart can replace.
 
-        Workers must then stop instead of waiting, so that their supervisor restarts them.
+        Workers must raise it instead of waiting, so that their supervisor restarts them.
         """
-        return isinstance(error, Unauthorized | TooManyFailures) and not self._rereads_credentials
+        if self._rereads_credentials:
+            return None
+        if isinstance(error, TooManyFailures):  # a worker's own retries soon cause this
+            return Unauthorized("the token is wrong or was removed")
+        return error if isinstance(error, Unauthorized) else None
 
     def cluster_replaced(self) -> None:
         self.leases.cluster_replaced()

@@ -79,17 +79,13 @@ class RecipeWatch(Watch):
                 self._problem.resolve()
 
     def _handle_refusal(self, error: UringError) -> None:
-        if self._is_raised(error):
-            super()._handle_refusal(error)
+        lockout = self._context.transport.lockout(error)
+        if self._raises in ("at_start", "always") or (lockout and self._raises == "if_locked_out"):
+            super()._handle_refusal(lockout or error)
             return
         self._is_reported = True
         self._problem.report(f"cannot be watched: {error}")
         self._on_refusal()
-
-    def _is_raised(self, error: UringError) -> bool:
-        if self._raises == "if_locked_out":
-            return self._context.transport.is_locked_out(error)
-        return self._raises != "never"
 
     def _finish(self, error: Exception | None = None) -> None:
         self._problem.withdraw()

@@ -25,7 +25,7 @@ from tests.integrations.django.project.beat_support import (
 )
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.jobs.clock import JobClock
-from uring.errors import TooManyFailures
+from uring.errors import TooManyFailures, Unauthorized
 from uring.integrations.celery.database import DatabaseScheduler, election, recorder, scheduler
 from uring.integrations.celery.database.rows import LastRun, OutdatedEntry, RowEntry, install
 from uring.integrations.django import client
@@ -121,7 +121,7 @@ class DatabaseBeatTests(DatabaseBeatTestCase):
         refusal = TooManyFailures("too many invalid tokens")
         with (
             mock.patch.object(JobClock, "compare", side_effect=refusal),
-            self.assertRaises(TooManyFailures),
+            self.assertRaises(Unauthorized),
         ):
             wait_until(lambda: not beat.tick())
 

@@ -90,7 +90,8 @@ class RouterWorker:
         owners = self._owners
         await owners.start(SimpleNamespace(cut=lambda lease, is_still_entry: None))
         self.world.routers[self.process.machine] = self
-        owners._is_starting = True  # the operator learns of a refusal only if the process exits
+        # The operator learns of a refusal only if the process exits.
+        owners._join_loop.is_starting = True
         await owners._joining.wait()
         if owners._joining.error is not None:
             await owners.close()

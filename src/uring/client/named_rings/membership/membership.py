@@ -6,22 +6,21 @@ import math
 from contextlib import suppress
 from functools import partial
 
-from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.named_rings.copies.reconciler import Reconciler
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.membership.joining import Joining
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.storage.hanging_calls import HangingCalls
-from uring.client.partitions.worker_problems import GRACE_SECONDS
 from uring.client.problems import Problem
 from uring.client.workers.errors import SessionEnded
+from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.problems import STUCK_HANDOFF
 from uring.core.recipes.rings import RingState, ring_command
-from uring.errors import Conflict, UringError
+from uring.errors import UringError
 
-REFUSED_SECONDS = 2.0
-"""The delay before a worker tries to join again after the ring has refused it."""
+LEAVE_SECONDS = 2.0
+"""The delay before a worker repeats its request to leave."""
 TAKEOVER_SECONDS = 2.0
 """In a ring without ``hold``, how long a dead worker has to restart before it is abandoned."""
 
@@ -35,7 +34,10 @@ class Membership:
         self._resources = resources
         self._runtime = resources.runtime
         self._joining = Joining(resources, address)
-        self._refusal = Problem(resources.context, resources.subject, GRACE_SECONDS, kind="cluster")
+        self._refusal = Problem(resources.context, resources.subject, kind="cluster")
+        self._join_loop = JoinLoop(
+            resources.context, resources.subject, self._refusal, is_server=True, final=JoinRefused
+        )
         self._suspension = Problem(resources.context, resources.subject, fails_health=False)
         self._hanging = HangingCalls(resources.problems(STUCK_HANDOFF, "stuck"))
         self._unanswered_leaves = 0
@@ -55,20 +57,6 @@ class Membership:
         weight = 0 if self.is_leaving else self._resources.options.weight
         self.session = await self._joining.join(weight, self.end_session)
         self._resources.changes.touch(range(len(self.session.state.vnodes)))
-
-    async def _join_again(self) -> None:
-        resources = self._resources
-        await resources.changes.until(lambda: not resources.claims.has_tasks)
-        while self.session is None:
-            try:
-                await self._join()
-                self._refusal.resolve()
-            except JoinRefused:
-                raise
-            except UringError as error:
-                self._refusal.report(f"cannot join: {error}")
-                is_lasting = isinstance(error, Conflict) or not is_transient(error)
-                await self._runtime.sleep(REFUSED_SECONDS if is_lasting else RETRY_SECONDS)
 
     # -- the session -------------------------------------------------------------------------------
 
@@ -110,7 +98,8 @@ class Membership:
             seen = resources.changes.count
             session = self.session
             if session is None:
-                await self._join_again()
+                await resources.changes.until(lambda: not resources.claims.has_tasks)
+                await self._join_loop.run(self._join)
                 continue
             override = session.state.members[resources.name].override
             if override is not None and not override.weight and not self.is_leaving:
@@ -212,7 +201,7 @@ class Membership:
         if not running or targets <= running:
             return math.inf
         if self._runtime.seconds() >= self._redirect_at:
-            self._redirect_at = self._runtime.seconds() + REFUSED_SECONDS
+            self._redirect_at = self._runtime.seconds() + LEAVE_SECONDS
             self._resources.claims.start((), self._repeat_leave)
         return self._redirect_at
 
@@ -251,7 +240,7 @@ class Membership:
         if self.has_left:
             self.end_session("")
         else:
-            await self._runtime.sleep(REFUSED_SECONDS / 2)
+            await self._runtime.sleep(LEAVE_SECONDS / 2)
 
 
 def recovery_advice(state: RingState) -> str:

@@ -10,12 +10,12 @@ from concurrent.futures import CancelledError
 from contextlib import suppress
 from threading import Event, Thread
 
-from uring.client.errors import is_transient
 from uring.client.internal import context_of
 from uring.client.jobs.clock import JobClock
 from uring.client.problems import Problem
 from uring.client.sync import Leadership
 from uring.client.workers.error_text import describe_error
+from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.celery_names import ACTIVE_BEAT, ELECTION
 from uring.errors import UringError
 from uring.integrations.celery.configuration import Configuration
@@ -164,9 +164,8 @@ class Candidate:
                 self._prepare_supervised()
                 self._election.run(self._lead)
             except BaseException as error:
-                is_refused = isinstance(error, UringError) and not is_transient(error)
-                if is_refused or self._is_locked_out(error) or not isinstance(error, Exception):
-                    self._fatal = error
+                self._fatal = self._final_error(error)
+                if self._fatal is not None:
                     return
                 text = describe_error(error)
                 log.error(
@@ -177,9 +176,11 @@ class Candidate:
                 self._failure.report(f"cannot become active: {text}")
                 self._stopped.wait(RETRY_SECONDS)
 
-    def _is_locked_out(self, error: BaseException) -> bool:
-        context = context_of(self._configuration.client)
-        return process_loop().call(lambda: context.transport.is_locked_out(error))
+    def _final_error(self, error: BaseException) -> BaseException | None:
+        if not isinstance(error, Exception):
+            return error
+        joining = JoinLoop(context_of(self._configuration.client), "beat", is_starting=True)
+        return process_loop().call(lambda: joining.final_error(error))
 
     def _prepare_supervised(self) -> None:
         self._preparing_since = time.monotonic()
