@@ -120,6 +120,9 @@ class _Task:
             self._awaited.cancel()
 
     def step(self) -> None:
+        if self._awaited is not None and not getattr(self._steps, "cr_suspended", True):
+            self._ended(None, _Cancelled())  # the garbage collector has closed the coroutine
+            return
         must_cancel = self._must_cancel
         self._must_cancel = False
         self._awaited = None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
 from collections.abc import Awaitable, Callable, Hashable, Iterator
 from contextlib import contextmanager
@@ -81,6 +82,13 @@ async def _awaited(work: Awaitable[T]) -> T:
     return await work
 
 
+def _is_closed(work: object) -> bool:
+    """Return whether a coroutine, or one that it awaits, has been closed."""
+    while inspect.iscoroutine(work) and work.cr_suspended:
+        work = work.cr_await
+    return inspect.iscoroutine(work) and not work.cr_running
+
+
 class TwistedRuntime(Runtime):
     """A runtime backed by a Twisted reactor.  In tests, ``reactor`` can also be a Clock."""
 
@@ -125,11 +133,20 @@ class TwistedRuntime(Runtime):
         def fired(result: Any) -> None:
             if isinstance(result, Failure):
                 error: Any = result.value
-                ended(None, error)
+                ended(None, CancelledError() if is_collected else error)
             else:
                 ended(result, None)
 
-        return Deferred.fromCoroutine(_awaited(work)).addBoth(fired).cancel
+        def cancel() -> None:
+            # The garbage collector can close a child before its parent's ``finally`` cancels it.
+            nonlocal is_collected
+            is_collected = _is_closed(coroutine)
+            running.cancel()
+
+        is_collected = False
+        coroutine = _awaited(work)
+        running = Deferred.fromCoroutine(coroutine).addBoth(fired)
+        return cancel
 
     def add_reader(self, descriptor: int, read: Callable[[], None]) -> Callable[[], object]:
         reader = _Reader(descriptor, read)
