@@ -18,6 +18,7 @@ from uring.client.named_rings.options import check_worker_options
 from uring.client.routers.recorded_owners import RecordedOwners
 from uring.client.routers.ring_owners import RingOwners
 from uring.client.workers.port_options import PortOptions
+from uring.core.partitions.keeper import Keeper
 from uring.errors import BadRequest, DiskFull, Forbidden, NoLeader, Unauthorized
 
 FORWARDING = SimpleNamespace(cut=lambda lease, is_still_entry=False: None)
@@ -118,6 +119,8 @@ def table(kinds, state):
 class EveryWorkerTests(Scenario):
     def setUp(self):
         super().setUp()
+        (life,) = (host.life for host in self.world.hosts.values())
+        Keeper(life.node.engine, life.clock, lambda: True, life.clock.seconds).start()
         self.workers = {}
         self.addCleanup(self.workers.clear)
 
@@ -159,7 +162,7 @@ class EveryWorkerTests(Scenario):
     def test_worker_that_cannot_join_again_is_unhealthy_until_it_can(self):
         self.run_all()
         for error in Forbidden, BadRequest, DiskFull, NoLeader:
-            with patch.object(HeldLease, "begin", side_effect=error("not now")):
+            with patch.object(HeldLease, "keep", side_effect=error("not now")):
                 for client, _ in self.workers.values():
                     for each in list(client._context.transport.cluster.followers):
                         if isinstance(each, HeldLease) and each.seconds_left:

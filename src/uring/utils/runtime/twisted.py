@@ -130,6 +130,8 @@ class TwistedRuntime(Runtime):
         return DeferredFuture()
 
     def drive(self, work: Awaitable[Any], ended: Ended) -> Callable[[], object]:
+        is_collected = False
+
         def fired(result: Any) -> None:
             if isinstance(result, Failure):
                 error: Any = result.value
@@ -143,7 +145,6 @@ class TwistedRuntime(Runtime):
             is_collected = _is_closed(coroutine)
             running.cancel()
 
-        is_collected = False
         coroutine = _awaited(work)
         running = Deferred.fromCoroutine(coroutine).addBoth(fired)
         return cancel
