@@ -44,10 +44,10 @@ class FullClusterTests(TimersTestCase):
     def test_worker_reports_that_it_cannot_start_runs(self):
         worker = self.worker()
         self.set("a", after=2)
-        self.clock.run_for(1)
+        self.clock.run_for(1.5)
         self.engine.is_full = True
         late = self.worker()
-        self.clock.run_for(3)
+        self.clock.run_for(3.25)  # between its attempts, so that the first worker gets the timer
         self.assertIn("cannot start or record runs", worker.client.health().problems[0])
         self.assertIn("cannot register", late.client.health().problems[0])
         self.engine.is_full = False

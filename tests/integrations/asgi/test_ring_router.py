@@ -348,7 +348,7 @@ class LeavingTests(RingRouterTestCase):
         self.assertTrue(await second.app.leave())
         await eventually(lambda: not owners_of(second).identity.lease)
         with self.assertRaises(SessionEnded):
-            await owners_of(second).invite(hello_to("b", 0))
+            await owners_of(second).handler_for(hello_to("b", 0))
 
     async def test_a_worker_that_has_left_does_not_blame_the_cluster_for_a_stopped_owner(self):
         first, second = await self.pair()
@@ -462,7 +462,7 @@ class StartupTests(RingRouterTestCase):
         owners = owners_of(await self.serve(self.ring_router("a", client=client)))
         self.assertIsNone(owners.identity)
         with self.assertRaises(SessionEnded):
-            await owners.invite(hello_to("a", 1))
+            await owners.handler_for(hello_to("a", 1))
         self.assertEqual(await owners.acquire(MOVING, Use(), False, 0), ring_owners.NOT_JOINED)
         with self.assertRaisesRegex(Unavailable, "has not joined$"):
             await owners.leave(0)

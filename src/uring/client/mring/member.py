@@ -143,6 +143,9 @@ class RingMember:
             options = {}
         self.__attrs_init__(*args, **options)  # type: ignore[attr-defined]
         self._owns_client = owns_client
+        self._join_loop = JoinLoop(
+            self._client._context, self.name, is_server=True, final=PreconditionFailed
+        )
         self._seconds = self._client._context.runtime.seconds
         subject = ring_worker_subject(RESERVED_NAME, self.name)
         self._stuck = Problem(self._client._context, subject, _GRACE_SECONDS, fails_health=False)
@@ -184,10 +187,8 @@ class RingMember:
         Raises RuntimeError if the member owns vnodes but cannot open any of them.  Raises
         PreconditionFailed if the ring holds vnodes for another ``instance`` with this name.
         """
-        self._join_loop = JoinLoop(
-            self._client._context, self.name, is_server=True, final=PreconditionFailed
-        )
         self._running = True
+        self._join_loop.is_stopped = False
         self._lease = None
         endpoint = TCP4ServerEndpoint(self._client.reactor, self.port, interface=self.host)
         self._port = await endpoint.listen(factory(lambda: Receiver(self.vnodes, self._refusal)))
@@ -208,9 +209,8 @@ class RingMember:
 
         The member keeps its vnodes, and serves them again when it is restarted.
         """
-        if self._running:
-            self._running = False
-            self._join_loop.stop()
+        self._running = False
+        self._join_loop.stop()
         self._stuck.withdraw()
         if self._lease is not None:
             self._lease.stop()

@@ -56,7 +56,7 @@ class JoinLoop:
     """Whether a refusal suggests a misconfigured program, which should fail early."""
     refusal: str = field(default="", init=False)
     """Why the last attempt was refused, if it was."""
-    _is_stopped: bool = field(default=False, init=False)
+    is_stopped: bool = field(default=False, init=False)
     _stopped: Condition = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -79,7 +79,7 @@ class JoinLoop:
         runtime = self._context.runtime
         began = runtime.seconds()
         log = runtime.log.warn
-        while not self._is_stopped:
+        while not self.is_stopped:
             try:
                 result = await attempt()
             except runtime.Cancelled:
@@ -95,12 +95,12 @@ class JoinLoop:
                     self._problem.resolve()
                 return result
             pause = REFUSED_SECONDS if self.refusal else RETRY_SECONDS
-            await self._stopped.until(lambda: self._is_stopped, pause)
+            await self._stopped.until(lambda: self.is_stopped, pause)
         return None
 
     def stop(self) -> None:
         """Make no further attempt.  The current one is not cancelled."""
-        self._is_stopped = True
+        self.is_stopped = True
         self._stopped.notify()
 
     def _handle_failure(self, error: Exception, elapsed: float) -> None:
@@ -109,7 +109,7 @@ class JoinLoop:
             raise final  # to a caller, so it needs no report
         self.refusal = "" if _is_outage(error) else str(error) or repr(error)
         is_problem = self.refusal or (self._reports_outages and elapsed >= GRACE_SECONDS)
-        if is_problem and self._problem is not None and not self._is_stopped:
+        if is_problem and self._problem is not None and not self.is_stopped:
             self._problem.report(f"{self._text}: {final or error}")
         if final is not None:
             raise final
