@@ -16,7 +16,7 @@ from types import SimpleNamespace
 
 from attrs import evolve
 
-from tests.long.sim.rings.ownership import Ownership
+from tests.long.sim.rings.ownership import Tenure
 from tests.long.sim.rings.storage import StorageFailed
 from tests.long.sim.routers import habits
 from tests.long.sim.routers.ring_ending_checks import RingEndingChecks
@@ -203,7 +203,7 @@ class RouterWorker:
             disk = self.process.disk
             disk.data[block.vnode] += (block.write,)
             disk.sync(block.vnode)
-            block.owner = Ownership(self.process.machine.name, live.token)
+            block.owner = Tenure(self.process.machine.name, live.token)
             self.world.guarantees.acknowledged(block)
 
 
