@@ -13,7 +13,7 @@ from tests.client.test_recipe_watches import REFUSALS
 from tests.etcd_engine.secured import PASSWORD, SecuredEtcd
 from tests.selection import slow
 from tests.support.programs import killed
-from uring.client.partitions import partitions
+from uring.client import problems
 from uring.client.watches import watch
 from uring.core.watch.subscription import Mode
 from uring.errors import Unavailable, UringError
@@ -135,7 +135,7 @@ class Recipes(RingFixture):
         self.patch(watch, "PROGRESS_SECONDS", 1)
         self.patch(watch, "ETCD_SILENCE_SECONDS", 3)
         self.patch(watch, "REJECTED_SECONDS", 0.5)
-        self.patch(partitions, "WATCHED_SECONDS", 2)
+        self.patch(problems, "LINGER_SECONDS", 1)
         self.new_ring()
         starts = [self.start_settings, self.start_group, self.start_election, self.start_partitions]
         starts += [self.start_items, self.start_ring_worker, self.start_ring_lookup]

@@ -299,15 +299,15 @@ class SqliteWorkerTests(ItemTestCase):
             self.assertIsNone(self.accounts.owner("a"))
 
     def test_worker_waits_for_the_cluster(self):
-        create = Partitions._create
+        create = Partitions._create_and_join
 
         async def fail_once(partitions):
             patch.restore()
             raise Unavailable("no node answers")
 
-        patch = self.patch(Partitions, "_create", fail_once)
+        patch = self.patch(Partitions, "_create_and_join", fail_once)
         self.assertTrue(self.serve_one().is_held)
-        self.assertIs(Partitions._create, create)
+        self.assertIs(Partitions._create_and_join, create)
 
     def test_failure_of_the_items_stops_the_whole_worker(self):
         self.timers.handler()(lambda run, session: None)
@@ -412,7 +412,7 @@ class AsyncSqliteTests(AsyncTestCase):
         @self.accounts.handler
         async def poll(account): ...
 
-        self.patch(Partitions, "_create", refuse)
+        self.patch(Partitions, "_create_and_join", refuse)
         with self.assertRaises(Forbidden):
             await self.database.run()
 
