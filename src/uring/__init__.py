@@ -96,7 +96,7 @@ Both:
 
 - ``core/recipes``: the stored keys and values of locks, jobs, rings and routers, and the rules that
   nodes and clients share: cron expressions and due times, retries, a timer's status and filters,
-  the rate limit formula, and noticing a replaced cluster.
+  triggers, pauses and cancellations, the rate limit formula, and noticing a replaced cluster.
 - ``errors``: the errors that a node returns, with their codes.  Those of connections and
   certificates are in ``utils/runtime``, and the client's own in ``client``.
 - ``utils/runtime``: the three clients' event loops, tasks, threads, sockets and TLS, and how they
