@@ -88,9 +88,9 @@ class Draft:
             return True
         return False
 
-    def member(self, name: str) -> Member:
+    def member(self, name: str, advice: str = "") -> Member:
         if name not in self.members:
-            raise NotFound(f"the ring {self.state.name!r} has no worker {name!r}")
+            raise NotFound(f"the ring {self.state.name!r} has no worker {name!r}{advice}")
         return self.members[name]
 
     def free_slots(self) -> Iterator[int]:

@@ -22,7 +22,7 @@ from uring.core.recipes.rings import (
     has_had_owner,
     ring_command,
 )
-from uring.errors import BadRequest, Conflict, NotFound
+from uring.errors import BadRequest, Conflict
 
 
 class Refused(Conflict):
@@ -84,12 +84,10 @@ def join(draft: Draft, request: JoinRequest) -> None:
 
 def accept(draft: Draft, name: str, directory_id: str) -> None:
     """Let one outdated or new directory of a worker join, unless another one joins first."""
-    member = draft.members.get(name)
-    if member is None:
-        raise NotFound(
-            f"the ring {draft.state.name!r} has no worker {name!r}; if it has left the ring since "
-            "the refusal, there is nothing to accept, so start it again"
-        )
+    member = draft.member(
+        name,
+        "; if it has left since the refusal, there is nothing to accept, so start it again",
+    )
     last_join = replace(member.last_join or LastJoin(), accepted=directory_id)
     draft.members[name] = replace(member, last_join=last_join)
 
