@@ -7,9 +7,9 @@ ring's record and notifies all workers, so separate commits would cost the squar
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import Deferred, DeferredLock, succeed
 
 from uring.core.named_rings.draft import Draft
 from uring.errors import BadRequest
@@ -27,6 +27,11 @@ class ChangeQueue(DeferredLock):
     def __init__(self) -> None:
         super().__init__()
         self._boarding: _Riders | None = None
+
+    def __aexit__(self, kind: object, *error: object) -> Deferred[Literal[False]]:
+        if kind is not GeneratorExit:  # or the garbage collector is closing the waiters, too
+            self.release()
+        return succeed(False)
 
     async def run_batched(self, work: Work, commit: Commit) -> None:
         """Commit ``work`` together with the others that this method has queued meanwhile."""
