@@ -327,3 +327,13 @@ class KeyCalls:
             # without that key.
             del fields["idempotency_key"]
         return await self._run(Command(name, fields, repeatable, encode=encode))
+
+
+async def read_pages(calls: KeyCalls, prefix: str, limit: int = 1000) -> AsyncIterator[Page]:
+    """Yield the pages of the keys under ``prefix``.  Later pages can reflect later writes."""
+    cursor = None
+    while True:
+        page = await calls.page(prefix, cursor, limit)
+        yield page
+        if (cursor := page.cursor) is None:
+            return

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-
-from attrs import frozen
+from collections.abc import Sequence
 
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import read_queue
@@ -18,27 +16,17 @@ NAMES_MAX = 3
 NAME_CHARACTERS = 80
 
 
-@frozen
-class Holders:
-    """The holders of a lock.  Iterating yields the value that each holder has stored."""
-
-    items: Sequence[Item] = ()
-
-    def __iter__(self) -> Iterator[Value]:
-        return map(_value_of, self.items)
-
-
 async def read_holders(
     calls: KeyCalls, runtime: Runtime, name: str, own_key: str, seconds: float
-) -> Holders | None:
+) -> list[Item] | None:
     """Return the lock's other holders, or None if no node responds within ``seconds``."""
     try:
         queue, _ = await runtime.timeout(seconds, read_queue(calls, name))
     except (Unavailable, OutcomeUnknown, TimeoutError):
         return None
     except UringError:
-        return Holders()
-    return Holders([item for item in holders_of(queue) if item.key != own_key])
+        return []
+    return [item for item in holders_of(queue) if item.key != own_key]
 
 
 def holders_of(queue: Sequence[Item]) -> Sequence[Item]:
@@ -49,18 +37,18 @@ def limit_of(item: Item) -> float:
     return split_limit(value_bytes(item.value))[0]
 
 
-def _value_of(item: Item) -> Value:
+def value_of(item: Item) -> Value:
     """Return the holder's own value, without the semaphore limit that may be stored with it."""
     _, value = split_limit(value_bytes(item.value))
     return value.decode() if isinstance(item.value, str) else value
 
 
-def describe(holders: Holders) -> str:
+def describe(holders: Sequence[Item]) -> str:
     """Return a phrase that names the holders, to be appended to an error message."""
-    names = [_name(item) for item in holders.items[:NAMES_MAX]]
+    names = [_name(item) for item in holders[:NAMES_MAX]]
     if not names:
         return ""
-    others = len(holders.items) - len(names)
+    others = len(holders) - len(names)
     more = f" and {others} more" if others else ""
     return f"; it is held by {', '.join(names)}{more}"
 
@@ -75,5 +63,5 @@ def _name(item: Item) -> str:
             f"the key {item.key!r} (a restore leaves such a key until its lease expires; if it is "
             "data, rename the key or the lock)"
         )
-    value = _value_of(item)
+    value = value_of(item)
     return repr(value[:NAME_CHARACTERS]) if value else f"the key {item.key!r}"

@@ -16,7 +16,7 @@ from uring.client.fencing import FencedKey, LockLost
 from uring.client.lease_renewal import RELEASE_SECONDS, HeldLease
 from uring.client.locks.deadlock_detection import Block, begin_block, enclosing_locks
 from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock, Unanswered
-from uring.client.locks.holders import Holders, describe, read_holders
+from uring.client.locks.holders import describe, read_holders, value_of
 from uring.client.locks.queue import Place, check_name
 from uring.client.locks.semaphores import SharedPlace
 from uring.client.values import Value, check_value
@@ -217,15 +217,15 @@ class Lock(FencedKey):
             holders = await reading.join()
         finally:
             reading.cancel()
-        is_busy = (holders and holders.items) or (was_behind and holders is not None)
+        is_busy = bool(holders) or (was_behind and holders is not None)
         if self.wait and not is_busy:
             return LockUnavailable(
                 f"no node responded in time, so {self.title} was not acquired within "
                 f"{self.wait:g} s; it may be free"
             )
-        holders = holders or Holders()
+        holders = holders or []
         named = LockTimeout(f"{refusal}{describe(holders)}")
-        named.holders = tuple(holders)
+        named.holders = tuple(map(value_of, holders))
         return named
 
     async def release(self) -> None:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from uring.client.argument_checks import check_length, check_text
 from uring.client.errors import InvalidValue, parsing
-from uring.client.key_calls import KeyCalls
+from uring.client.key_calls import KeyCalls, read_pages
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
@@ -51,16 +51,12 @@ async def read_queue(calls: KeyCalls, name: str) -> tuple[list[Item], int]:
     """Return the keys in the lock's queue, holder first, and the revision of the read."""
     found: list[Item] = []
     revision = 0
-    cursor = None
-    while True:
-        page = await calls.page(f"{name}/", cursor, 1000)
+    async for page in read_pages(calls, f"{name}/"):
         # Return the first page's revision.  Later pages may also contain newer keys, but they miss
         # no key that has existed since that revision.
         revision = revision or page.revision
         found += queue_of(name, page.items)
-        cursor = page.cursor
-        if cursor is None:
-            return queue_of(name, found), revision
+    return queue_of(name, found), revision
 
 
 def queue_of(name: str, items: Iterable[Item]) -> list[Item]:

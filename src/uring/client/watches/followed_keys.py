@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Self
 
 from uring.client.errors import RETRY_SECONDS
+from uring.client.key_calls import read_pages
 from uring.client.results import Item
 from uring.client.watches.recipe_watch import Raises, RecipeWatch
 from uring.client.watches.watch import Change
@@ -81,13 +82,10 @@ class FollowedKeys:
                 self._caught_up_in = max(self._caught_up_in, subscription)
 
     async def _catch_up(self) -> None:
-        calls = self._context.calls
-        prefix = self.watch.prefix
-        page = await calls.page(prefix, None, 1000)
-        revision = page.revision
-        present = _revisions(page.items)
-        while page.cursor:
-            page = await calls.page(prefix, page.cursor, 1000)
+        revision = 0
+        present: dict[str, int] = {}
+        async for page in read_pages(self._context.calls, self.watch.prefix):
+            revision = revision or page.revision
             present |= _revisions(page.items)
         await self._advanced.until(
             lambda: self.revision >= revision or _revisions(self._keys.values()) == present

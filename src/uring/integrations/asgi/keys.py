@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
+import sys
 from collections.abc import Callable
 from typing import TypeAlias
 from uuid import UUID
@@ -16,6 +17,10 @@ KeyFunction: TypeAlias = Callable[[Scope], str | None]
 
 _PATTERN = re.compile(r"((?:/[^/{}]+)*/)\{key(?::(str|int|uuid))?\}((?:/[^/{}]+)*)/?")
 _INTEGER = re.compile(r"\s*([+-]?[0-9]+)(?:\.0+)?\s*")
+_INNER = ("app", "application", "inner", "other_asgi_app")
+"""The attributes in which middleware keeps the application that it wraps."""
+_DEPTH_MAX = 50
+"""A proxy or a mock can have an endless chain of them."""
 
 
 class InvalidKey(InvalidValue):
@@ -96,3 +101,22 @@ class KeyExtractor:
             raise InvalidKey(problem)
         key = str.__str__(key)
         return key if self._normalize is None else self._normalize(key)
+
+
+def root_paths(app: object, lifespan: Scope) -> tuple[str, ...]:
+    """Return FastAPI's ``root_path`` and Django's ``FORCE_SCRIPT_NAME``, if they are set.
+
+    FastAPI writes its setting to each scope, so ``lifespan`` shows it behind any middleware that
+    does not copy the scope.
+    """
+    found = [lifespan.get("root_path")]
+    for _ in range(_DEPTH_MAX):
+        found.append(getattr(app, "root_path", None))
+        app = next(filter(callable, (getattr(app, name, None) for name in _INNER)), None)
+        if app is None:
+            break
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    if settings is not None and settings.configured:
+        found.append(settings.FORCE_SCRIPT_NAME)
+    roots = (each.rstrip("/") for each in found if isinstance(each, str))
+    return tuple(dict.fromkeys(filter(None, roots)))

@@ -20,10 +20,9 @@ from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.exchange import answer
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import App, Receive, Scope, Send
-from uring.integrations.asgi.keys import InvalidKey, KeyExtractor, KeyFunction
+from uring.integrations.asgi.keys import InvalidKey, KeyExtractor, KeyFunction, root_paths
 from uring.integrations.asgi.lifespan import Lifespan
 from uring.integrations.asgi.owned import Owned, owned_of
-from uring.integrations.asgi.root_paths import root_paths
 from uring.integrations.asgi.servers import Uvicorn, on_exit_signal
 from uring.integrations.asgi.worker import Worker
 

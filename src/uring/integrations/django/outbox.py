@@ -32,7 +32,7 @@ from uring.integrations.django.lent_connections import (
     with_reconnect,
 )
 from uring.integrations.private_parts import IN_ATOMIC_BLOCK
-from uring.integrations.sql.item_backend import item_set_name
+from uring.integrations.sql.item_backend import set_title
 from uring.integrations.sql.outbox import (
     OpenTransaction,
     Outbox,
@@ -56,11 +56,6 @@ _has_outbox: dict[Outbox, bool] = {}
 
 def _outbox_of(set_name: str, alias: str) -> Outbox:
     return outbox_of(DjangoBackend(alias), set_name)
-
-
-def _title(set_name: str) -> str:
-    items = item_set_name(set_name)
-    return f"the timers {set_name!r}" if items is None else f"the items {items!r}"
 
 
 def change_set(
@@ -94,7 +89,7 @@ def change_set(
             f"the database {chosen.alias!r} has no writable table {connection.outbox_table}; "
             f"run manage.py migrate --database {chosen.alias}"
         )
-    _warn_once(f"changes to {_title(set_name)} can be lost after they are committed: {reason}")
+    _warn_once(f"changes to {set_title(set_name)} can be lost after they are committed: {reason}")
     change_on_commit(waiting, partial(directly, is_committed=True))
     return None
 
@@ -181,7 +176,7 @@ def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
                 "change; if uring does not use it, name the right one with using="
             ) from None
         _warn_once(
-            f"{_title(set_name)} are being changed without checking the outbox of the "
+            f"{set_title(set_name)} are being changed without checking the outbox of the "
             f"database {alias!r}, which cannot be read: {type(error).__name__}"
         )
         return None

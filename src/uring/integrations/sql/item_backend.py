@@ -32,6 +32,11 @@ def item_set_name(name: str) -> str | None:
     return name.removeprefix(PREFIX) if name.startswith(PREFIX) else None
 
 
+def set_title(name: str) -> str:
+    items = item_set_name(name)
+    return f"the timers {name!r}" if items is None else f"the items {items!r}"
+
+
 @define(unsafe_hash=True)
 class ItemBackend(Backend):
     """A wrapper around the backend ``inner`` whose connections use the item outbox table."""

@@ -160,7 +160,7 @@ class Outbox:
             known_guards=sweeper.known_guards,
             deadline=context.runtime.seconds() + timeouts.total_seconds,
         )
-        now = self._now_ms()
+        now = now_ms(context)
         is_done = True
         for timers, digests in _batches(sets):
             if relay.is_late:
@@ -249,7 +249,7 @@ class Outbox:
         while waiting:
             relay = Relay(table, self._ask, timeout)
             with suppress(RowBusy):
-                _relay_all(relay, table.reserve(waiting, self._now_ms(), force=True))
+                _relay_all(relay, table.reserve(waiting, now_ms(backend.context), force=True))
             # If a row that this call applied has changed again, stop waiting for it.  The new
             # change was made after the flush began, so the flush does not have to include it.
             applied = {row.digest: row.change_id for row in relay.applied}
@@ -348,9 +348,6 @@ class Outbox:
             return await request(self.backend.context.calls)
 
         return self.backend.wait(ask())
-
-    def _now_ms(self) -> int:
-        return now_ms(self.backend.context)
 
 
 def outbox_of(backend: Backend, set_name: str) -> Outbox:

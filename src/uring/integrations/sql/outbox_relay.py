@@ -37,12 +37,12 @@ from uring.integrations.sql.item_changes import change_items
 from uring.integrations.sql.outbox_guards import (
     Guard,
     Keys,
+    KnownGuards,
     Receipt,
     guard_key,
     keys_of,
     read_guards,
 )
-from uring.integrations.sql.outbox_known_guards import KnownGuards
 from uring.integrations.sql.outbox_table import OutboxTable, Reservation, Row
 from uring.utils.backoff import backoff_delay
 

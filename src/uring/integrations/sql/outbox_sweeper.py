@@ -20,8 +20,7 @@ from uring.client.jobs import time_travel
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend
-from uring.integrations.sql.outbox_guards import Keys, keys_of
-from uring.integrations.sql.outbox_known_guards import KnownGuards
+from uring.integrations.sql.outbox_guards import Keys, KnownGuards, keys_of
 from uring.integrations.sql.outbox_problems import OutboxProblems
 from uring.integrations.sql.outbox_relay import Relay, by_set
 from uring.integrations.sql.outbox_table import RESERVATION_SECONDS, OutboxTable

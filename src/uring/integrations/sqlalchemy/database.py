@@ -18,7 +18,7 @@ from uring.client.values import Data
 from uring.integrations.application.jobs import STORED, run_locally
 from uring.integrations.application.options import AssignmentOptions, ScheduleOptions
 from uring.integrations.application.probes import LOOPBACK
-from uring.integrations.application.reconciliation.report import Reconciliation, reconcile
+from uring.integrations.application.reconciliation.report import Reconciliation, reconcile_sets
 from uring.integrations.application.schedules import declare_schedule
 from uring.integrations.application.worker import Worker
 from uring.integrations.sql.fence_table import KEEP_DAYS
@@ -199,9 +199,8 @@ class Database:
         :param force: With ``apply``, also repair retrying and given-up timers, and retry those in
             ``given_up``.  Use it after a restore.
         """
-        return reconcile(
-            self._application, apply, remove, self._application.backend.log.info, force
-        )
+        write = self._application.backend.log.info
+        return reconcile_sets(self._application, apply, remove, write, force).found
 
     def run(
         self,

@@ -24,7 +24,7 @@ from tests.long.sim.jobs.timer_model import PREFIX
 from tests.long.sim.jobs.workload import TTL
 from uring.client import GiveUp, Snooze
 from uring.errors import UringError
-from uring.integrations.application.reconciliation.report import reconcile
+from uring.integrations.application.reconciliation.report import reconcile_sets
 from uring.integrations.sql.outbox import Outbox, sets_by_digest
 from uring.integrations.sql.preparation import end_preparation
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set
@@ -257,8 +257,8 @@ class RecoveryWorkload(AtomicWorkload):
         options = {"apply": True, "remove": self.model.removes, "force": self.model.forces}
         process.note(f"reconciles with {options}")
         try:
-            call = partial(reconcile, application, write=process.note, **options)
-            report = await in_thread(self.world, call)
+            call = partial(reconcile_sets, application, write=process.note, **options)
+            report = (await in_thread(self.world, call)).found
         except ERRORS as error:
             process.note(f"fails: {error}")
         else:

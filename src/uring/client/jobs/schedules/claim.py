@@ -13,8 +13,7 @@ from attrs import define, field
 
 from uring.client.jobs.batching import Operations, all_hold
 from uring.client.jobs.schedules.session import ScheduleSession
-from uring.client.jobs.schedules.short_history import HAS_DETAILS
-from uring.client.jobs.schedules.writer import Written
+from uring.client.jobs.schedules.writer import HAS_DETAILS, Written
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op

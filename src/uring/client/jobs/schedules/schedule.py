@@ -23,19 +23,19 @@ from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
-from uring.client.jobs.schedules import control
 from uring.client.jobs.schedules.runner import Runner
 from uring.client.jobs.store import ClientStore
 from uring.client.jobs.time_arguments import check_time, make_timetable, now_ms
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import check_name
-from uring.client.transactions import get_op
+from uring.client.transactions import compare, delete_op, get_op
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.job_actions import update_schedule
-from uring.core.recipes.schedules.history import history_key
+from uring.core.recipes.retry_and_crash_rules import outcome_of
+from uring.core.recipes.schedules.history import all_keys, history_key, history_keys, past_attempts
 from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE
-from uring.core.recipes.schedules.state import Crashes, Missed, State, run_id
-from uring.errors import NotFound
+from uring.core.recipes.schedules.state import Crashes, Missed, State, run_id, unknown_schedule
+from uring.errors import Conflict, NotFound
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -175,7 +175,7 @@ class Schedule(Service):
 
         Raises NotFound if the schedule does not exist.
         """
-        return await self._once_stored(partial(control.history, self._context.calls, self.name))
+        return await self._once_stored(partial(_read_history, self._context.calls, self.name))
 
     async def pause(self) -> None:
         """Pause the schedule in all processes until :meth:`resume` is called.
@@ -204,7 +204,12 @@ class Schedule(Service):
         Any process that still runs the schedule will recreate it.  Raises NotFound if the schedule
         does not exist, or Conflict if a run is in progress.
         """
-        await control.remove(self._context.calls, self.name)
+        deletes = [delete_op(key) for key in all_keys(self.name)]
+        done = await self._context.calls.txn([compare(RUN + self.name, "created", 0)], deletes)
+        if not done.succeeded:
+            raise Conflict(f"the schedule {self.name!r} is running now; stop its processes first")
+        if done.results[0] is None:
+            raise unknown_schedule(self.name)
 
     async def _update(self, change: Callable[[State], State]) -> None:
         store = ClientStore(self._context.calls, self._runtime)
@@ -229,3 +234,26 @@ class Schedule(Service):
             isinstance(each, Schedule) and each.name == self.name and not each.is_stopping
             for each in self._context.state.workers
         )
+
+
+async def _read_history(calls: KeyCalls, name: str) -> list[PastRun]:
+    reads = [get_op(key) for key in (STATE + name, *history_keys(name))]
+    stored, *items = (await calls.txn(then=reads, repeatable=True)).results
+    if stored is None:
+        raise unknown_schedule(name)
+    state = State.decode(stored.value)
+    attempts = past_attempts(state, [None if item is None else item.value for item in items])
+    local = state.timetable.for_display
+    return [
+        PastRun(
+            local(each.due),
+            each.attempt,
+            each.process,
+            local(each.started),
+            None if each.ended is None else (each.ended - each.started) / 1000,
+            each.error,
+            each.traceback,
+            outcome_of(each.error, each.is_skipped),
+        )
+        for each in attempts
+    ]

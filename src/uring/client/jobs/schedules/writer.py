@@ -6,13 +6,22 @@ from collections.abc import Callable, Sequence
 from copy import copy
 from typing import Any, NamedTuple
 
+from attrs import evolve
+
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import LINGER_SECONDS, Exchange, Found, Operations, Step
-from uring.client.jobs.schedules.short_history import without_details
 from uring.client.jobs.session import JobSession
 from uring.client.lease_renewal import HeldLease
+from uring.client.transactions import get_op, put_op
+from uring.core.recipes.quota_hints import Hint
+from uring.core.recipes.retry_and_crash_rules import short_error
+from uring.core.recipes.schedules.keys import HISTORY
+from uring.core.recipes.schedules.state import PastAttempt, encode
+from uring.core.recipes.stored_json import decode
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Future, Runtime, Task, resolve
+
+HAS_DETAILS = get_op(Hint.DETAILS.for_schedules())
 
 
 class Written(NamedTuple):
@@ -46,7 +55,7 @@ class _Write(Step):
         resolve(self.result, error)
 
     def on_full_cluster(self) -> None:
-        self.operations = without_details(self.operations)
+        self.operations = _without_details(self.operations)
 
     def on_end(self) -> None:
         # This has an effect only if the step was abandoned before it had a result.
@@ -160,3 +169,23 @@ class Writer(Exchange):
         self.pending.clear()
         for step in failed:
             step.on_error(error)
+
+
+def _without_details(operations: Operations) -> Operations:
+    """Shorten the history entry in a transaction, for a cluster above its quota.
+
+    The entry itself stays, because the ring buffer would show an old attempt in its place.
+    """
+    if HAS_DETAILS not in operations:
+        return operations
+    return [_shortened(each) for each in operations if each != HAS_DETAILS]
+
+
+def _shortened(operation: dict[str, Any]) -> dict[str, Any]:
+    put = operation.get("Put")
+    if put is None or not put["key"].startswith(HISTORY):
+        return operation
+    past = decode(PastAttempt, put["store"])
+    assert past is not None
+    short = evolve(past, error=past.error and short_error(past.error), traceback=None)
+    return put_op(put["key"], encode(short))

@@ -139,8 +139,7 @@ class _CallClaim(Claim):
         """Present the given-up run to the callback."""
         given_up = begun.given_up
         assert given_up is not None
-        key = self._state.keys.timer + self.name
-        run._give_up_call = GiveUpCall(key, begun.run_id, given_up.error)
+        run._give_up_call = GiveUpCall(self._call_key, begun.run_id, given_up.error)
         run.name = self._set_name
         run.timer = timer_of(self.name)
         run.id = given_up.run_id

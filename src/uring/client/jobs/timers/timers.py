@@ -52,6 +52,7 @@ from uring.client.jobs.timers.records import (
 )
 from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.worker import TimerWorker
+from uring.client.key_calls import read_pages
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.values import Data
 from uring.client.workers.tracing import current_trace
@@ -268,15 +269,10 @@ class Timers(TimerService, Generic[Data]):
     async def retry_failed(self, prefix: str = "") -> int:
         """Retry all failed timers whose names start with ``prefix``, and return their count."""
         index = self._keys.failed
-        cursor = None
         count = 0
-        while True:
-            page = await self._context.calls.page(
-                index + check_text("prefix", prefix), cursor, 1000
-            )
+        async for page in read_pages(self._context.calls, index + check_text("prefix", prefix)):
             count += await self._retry([item.key.removeprefix(index) for item in page.items])
-            if (cursor := page.cursor) is None:
-                return count
+        return count
 
     async def _retry(self, names: Sequence[str]) -> int:
         await store_keep(self._context, self._keys, self._keep)

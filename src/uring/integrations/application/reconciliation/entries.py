@@ -20,10 +20,6 @@ from uring.client.jobs.timers.timers import prepare_change
 from uring.core.recipes import assignments, timers
 from uring.core.recipes.timer_store import Scan, Versioned, get_many
 from uring.integrations.application.base import Application
-from uring.integrations.application.reconciliation.recorded_runs import (
-    committing_among,
-    recorded_among,
-)
 from uring.integrations.application.reconciliation.rules import (
     ABSENT,
     Expectation,
@@ -32,7 +28,9 @@ from uring.integrations.application.reconciliation.rules import (
     timer_fingerprint,
 )
 from uring.integrations.application.reconciliation.timer_states import (
+    committing_among,
     read_claims,
+    recorded_among,
     state_of,
     timers_with_calls,
 )

@@ -62,22 +62,12 @@ class Outcome(NamedTuple):
     """What a repair has left as it was."""
 
 
-def reconcile(
-    application: Application[Any],
-    apply: bool,
-    remove: bool,
-    write: Callable[[str], object],
-    force: bool = False,
-) -> Reconciliation:
-    return reconcile_sets(application, apply, remove, write, force).found
-
-
 def reconcile_sets(
     application: Application[Any],
     apply: bool,
     remove: bool,
     write: Callable[[str], object],
-    force: bool,
+    force: bool = False,
 ) -> Outcome:
     """Compare all sets, and repair them if ``apply`` is True.  ``write`` receives the progress."""
     if check_flag("remove", remove) > check_flag("apply", apply):

@@ -14,7 +14,7 @@ from uring.core.recipes.divergence import ALARMS, Alarm, Store
 from uring.core.recipes.problems import ProblemReport
 from uring.errors import DiskFull, Forbidden
 from uring.integrations.sql.divergence.pairs import Loss, Pair, Pairs
-from uring.integrations.sql.item_backend import item_set_name
+from uring.integrations.sql.item_backend import set_title
 
 NAMES_MAX = 3
 _VERDICTS = {
@@ -96,7 +96,7 @@ class Alarms:
 
     def _describe(self, store: Store, losses: Mapping[str, Loss]) -> str:
         since = datetime.fromtimestamp(min(each.since for each in losses.values()) / 1000, UTC)
-        sets = ", ".join(map(_title, sorted(losses)[:NAMES_MAX]))
+        sets = ", ".join(map(set_title, sorted(losses)[:NAMES_MAX]))
         more = f" and {len(losses) - NAMES_MAX} more" if len(losses) > NAMES_MAX else ""
         aliases = sorted({repr(each.alias) for each in losses.values() if each.alias})
         where = f" (database {', '.join(aliases)})" if aliases else ""
@@ -106,8 +106,3 @@ class Alarms:
             "or with manage.py uring_reconcile --apply; after a restore, add the options remove "
             "and force"
         )
-
-
-def _title(name: str) -> str:
-    items = item_set_name(name)
-    return f"the timers {name!r}" if items is None else f"the items {items!r}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -363,7 +363,7 @@ async def _send(
     done = parse_txn(await calls._txn(comparisons, writes, otherwise, encode=encode_trusted))
     if not (done.succeeded or with_reads):
         return
-    found = _by_key(done.results)
+    found = {item.key: item for item in done.results if item is not None}
     for each in batch:
         if not done.succeeded:
             each.learn(found)
@@ -371,10 +371,6 @@ async def _send(
         each.succeed(done.revision)
         if each.is_blind:
             await _clean_index(calls, each, found.get(each.keys.timer + each.change.name))
-
-
-def _by_key(items: Iterable[Item | None]) -> dict[str, Item]:
-    return {item.key: item for item in items if item is not None}
 
 
 async def _clean_index(calls: KeyCalls, pending: _Pending, overwritten: Item | None) -> None:

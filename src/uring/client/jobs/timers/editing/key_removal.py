@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -12,7 +11,7 @@ from msgspec.structs import replace
 from uring.client.errors import InvalidValue
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.editing.changes import BULK_BATCH, TimerUpdate, change_timers
-from uring.client.key_calls import KeyCalls
+from uring.client.key_calls import KeyCalls, read_pages
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
@@ -40,10 +39,10 @@ async def remove_keys(context: Context, keys: TimerKeys) -> int:
     """
     calls = context.calls
     count = 0
-    async for items in _pages(calls, keys.timer):
+    async for page in read_pages(calls, keys.timer, BULK_BATCH):
         removals = [
             _KeyRemoval(item.key.removeprefix(keys.timer), None)
-            for item in items
+            for item in page.items
             if (record := Record.of(item)) and record.concurrency_key is not None
         ]
         done = await change_timers(calls, keys, removals, now_ms(context))
@@ -52,15 +51,6 @@ async def remove_keys(context: Context, keys: TimerKeys) -> int:
         with suppress(InvalidValue):  # ignore a malformed key
             await _delete_if_stale(calls, keys, item)
     return count
-
-
-async def _pages(calls: KeyCalls, prefix: str) -> AsyncIterator[Sequence[Item]]:
-    cursor = None
-    while True:
-        page = await calls.page(prefix, cursor, BULK_BATCH)
-        yield page.items
-        if (cursor := page.cursor) is None:
-            return
 
 
 async def _delete_if_stale(calls: KeyCalls, keys: TimerKeys, entry: Item) -> None:

@@ -30,6 +30,7 @@ from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.queues.backlog import Backlog
 from uring.client.jobs.timers.queues.due_queue import Due
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
+from uring.client.key_calls import read_pages
 from uring.client.results import Item, Page, cursor_after
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.recipe_watch import Raises, RecipeWatch
@@ -197,15 +198,12 @@ class Backlogs:
         self.is_behind = True
         for backlog in forgotten:
             self._on_change(Backlog(backlog.key), False)
-        calls = self._context.calls
-        page = await calls.page(self._index.slot, None, 1000)
-        self._revision = page.revision
-        while True:
+        revision = 0
+        async for page in read_pages(self._context.calls, self._index.slot):
+            revision = revision or page.revision
             for item in page.items:
                 self._change_slot(item.key, is_taken=True)
-            if page.cursor is None:
-                break
-            page = await calls.page(self._index.slot, page.cursor, 1000)
+        self._revision = revision
         self._touched.clear()  # runs that were already in progress do not count in any round
 
     async def _watch(self, raises: Raises) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect, insort
 from collections.abc import Callable, Sequence
 from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 from zlib import crc32
 
 from attrs import define, field
@@ -28,6 +28,8 @@ from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+
+S = TypeVar("S")
 
 PAGE = 500
 """How many index keys are read per request.  A worker caches up to twice as many."""
@@ -52,12 +54,38 @@ class Due(NamedTuple):
     """The concurrency slot that the worker has chosen, if the timer has a concurrency key."""
 
 
-def step_back_until(asked: int, now: int) -> int:
-    """Return the time until which a worker avoids other workers' timers after a conflict.
+class SharedQueue(Generic[S]):
+    """A queue that has one share for each worker, of which this worker prefers its own."""
 
-    ``asked`` is the time at which the failed claim was sent, so the pause lasts four round trips.
-    """
-    return now + min(4 * (now - asked), STEP_BACK_MS_MAX)
+    def __init__(self, share: S) -> None:
+        self.next_turn: int | None = None
+        """After :meth:`take` has returned None, the time to call it again, if that is known."""
+        self._shares = [share]
+        self._rank = 0
+        self._stepped_back = 0
+
+    def _has_come(self, time: int, now: int) -> bool:
+        if time > now and (self.next_turn is None or time < self.next_turn):
+            self.next_turn = time
+        return time <= now
+
+    def _share_of(self, name: str) -> S:
+        """Return the share of a timer or key.  All releases must use the same hash."""
+        if len(self._shares) == 1:
+            return self._shares[0]
+        return self._shares[crc32(name.encode(errors="replace")) % len(self._shares)]
+
+    def _is_own(self, name: str) -> bool:
+        return self._share_of(name) is self._shares[self._rank]
+
+    def _step_back(self, name: str, asked: int, now: int) -> None:
+        """Handle the conflict of a claim that was sent at the time ``asked``.
+
+        If ``name`` is in another worker's share, that worker is probably just running late.  This
+        worker then avoids other workers' shares for four round trips.
+        """
+        if not self._is_own(name) and now > self._stepped_back:
+            self._stepped_back = now + min(4 * (now - asked), STEP_BACK_MS_MAX)
 
 
 @define(eq=False)
@@ -72,7 +100,7 @@ class _Share:
     """When another process last removed an entry.  None means just now; ``take`` sets the time."""
 
 
-class DueQueue:
+class DueQueue(SharedQueue[_Share]):
     """A cache of the earliest entries in the index of due times.
 
     Any worker can claim any timer, but each conflict makes a whole transaction fail.  So each
@@ -86,8 +114,7 @@ class DueQueue:
         unusable: UnusableTimers,
         on_news: Callable[[], None],
     ) -> None:
-        self.next_turn: int | None = None
-        """After :meth:`take` has returned None, the time to call it again, if that is known."""
+        super().__init__(_Share())
         self._context = context
         self._runtime = context.runtime
         self._keys = keys
@@ -102,9 +129,6 @@ class DueQueue:
         """The index key up to which the cache is complete, or None if it has the whole index."""
         self._cursor: str | None = None
         self._during_read: list[Change] | None = None
-        self._shares = [_Share()]
-        self._rank = 0
-        self._stepped_back = 0
         self._changed = Condition(self._runtime)
 
     # -- choosing the next timer -----------------------------------------------------------------
@@ -166,11 +190,6 @@ class DueQueue:
         # The owner is claiming the oldest timers, so take the newest eligible one.
         return share.keys, bisect(share.keys, self._keys.due_before(now - delay + 1)) - 1
 
-    def _has_come(self, time: int, now: int) -> bool:
-        if time > now and (self.next_turn is None or time < self.next_turn):
-            self.next_turn = time
-        return time <= now
-
     def put_back(self, due: Due) -> None:
         if self.has(due):
             keys = self._share_of(due.name).keys
@@ -182,14 +201,9 @@ class DueQueue:
             self._remove(due.key)
 
     def lose(self, due: Due, asked: int, now: int) -> None:
-        """Forget a timer whose claim failed with a conflict.  The claim was sent at time ``asked``.
-
-        If the timer is in another worker's share, that worker is probably just running late.  This
-        worker then avoids other workers' shares for a few round trips.
-        """
+        """Forget a timer whose claim failed with a conflict; see :meth:`_step_back`."""
         self.forget(due)
-        if self._share_of(due.name) is not self._shares[self._rank] and now > self._stepped_back:
-            self._stepped_back = step_back_until(asked, now)
+        self._step_back(due.name, asked, now)
 
     def restore(self, due: Due) -> None:
         """Undo :meth:`lose`, for an index entry that turned out to still exist."""
@@ -206,12 +220,6 @@ class DueQueue:
                 self._share_of(self._known[key].name).keys.append(key)
         for share, is_full in zip(self._shares, are_full, strict=True):
             share.is_full = is_full
-
-    def _share_of(self, name: str) -> _Share:
-        """Return the share of the timer ``name``.  All releases must use the same hash."""
-        if len(self._shares) == 1:
-            return self._shares[0]
-        return self._shares[crc32(name.encode(errors="replace")) % len(self._shares)]
 
     def has(self, due: Due) -> bool:
         known = self._known.get(due.key)

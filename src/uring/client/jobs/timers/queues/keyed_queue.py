@@ -14,12 +14,11 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
-from zlib import crc32
 
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.queues.backlog import Backlog
 from uring.client.jobs.timers.queues.backlogs import Backlogs
-from uring.client.jobs.timers.queues.due_queue import STAND_IN_MS, Due, step_back_until
+from uring.client.jobs.timers.queues.due_queue import STAND_IN_MS, Due, SharedQueue
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.results import Item
 from uring.core.recipes.keyed_timers import KeyedIndex
@@ -52,8 +51,11 @@ class _Place(NamedTuple):
     key: str
 
 
-class KeyedQueue:
-    """A fair queue of the concurrency keys that have timers to start."""
+class KeyedQueue(SharedQueue[list[_Place]]):
+    """A fair queue of the concurrency keys that have timers to start.
+
+    A worker's share is the sorted list of its preferred keys that can start a timer now.
+    """
 
     def __init__(
         self,
@@ -64,8 +66,7 @@ class KeyedQueue:
         per_key: int | None,
         on_news: Callable[[], None],
     ) -> None:
-        self.next_turn: int | None = None
-        """After :meth:`take` has returned None, the time to call it again, if that is known."""
+        super().__init__([])
         self.backlogs = Backlogs(context, session, index, unusable, self._on_change, on_news)
         self.is_blocked: Callable[[str], bool] = lambda key: False
         """Returns whether a key is waiting for its own rate limit."""
@@ -73,15 +74,11 @@ class KeyedQueue:
         self._clock = session.clock
         self._per_key = per_key or math.inf
         self._round = -1
-        self._shares: list[list[_Place]] = [[]]
-        """For each worker, the sorted queue of its preferred keys that can start a timer now."""
         self._sleeping: list[_Place] = []
         """The keys whose first timer is not due yet, sorted by due time.  ``turn`` is _ASLEEP."""
         self._places: dict[str, _Place] = {}
         self._arrivals: deque[str] = deque(maxlen=ARRIVALS_MAX)
-        self._rank = 0
         self._are_full: Sequence[bool] = [False]
-        self._stepped_back = 0
 
     # -- choosing the next timer -----------------------------------------------------------------
 
@@ -199,11 +196,6 @@ class KeyedQueue:
         others = len(self._shares) - 1
         return share[(count - 1) * (others + 1 - distance) // others]
 
-    def _has_come(self, time: int, now: int) -> bool:
-        if time > now and (self.next_turn is None or time < self.next_turn):
-            self.next_turn = time
-        return time <= now
-
     def put_back(self, due: Due) -> None:
         backlog = self.backlogs.by_key.get(str(due.concurrency_key))
         if backlog is not None and backlog.has(due) and due.key in backlog.taken:
@@ -213,10 +205,9 @@ class KeyedQueue:
             self.backlogs.review(backlog)
 
     def lose(self, due: Due, slot: Item | None, asked: int, now: int) -> None:
-        """Forget a timer whose claim failed with a conflict; see :meth:`DueQueue.lose`."""
+        """Forget a timer whose claim failed with a conflict; see :meth:`_step_back`."""
         self.backlogs.correct(due, slot)
-        if not self._is_own(str(due.concurrency_key)) and now > self._stepped_back:
-            self._stepped_back = step_back_until(asked, now)
+        self._step_back(str(due.concurrency_key), asked, now)
 
     def share(self, rank: int, are_full: Sequence[bool]) -> None:
         """Set this worker's ``rank`` among all workers, and which workers are at full capacity."""
@@ -227,14 +218,6 @@ class KeyedQueue:
             self._shares = [[] for _ in are_full]
             for place in places:
                 self._insert(place)
-
-    def _share_of(self, key: str) -> list[_Place]:
-        if len(self._shares) == 1:
-            return self._shares[0]
-        return self._shares[crc32(key.encode(errors="replace")) % len(self._shares)]
-
-    def _is_own(self, key: str) -> bool:
-        return self._share_of(key) is self._shares[self._rank]
 
     def is_stalled(self, key: str, since: float) -> bool:
         """Return whether timers of ``key`` are late, and the same runs have held all its slots.

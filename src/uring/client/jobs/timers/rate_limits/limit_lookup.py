@@ -45,16 +45,11 @@ class LimitLookup:
         self._in_thread = in_thread
         self._failure = LapsingProblem(context, self._subject, fails_health=False)
 
-    async def load(self, key: str | None) -> RateLimit | None:
-        """Look up the current rate limit for ``key``, cache it, and return it.
+    async def load(self, key: str | None) -> None:
+        """Look up the current rate limit for ``key``, and cache it.
 
         Raises LookupFailed if the user's function raises an exception or returns an invalid value.
         """
-        limit = await self._call(key)
-        self.cached[key] = limit
-        return limit
-
-    async def _call(self, key: str | None) -> RateLimit | None:
         runtime = self._runtime
         function = self._function
         delay = Problem(self._context, self._subject, fails_health=False)
@@ -66,7 +61,7 @@ class LimitLookup:
                 result = await runtime.to_thread(partial(function, key), self._in_thread)
             elif inspect.isawaitable(result := function(key)):
                 result = await result
-            return check_rate_limit(runtime, "it must return None, or", result)
+            self.cached[key] = check_rate_limit(runtime, "it must return None, or", result)
         except runtime.Cancelled:
             raise
         except (Exception, SystemExit) as error:
