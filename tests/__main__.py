@@ -3,6 +3,7 @@
 ``named`` runs only the tests in the arguments, which may include Django's cases.
 """
 
+import gc
 import os
 import sys
 
@@ -24,7 +25,10 @@ def main() -> None:
     os.environ[FEW_EXAMPLES_VARIABLE] = "1" if part == "quick" else ""
     configure_hypothesis()
     if part in PARTS:
+        gc.disable()  # importing the tests creates many objects, but little garbage
         sys.argv += [test.id() for test in all_tests() if belongs_to(part, test)]
+        gc.freeze()
+        gc.enable()
     trial.run()
 
 

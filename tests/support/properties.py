@@ -1,11 +1,14 @@
 """Hypothesis' settings, and the number of examples that a property test tries."""
 
 import os
+import sys
+from pathlib import Path
 
 from tests.selection import FEW_EXAMPLES_VARIABLE
 
 try:
     from hypothesis import HealthCheck, settings
+    from hypothesis.configuration import set_hypothesis_home_dir
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(
         f"{error}.  Run bin/test, which installs what the tests need.  It also accepts the names "
@@ -21,6 +24,10 @@ def examples(count: int) -> int:
 
 
 def configure_hypothesis() -> None:
+    # Each of trial's workers starts in an empty folder, and would spend seconds to fill its caches.
+    set_hypothesis_home_dir(Path(__file__).absolute().parents[2] / ".hypothesis")
+    if os.environ.get(FEW_EXAMPLES_VARIABLE):
+        _skip_search_for_constants()
     # How long an example takes says something about the machine, not about uring.
     settings.register_profile(
         "uring",
@@ -30,3 +37,12 @@ def configure_hypothesis() -> None:
         print_blob=True,
     )
     settings.load_profile("uring")
+
+
+def _skip_search_for_constants() -> None:
+    """Keep Hypothesis from parsing all of uring, which takes longer than the few examples.
+
+    No setting does this.  If a release renames these internals, the tests only become slower.
+    """
+    if providers := sys.modules.get("hypothesis.internal.conjecture.providers"):
+        providers.is_local_module_file = lambda path: False
