@@ -6,7 +6,7 @@ from tests.contract.runner import NO_FAULT, run
 from tests.contract.setups import SETUPS
 from tests.selection import slow
 
-QUICK_SETUPS = ("django-sqlite", "sqlalchemy-sqlite")
+QUICK_SETUPS = ("django-sqlite",)
 SAMPLES = {
     ("django-pool", "killed"): {"only": "atomic_job"},
     ("async-postgres", "answer-lost"): {"only": "atomic_job"},

@@ -5,6 +5,7 @@ import sys
 import threading
 from concurrent.futures import Future
 from contextlib import ExitStack
+from zlib import crc32
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
@@ -86,15 +87,16 @@ def for_all_classes(*, fallbacks=False, base=BlockingTestCase, flavours=FLAVOURS
     """Add test cases to the module of the decorated class, which has blocking tests.
 
     With ``fallbacks``, the tests also run as with a node of version 0.1, and without WebSockets.
+    A test is quick with at most one class of the client, which its name determines.
     """
 
     def add_cases(tests):
-        methods = {
-            name: _in_thread(getattr(tests, name))
-            for name in dir(tests)
-            if name.startswith("test_")
-        }
+        names = [name for name in dir(tests) if name.startswith("test_")]
         for flavour in flavours:
+            methods = {name: _in_thread(getattr(tests, name)) for name in names}
+            for name, method in methods.items():
+                if flavour is not flavours[crc32(name.encode()) % len(flavours)]:
+                    slow(method)
             for mode in (SHARED, OLD_NODE, NO_WEBSOCKET) if fallbacks else (SHARED,):
                 name = flavour.__name__ + (mode if mode != SHARED else "") + tests.__name__
                 more = {"make_flavour": flavour, "mode": mode, "__module__": tests.__module__}

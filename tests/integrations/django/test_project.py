@@ -22,6 +22,8 @@ from uring.testing.node import fresh_node
 """cases_testing.py runs this."""
 
 BEAT_TOPICS = {"beat", "database_beat", "locked_rows"}
+QUICK_TOPIC = "tracing"
+"""Its few cases use jobs, the outbox, delayed tasks, Sentry and OpenTelemetry."""
 
 
 class CasesTestCase(ProjectTestCase):
@@ -41,7 +43,6 @@ class CasesTestCase(ProjectTestCase):
         self.environment["TRANSACTION_MODE"] = "IMMEDIATE"
 
 
-@slow
 class SqliteTests(CasesTestCase):
     """Gets a test for each module of cases below."""
 
@@ -60,7 +61,7 @@ def _add_tests(topic):
         self.run_cases(topic)
 
     name = f"test_{topic}_cases_pass"
-    setattr(SqliteTests, name, test)
+    setattr(SqliteTests, name, test if topic == QUICK_TOPIC else slow(test))
     if topic not in cases.SQLITE_ONLY:
         setattr(PostgresTests, name, test)
 

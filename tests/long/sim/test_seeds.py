@@ -1,4 +1,4 @@
-"""Seeds that must pass.  They take long, so these tests begin before the others."""
+"""Seeds that must pass."""
 
 from __future__ import annotations
 
@@ -11,6 +11,11 @@ from tests.long.sim.runs import simulate
 from tests.long.sim.scripts import SCRIPTS
 from tests.long.sim.world import Options, Outcome, World
 from tests.selection import slow
+
+
+class FirstSeedTests(SynchronousTestCase):
+    def test_first_seed_passes(self) -> None:
+        self.assertEqual(simulate(0).problem, "", command(0, Options()))
 
 
 @slow

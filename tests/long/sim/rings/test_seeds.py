@@ -56,6 +56,10 @@ class RingSeedTests(SynchronousTestCase):
         gc.collect()
         self.flushLoggedErrors()
 
+    def test_first_seeds_pass(self):
+        for seed in range(2):
+            self.assertEqual(simulate(seed, RINGS).problem, "", command(seed, RINGS))
+
     def test_workers_keep_their_guarantees_under_faults(self):
         operations = Counter()
         faults = Counter()

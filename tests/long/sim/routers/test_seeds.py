@@ -26,6 +26,10 @@ class RouterSeedTests(SynchronousTestCase):
         gc.collect()
         self.flushLoggedErrors()
 
+    def test_first_seeds_pass(self):
+        for seed in range(2):
+            self.assertEqual(simulate(seed, ROUTERS).problem, "", command(seed, ROUTERS))
+
     def test_workers_keep_their_guarantees_under_faults(self):
         counts = Counter()
         for seed in range(20):
