@@ -12,10 +12,12 @@ from docs.generate.api import signatures
 from docs.generate.api.contents import PAGES
 from docs.generate.api.docstrings import to_markdown
 from docs.generate.api.entries import all_entries, resolve
+from tests.selection import slow
 from tests.test_links import anchor_of
 
 
 class PageTests(SynchronousTestCase):
+    @slow
     def test_no_page_uses_markup_that_only_sphinx_understands(self):
         markup = re.compile(r"^ *```\{|\{(?:class|meth|func|attr)\}`|(?<!\S):\w+:`|^:\w+", re.M)
         pages = [page.name for page in DOCS.rglob("*.md") if markup.search(page.read_text("utf-8"))]
@@ -34,11 +36,13 @@ class PageTests(SynchronousTestCase):
         self.assertEqual(members[:3], ["set()", "cancel()", "run()"])
         self.assertIn("is_stopping", members)
 
+    @slow
     def test_every_api_page_is_generated(self):
         self.assertEqual({*DOCS.glob("api/*.md")} - dict(renewed_pages()).keys(), set())
 
 
 class EntryTests(SynchronousTestCase):
+    @slow
     def test_functions_have_the_same_docstrings_and_parameters_as_at_run_time(self):
         for name, entry in all_entries().items():
             if not entry.definition.is_function or entry.definition.overloads:
@@ -58,11 +62,13 @@ class EntryTests(SynchronousTestCase):
         ]
         self.assertEqual(broken, [])
 
+    @slow
     def test_a_blocking_method_links_to_the_module_that_implements_it(self):
         entries = all_entries()
         self.assertEqual(entries["uring.client.sync.Lock.put"].source, "uring.client.fencing")
         self.assertNotIn("uring.client.sync.generated", {each.source for each in entries.values()})
 
+    @slow
     def test_a_signature_shows_the_values_of_aliases_and_constants(self):
         run = all_entries()["uring.client.sync.Timers.run"]
         shown = signatures.of_function("run", run.definition)

@@ -12,6 +12,7 @@ import yaml
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import ROOT
+from tests.selection import slow
 from tests.support import servers
 
 STAND_INS = ROOT / "tests" / "support" / "package_managers"
@@ -75,12 +76,14 @@ class RunScriptTests(SynchronousTestCase):
             [place / ".ci" / "run"], env=os.environ | variables, capture_output=True, text=True
         )
 
+    @slow
     def test_readme_command_runs_and_decides_the_exit_code(self):
         for command, code in (("echo 'it ran'", 0), ("exit 3", 3)):
             done = self.run_ci(command)
             self.assertEqual(done.returncode, code)
             self.assertIn(f"+ {command}\n", done.stdout)
 
+    @slow
     def test_slow_tests_follow_even_a_failure_and_are_counted(self):
         for first, second in ((0, 0), (1, 0), (0, 1)):
             done = self.run_ci(
@@ -92,6 +95,7 @@ class RunScriptTests(SynchronousTestCase):
             last = done.stdout.splitlines()[-1]
             self.assertEqual(last, f"15 passed, {first + second} failed, 3 skipped")
 
+    @slow
     def test_only_skipped_tests_run_again_after_the_installation(self):
         done = self.run_ci("bin/test", SAMPLE_RUNNER, 'touch "$PROGRAM"')
         self.assertEqual(done.returncode, 0, done.stdout)

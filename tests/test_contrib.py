@@ -277,6 +277,7 @@ class ServerTests(TestCase):
         server.code = code
         return server
 
+    @slow
     async def test_stop(self) -> None:
         """A process that obeys ends by SIGTERM, one that does not is killed; neither is unasked."""
         unasked: list[Any] = []

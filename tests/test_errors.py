@@ -10,6 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring
+from tests.selection import slow
 from uring.client import errors as client_errors
 from uring.errors import (
     ERRORS,
@@ -129,6 +130,7 @@ class CodeTests(SynchronousTestCase):
 class TextTests(SynchronousTestCase):
     """Every text can be reworded."""
 
+    @slow
     def test_no_decisions(self) -> None:
         """Nothing in the package decides by the text of an error."""
         wrong = [

@@ -17,6 +17,8 @@ from urllib.parse import unquote
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
+
 ROOT = Path(__file__).parents[1]
 
 _FENCE = re.compile(r"^( *)(`{3,}).*?^\1\2", re.M | re.S)
@@ -122,6 +124,7 @@ def problems(root):
 
 
 class ProjectTests(SynchronousTestCase):
+    @slow
     def test_links_and_pointers(self):
         """This includes the templates of the files that ``uring init`` writes."""
         if found := problems(ROOT):

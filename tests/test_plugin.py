@@ -50,6 +50,7 @@ class PluginTests(TestCase):
         """Neither directory above the plugin is a package."""
         self.assertEqual(list((ROOT / "src" / "twisted").rglob("__init__.py")), [])
 
+    @slow
     def test_listed_once(self) -> None:
         """Both runners list uring, once."""
         for name, code in RUNNERS.items():
@@ -57,6 +58,7 @@ class PluginTests(TestCase):
             listed = [line for line in done.stdout.splitlines() if line.split()[:1] == ["uring"]]
             self.assertEqual(len(listed), 1, f"{name}: {done.stdout}{done.stderr}")
 
+    @slow
     def test_listing_imports_no_service(self) -> None:
         """To be listed, nothing of uring is imported, and no reactor."""
         done = run(
@@ -70,6 +72,7 @@ class PluginTests(TestCase):
         )
         self.assertEqual(done.returncode, 0, done.stderr)
 
+    @slow
     def test_help_begins_with_the_options_that_form_a_cluster(self) -> None:
         for name, code in RUNNERS.items():
             done = run(code, "uring", "--help")

@@ -16,6 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from docs.generate import REFERENCE, doctor, errors, limits, renewed_pages, variables
 from docs.generate.api.entries import all_entries
 from tests.compat import surface
+from tests.selection import slow
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
 from uring.core.keyspace import limits as keyspace_limits
@@ -38,6 +39,7 @@ def read(*patterns):
 
 
 class GeneratedTests(SynchronousTestCase):
+    @slow
     def test_up_to_date(self):
         changes = [
             line

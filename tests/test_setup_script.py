@@ -14,6 +14,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
+
 SCRIPT = Path(__file__).resolve().parent.parent / "bin" / "setup.sh"
 PRETEND = """\
 import platform, sys
@@ -49,30 +51,36 @@ class SetupScriptTests(SynchronousTestCase):
             check=False,
         ).stdout
 
+    @slow
     def test_a_python_with_wheels_is_preferred_to_the_default(self):
         self.add_python("python3", 15)
         self.add_python("python3.13", 13)
         self.assertEqual(self.call("find_python"), "python3.13\n")
 
+    @slow
     def test_on_arm_3_12_is_preferred_to_3_11(self):
         self.add_python("python3", 11, "aarch64")
         self.add_python("python3.12", 12, "aarch64")
         self.assertEqual(self.call("find_python"), "python3.12\n")
 
+    @slow
     def test_a_python_without_wheels_is_used_if_there_is_no_other(self):
         self.add_python("python3", 10)
         self.add_python("python3.15", 15)
         self.assertEqual(self.call("find_python"), "python3.15\n")
 
+    @slow
     def test_the_variable_python_overrides_the_preference(self):
         self.add_python("python3", 13)
         self.add_python("chosen", 15)
         self.assertEqual(self.call("find_python", PYTHON="chosen"), "chosen\n")
 
+    @slow
     def test_a_missing_compiler_is_named(self):
         self.add_python("python3", 15)
         self.assertIn("  - a C++ compiler", self.call("explain_failure python3", CXX="c++"))
 
+    @slow
     def test_missing_headers_are_named_without_blaming_the_compiler(self):
         self.add_python("python3", 15)
         self.add_program("c++", "exit 1")
@@ -111,6 +119,7 @@ class PlainTrialTests(SynchronousTestCase):
         subprocess.run(command, cwd=self.place, capture_output=True, check=True)
         self.assertEqual((self.place / "uring-tests.pth").read_text(), f"{self.place}\n")
 
+    @slow
     def test_without_the_test_packages_trial_says_what_to_run(self):
         done = self.trial("tests.raft_node.raft", "sys.modules['hypothesis'] = None")
         self.assertNotEqual(done.returncode, 0)

@@ -283,18 +283,22 @@ class TableTests(SiteTestCase):
         """A write from a web page of another origin is refused."""
         await self.check(PAGES)
 
+    @slow
     async def test_framing(self) -> None:
         """A body with an ambiguous or excessive length, or an unsupported encoding, is refused."""
         await self.check(FRAMING)
 
+    @slow
     async def test_syntax(self) -> None:
         """Malformed or oversized request lines and headers are refused."""
         await self.check(SYNTAX)
 
+    @slow
     async def test_paths(self) -> None:
         """A path never leads to a file, and a key in it must be valid text of a limited length."""
         await self.check(PATHS)
 
+    @slow
     async def test_bodies(self) -> None:
         """Invalid JSON, and JSON on which parsers disagree, is refused and never replicated."""
         await self.check(BODIES)
@@ -303,6 +307,7 @@ class TableTests(SiteTestCase):
 class DuplicateTests(SiteTestCase):
     """Fields that an object has twice."""
 
+    @slow
     async def test_last_one_counts(self) -> None:
         """The last duplicate of a field counts.  One node decodes the body, so replicas agree."""
         for body in (b'{"value":"v","value":"w"}', b'{"value":"v","\\u0076alue":"w"}'):
@@ -323,6 +328,7 @@ class PreflightTests(SiteTestCase):
 class ExactTests(SiteTestCase):
     """Keys and values that must be returned unchanged."""
 
+    @slow
     async def test_keys_that_look_alike(self) -> None:
         """Keys that differ only in Unicode composition or invisible characters stay distinct."""
         keys = ("é", "e\u0301", "a\u202eb", "ab", "a\u200bb", "..", ".", "a/b", "%2f")
@@ -334,6 +340,7 @@ class ExactTests(SiteTestCase):
             response = (await self.request("GET", path)).json()
             self.assertEqual((response["key"], response["value"]), (key, str(number)))
 
+    @slow
     async def test_all_bytes(self) -> None:
         """A value with all 256 bytes is returned unchanged."""
         value = bytes(range(256)) + "🐍".encode()
@@ -341,6 +348,7 @@ class ExactTests(SiteTestCase):
         self.assertIn((await self.raw(head + value)).code, (200, 201))
         self.assertEqual((await self.request("GET", "/kv/k?raw=true")).body, value)
 
+    @slow
     async def test_body_of_the_limit(self) -> None:
         """A body of the maximum size is accepted, and one more byte is refused."""
         limit = self.limits.body_bytes
@@ -348,6 +356,7 @@ class ExactTests(SiteTestCase):
         self.assertEqual((await self.raw(post(body))).code, 201)
         self.assertEqual((await self.raw(post(body + b" "))).code, 413)
 
+    @slow
     async def test_pipelining(self) -> None:
         """A hundred pipelined requests are answered in order."""
         client = await self.connect()
@@ -358,6 +367,7 @@ class ExactTests(SiteTestCase):
         codes = [int(code) for code in re.findall(rb"HTTP/1\.1 (\d+)", received)]
         self.assertEqual(codes, [404 if n % 2 else 200 for n in range(100)])
 
+    @slow
     async def test_one_refusal(self) -> None:
         """An invalid request gets only one error response, however much data follows it."""
         client = await self.connect()
@@ -412,6 +422,7 @@ class SlowTests(SiteTestCase):
         about_clients = [each for each in lines if "timing out" in formatEvent(each)]
         self.assertEqual(about_clients, [], "strangers could fill the log")
 
+    @slow
     async def test_idle_connections(self) -> None:
         """Connections beyond the limit are closed, and idle ones make room when they time out."""
         clients: list[Any] = [await self.connect() for _ in range(self.limits.connections)]
@@ -425,6 +436,7 @@ class SlowTests(SiteTestCase):
         await clients[0].until_closed()
         await self.alive()
 
+    @slow
     async def test_answers_that_nobody_reads(self) -> None:
         """The responses for a client that does not read them take a bounded amount of memory."""
         await self.request("POST", "/kv/large", {"value": "v" * (1 << 20)})

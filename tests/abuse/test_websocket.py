@@ -167,6 +167,7 @@ class FrameTests(SiteTestCase):
         socket.raw.transport.abortConnection()  # type: ignore[union-attr]
         await socket.raw.until_closed()
 
+    @slow
     async def test_table(self) -> None:
         """Each forbidden frame closes only its own connection, with the expected close code."""
         witness = await self.websocket()
@@ -177,6 +178,7 @@ class FrameTests(SiteTestCase):
         self.assertEqual(self.engine.applied, 0)
         self.assertEqual(self.flushLoggedErrors(), [])
 
+    @slow
     async def test_too_large(self) -> None:
         """A message above the size limit is refused, whether it has one frame or many."""
         limit = self.limits.message_bytes
@@ -185,6 +187,7 @@ class FrameTests(SiteTestCase):
         pieces = [masked(b" " * size, 0x01), *[masked(b" " * size, 0x00)] * 1000]
         await self.closed("many", [b"".join(pieces)], [1009])
 
+    @slow
     async def test_empty_fragments(self) -> None:
         """An endless message of empty fragments closes the connection."""
         flood = masked(b"", 0x01) + masked(b"", 0x00) * 100_000
@@ -260,6 +263,7 @@ class TextTests(SiteTestCase):
 class LogTests(SiteTestCase):
     """The log lines that unauthenticated clients can cause."""
 
+    @slow
     async def test_pongs_and_bad_frames(self) -> None:
         """Unsolicited pongs, invalid frames and invalid handshakes are not logged at any level.
 

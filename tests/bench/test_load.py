@@ -13,6 +13,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import TestCase
 
 from contrib import ROOT
+from tests.selection import slow
 
 
 class Server(ThreadingHTTPServer):
@@ -58,6 +59,7 @@ class LoadTests(TestCase):
         )
         return found
 
+    @slow
     async def test_fill(self) -> None:
         """Each key is put once, and each response is timed."""
         output, errors, code = await self.load("--fill", "--keys=101", "--warm=0")

@@ -9,7 +9,7 @@ from tests.changed import rules
 from tests.changed.diff import Change
 from tests.changed.rules import Rules, without_duplicates
 from tests.changed.source import module_name
-from tests.selection import all_tests
+from tests.selection import all_tests, slow
 
 ROOT = Path(__file__).parents[2]
 DOCS = "docs"  # test_links would report the full paths of the invented pages
@@ -106,6 +106,7 @@ class TableTests(SynchronousTestCase):
         paths = [*rules.MIRRORS, *rules.MIRRORS.values(), *checks]
         self.assertEqual([path for path in paths if not (ROOT / path).exists()], [])
 
+    @slow
     def test_each_page_selects_an_existing_test_of_its_examples(self):
         existing = {test.id() for test in all_tests(module_name(rules.EXAMPLES))}
         guides = [path.relative_to(ROOT).as_posix() for path in ROOT.glob("docs/guides/**/*.md")]

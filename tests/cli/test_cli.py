@@ -182,6 +182,7 @@ class OptionTests(SynchronousTestCase):
         self.assertEqual(CliRunner().invoke(main, words).exit_code, exit_codes.UNAVAILABLE)
         self.assertEqual([round(limit) for limit in attempts], [30, 30])
 
+    @slow
     def test_silent_node(self) -> None:
         """A node that accepts connections is running, so the advice to start it would be wrong."""
         with socket.create_server(("127.0.0.1", 0)) as port:
@@ -240,6 +241,7 @@ class ImportTests(SynchronousTestCase):
         )
         return {name.partition(".")[0] for name in done.stderr.splitlines()[-1].split()}
 
+    @slow
     def test_version_and_completion(self) -> None:
         """Both need click, and nothing else that is installed."""
         heavy = {"twisted", "attrs", "attr", "msgspec", "http", "ssl", "socket", "asyncio"}

@@ -12,6 +12,7 @@ import treq
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
+from tests.selection import slow
 from tests.server.api.etcd.base import b64
 from uring.cli import exit_codes
 from uring.cli.commands.copy import Copy
@@ -95,6 +96,7 @@ class CopyTests(TestCase):
         )
         return (out + err).decode(), code
 
+    @slow
     async def test_copy(self) -> None:
         """All keys with the prefix are copied, except those with a lease."""
         source, target = await self.node(), await self.node()
@@ -117,6 +119,7 @@ class CopyTests(TestCase):
         self.assertEqual([item["key"] for item in found], [*names, b64("d")])
         self.assertEqual([item.get("value") for item in found[:8]], [large] * 7 + [None])
 
+    @slow
     async def test_tokens(self) -> None:
         """The revision of the target is raised, and owners of partitions are left out."""
         source, target = await self.node(), await self.node()
@@ -130,6 +133,7 @@ class CopyTests(TestCase):
         self.assertGreater(int(stored["header"]["revision"]), int(last["header"]["revision"]))
         self.assertGreater(int((await self.ask(target, "lease/grant", TTL=60))["ID"]), 2**32)
 
+    @slow
     async def test_beyond_the_clock(self) -> None:
         """A revision that a later restore would not reach is refused."""
         answer = await self.ask(await self.node(), "maintenance/raise-revision", revision=2**51)
@@ -142,6 +146,7 @@ class CopyTests(TestCase):
         text, code = await self.copy(f"etcd://{source.etcd}", target.etcd)
         self.assertEqual(code, exit_codes.NOT_FOUND, text)
 
+    @slow
     async def test_wrong_address(self) -> None:
         """An address that does not serve etcd's API is refused with the reason."""
         node = await self.node()

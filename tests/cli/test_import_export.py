@@ -70,6 +70,7 @@ class TransferTests(RegistrationTestCase):
         counts = [Counter.of(self.done(self.client.look(key))).count for key in (older, newer)]
         self.assertEqual((counts, self.keys(ALARMS)), ([4, 6], []))
 
+    @slow
     def test_same_cluster(self):
         """No partition starts or stops, and no lock is lost, whichever release has exported."""
         self.begin("a")
@@ -145,6 +146,7 @@ class TransferTests(RegistrationTestCase):
         self.assertEqual(self.failed_import(b'{"key": "a", "value": ""}'), (5, message))
 
 
+@slow
 class LeaseTests(TestCase):
     """With a real node, because only that serves lists of commands and large values."""
 
@@ -168,7 +170,6 @@ class LeaseTests(TestCase):
         self.assertEqual(await self.exported(), records)
         self.assertLess(len(requests), 20)
 
-    @slow
     async def test_keys_that_are_not_utf8(self):
         """Clients of etcd can store such keys.  They stay the same, also with large values."""
         lines = [

@@ -6,6 +6,7 @@ import json
 import msgspec
 
 from tests.client.jobs.test_schedules import SchedulesTestCase
+from tests.selection import slow
 from tests.support.job_keys import call_keys, crashing_schedule, given_up_keys, timer_keys
 from tests.support.memory_cluster import MemoryCluster
 from uring.cli.commands.export import Export
@@ -125,6 +126,7 @@ class ScheduleTransferTests(SchedulesTestCase):
         record = {"timers/mail/timer/runs": runs["timers/mail/timer/runs"]}
         self.assertEqual((self.stored(), importing.kept_timers), (present | record | new, 1))
 
+    @slow
     def test_large_timers_are_imported_in_several_transactions(self):
         data = msgspec.Raw(json.dumps("\\" * 32_000).encode())
         keys = {}

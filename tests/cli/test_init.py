@@ -16,6 +16,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from tests.selection import slow
 from uring.cli.init.addresses import Address
 from uring.cli.main import main
 from uring.raft_node.peers.certificate_names import client_name, host_names
@@ -69,6 +70,7 @@ class InitTests(SynchronousTestCase):
         options.parseOptions(["--config", str(self.folder / f"node-{node_id}" / "uring.toml")])
         return options.settings
 
+    @slow
     def test_git_ignores_the_secrets(self):
         """Also in the settings, and in the folder of an earlier release once it is used again."""
 
@@ -86,6 +88,7 @@ class InitTests(SynchronousTestCase):
             self.init(*words)
             self.assertEqual(visible(), [])
 
+    @slow
     def test_nodes_accept_their_files(self):
         self.init("db1.example", "10.0.0.2:9000", "2001:db8::3")
         self.init("--add", "db4")
@@ -106,6 +109,7 @@ class InitTests(SynchronousTestCase):
         self.assertEqual(stat.S_IMODE(self.folder.stat().st_mode), 0o700)
         self.assertEqual(stat.S_IMODE((self.folder / "node-1").stat().st_mode), 0o755)
 
+    @slow
     def test_nothing_is_overwritten(self):
         self.init("a", "b", "c")
         before = self.contents()
@@ -166,6 +170,7 @@ class InitTests(SynchronousTestCase):
         self.init("--add", "db3")
         self.assertEqual(self.options(1).peers, ("db2:8080", "db3:8080"))
 
+    @slow
     def test_settings_gain_the_added_node(self):
         """The rest of the user's file stays, and so do the settings for another cluster."""
         self.init("a", "b", "c", "--client=app")
@@ -227,6 +232,7 @@ class InitTests(SynchronousTestCase):
         line = re.search(r".* uring --config .*", self.init("a", PATH=str(self.home)))[0]
         self.assertTrue(os.access(shlex.split(line)[0], os.X_OK), line)
 
+    @slow
     def test_the_systemd_unit_is_valid_and_loads_the_key_as_a_credential(self):
         self.init("a")
         unit = self.folder / "node-1" / "uring.service"

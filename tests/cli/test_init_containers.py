@@ -65,6 +65,7 @@ class UsageTests(FolderTestCase):
             self.init(*words, code=2)
             self.assertFalse(self.folder.exists())
 
+    @slow
     def test_nothing_is_overwritten(self):
         self.init("--compose")
         self.assertIn("will not be overwritten", self.init(*KUBERNETES, code=FAILED))
@@ -77,6 +78,7 @@ class ComposeTests(FolderTestCase):
     def endpoints(self, name="admin"):
         return tomllib.loads((self.folder / name / "config.toml").read_text())["endpoints"]
 
+    @slow
     def test_the_project_has_three_nodes_on_consecutive_ports(self):
         self.init("--compose", "--port=7000", "--name=locks")
         services = self.project()["services"]
@@ -91,6 +93,7 @@ class ComposeTests(FolderTestCase):
             self.assertTrue(self.settings(node_id).initial_wait_for_all)
         self.assertEqual(self.endpoints(), [f"https://127.0.0.1:700{n}" for n in range(3)])
 
+    @slow
     def test_only_the_owner_and_the_containers_read_keys(self):
         self.addCleanup(os.umask, os.umask(0o077))
         self.folder.mkdir()
@@ -99,6 +102,7 @@ class ComposeTests(FolderTestCase):
         modes = [self.mode(each) for each in (".", "node-1", "node-1/node.key", "admin/token")]
         self.assertEqual(modes, [0o700, 0o755, 0o644, 0o600])
 
+    @slow
     def test_added_node_keeps_changes(self):
         self.init("--compose", "--nodes=1", "--port=7000")
         file = self.folder / "compose.yaml"
@@ -151,6 +155,7 @@ class ComposeTests(FolderTestCase):
             self.assertTrue(all(line in after for line in before))
             self.assertIn(file.read_bytes().count(b"\r"), (0, file.read_bytes().count(b"\n")))
 
+    @slow
     def test_file_that_cannot_take_the_node_is_unchanged(self):
         for old, new, reason in (
             ("services:\n", "services:\n  uring-2: {image: a}\n", "already has uring-2"),
@@ -172,6 +177,7 @@ class ComposeTests(FolderTestCase):
         self.assertIn(f"-f {file} up", self.init("--add", "uring-2"))
         self.assertIn("uring-2", yaml.safe_load(file.read_text())["services"])
 
+    @slow
     def test_without_a_checkout(self):
         self.patch(compose, "_possible_checkouts", list)
         self.assertIn("--image", self.init("--compose", code=FAILED))
@@ -207,6 +213,7 @@ class KubernetesTests(FolderTestCase):
             {file: file.read_bytes() for file in self.folder.glob("node-*/*")},
         )
 
+    @slow
     def test_the_manifests_match_the_settings_and_certificates(self):
         self.init(*KUBERNETES)
         objects = self.objects()
@@ -226,6 +233,7 @@ class KubernetesTests(FolderTestCase):
         self.assertEqual(self.mode("kubernetes/secrets.yaml"), 0o600)
         self.assert_mounts_the_folders()
 
+    @slow
     def test_only_evictions_stop_pods_and_no_machine_gets_two(self):
         self.init(*KUBERNETES)
         spec = self.objects()["StatefulSet", "uring"]["spec"]
@@ -242,6 +250,7 @@ class KubernetesTests(FolderTestCase):
         kinds = {kind for kind, _ in self.objects()}
         self.assertEqual(kinds & {"Namespace", "PersistentVolumeClaim"}, set())
 
+    @slow
     def test_secret_follows_the_folders(self):
         self.init(*KUBERNETES, "--namespace=123")
         for option in ("--renew", "--require-certificates"):

@@ -5,6 +5,7 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.utils.inputs.forms import Endless, Trickle, saved_forms
 from uring.cli.import_export.file_format import KeyRecord, read_records
 from uring.cli.json_input import DOCUMENT_BYTES_MAX, OBJECT_CHARACTERS_MAX, read_document
@@ -35,6 +36,7 @@ class RecordTests(SynchronousTestCase):
         self.assertEqual(next(records), KeyRecord("a", "1"))
         return str(self.assertRaises(InputError, list, records))
 
+    @slow
     def test_layouts(self):
         """Lines, arrays and indented objects give the same records, however they are saved."""
         for text in (
@@ -48,6 +50,7 @@ class RecordTests(SynchronousTestCase):
                 for step in (1, 7, 1000):
                     self.assertEqual(list(read_records(Trickle(data, step))), RECORDS, name)
 
+    @slow
     def test_largest_value(self):
         """The largest value fits although all of its characters are escaped."""
         value = "\0" * VALUE_BYTES_MAX
@@ -90,6 +93,7 @@ class RecordTests(SynchronousTestCase):
         expected = "f, line 2: the field 'TTL' is unknown and is ignored; did you mean 'ttl'?"
         self.assertEqual(warnings, [expected])
 
+    @slow
     def test_endless(self):
         """Reading stops at the limit of one object, or at once if it is no JSON."""
         for pipe, most in (

@@ -8,6 +8,7 @@ from pathlib import Path
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.node_harness import make_harness
 from uring.cli.main import main
@@ -49,10 +50,12 @@ class RestoreTests(SynchronousTestCase):
         self.assertIn("3 keys of cluster 61616161, backed up by node 1 at 19", first)
         self.assertIn("restored from a backup of cluster", last)
 
+    @slow
     def test_restore_warns_that_the_tokens_are_those_of_the_backup(self):
         (warning,) = self.restore(self.backup("a.backup", 3), *self.place()).stderr.splitlines()
         self.assertIn("access tokens", warning)
 
+    @slow
     def test_data_behind_the_link_of_systemd_must_be_moved_away(self):
         file = self.backup("a.backup", 3)
         link = self.folder / "uring"
@@ -77,6 +80,7 @@ class RestoreTests(SynchronousTestCase):
         shown = json.loads(self.restore(self.backup("a.backup", 3), "--check", "--json").stdout)
         self.assertEqual((shown["keys"], shown["taken"]), (3, 3600))
 
+    @slow
     def test_warning_for_an_empty_backup_names_the_newest_fuller_one(self):
         self.backup("older.backup", 5)
         self.backup("good.backup", 1)
@@ -95,11 +99,13 @@ class RestoreTests(SynchronousTestCase):
         self.backup("good.backup", 5)
         self.assertIn("far fewer keys", self.restore(self.backup("new.backup", 2, b"b")).stderr)
 
+    @slow
     def test_ordinary_choices_get_no_warning(self):
         self.assertEqual(self.restore(self.backup("empty.backup", 0)).stderr, "")
         files = [self.backup("old", 3), self.backup("new", 7), self.backup("restored", 6, b"b")]
         self.assertEqual([self.restore(each).stderr for each in files], [""] * 3)
 
+    @slow
     def test_backup_is_restored_from_a_pipe(self):
         reading, writing = os.pipe()
         self.addCleanup(os.close, reading)

@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring
+from tests.selection import slow
 from tests.utils.inputs.forms import saved_forms
 from uring.cli import exit_codes, output
 from uring.cli.common_options import OPTIONS
@@ -133,6 +134,7 @@ class TokenTests(CommandTestCase):
         self.uring("get", "k", *words, **variables)
         return self.token
 
+    @slow
     def test_an_option_overrides_a_variable_and_the_stored_token(self):
         self.assertEqual(self.sent(), "stored")
         for variable in (
@@ -251,6 +253,7 @@ class VariableTests(CommandTestCase):
         names = ["URING_PORT", "URING_PORT_8080_TCP_ADDR", "URING_PEERS_SERVICE_HOST", "PATH"]
         self.assertEqual(unknown_variables(names), {})
 
+    @slow
     def test_list_is_complete(self):
         """The list has the options of nodes and commands, and all names in the source."""
         used = set(variables(Options().configurable()))

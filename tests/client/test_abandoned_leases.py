@@ -3,6 +3,7 @@
 from twisted.internet.defer import Deferred
 
 from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
+from tests.selection import slow
 from uring.client import abandoned_leases, put_op
 from uring.client.key_calls import KeyCalls
 from uring.client.lease_renewal import RELEASE_SECONDS
@@ -39,6 +40,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
             self.start(lock.release())
         self.pass_time(RELEASE_SECONDS)
 
+    @slow
     def test_locks_released_in_an_outage_are_deleted_afterwards(self):
         self.released_in_outage("a", "b", "c")
         self.recover()
@@ -58,6 +60,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.recover()
         self.assertEqual((lock.is_held, self.keys()), (False, [lock.key]))
 
+    @slow
     def test_a_leader_is_reelected_without_waiting_for_its_old_lease(self):
         tokens = []
 
@@ -70,12 +73,14 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.recover()
         self.assertEqual((len(tokens), len(self.keys())), (2, 1))
 
+    @slow
     def test_a_member_replaces_its_old_key_after_an_outage(self):
         member = self.done(self.client.group("api", TTL).join("me").start())
         self.outage()
         self.recover()
         self.assertEqual((member.is_current, self.keys()), (True, [member.key]))
 
+    @slow
     def test_a_schedule_worker_replaces_its_old_key_after_an_outage(self):
         async def job(run):
             pass
@@ -88,6 +93,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
         (after,) = self.keys("schedules/live/worker")
         self.assertNotEqual(after, before)
 
+    @slow
     def test_job_that_is_still_running(self):
         """Other processes must not get its run earlier than they would by the TTL."""
         ended = Deferred()
@@ -111,6 +117,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.pass_time(1)
         self.assertNotIn(before, self.keys())
 
+    @slow
     def test_a_worker_stopped_in_an_outage_is_removed_afterwards(self):
         jobs = self.client.partitions("jobs", 2, ttl=TTL)
         self.start(jobs.run(lambda part: part.wait_lost()))
@@ -120,6 +127,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.recover()
         self.assertEqual(self.keys("partitions/jobs/workers/"), [])
 
+    @slow
     def test_lease_of_another_process(self):
         """A new cluster has given the same ID to another member, which stays."""
         member = self.done(self.client.group("api", TTL).join("me").start())
@@ -130,6 +138,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.recover()
         self.assertEqual(self.keys(), [key])
 
+    @slow
     def test_only_a_limited_number_of_leases_is_remembered(self):
         self.patch(abandoned_leases, "LEASES_MAX", 2)
         self.released_in_outage("a", "b", "c")

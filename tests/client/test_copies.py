@@ -10,6 +10,7 @@ from twisted.trial.unittest import TestCase
 
 import uring.client
 import uring.client.asyncio
+from tests.selection import slow
 from uring.client import sync
 from uring.testing import start_node
 
@@ -35,6 +36,7 @@ class CopyTests(TestCase):
 
         return deferToThread(check)
 
+    @slow
     def test_recipes(self):
         """Groups and elections can be passed to other processes, too."""
 
@@ -47,6 +49,7 @@ class CopyTests(TestCase):
 
         return deferToThread(check)
 
+    @slow
     def test_an_asyncio_client_can_be_copied(self):
         async def check():
             async with uring.client.asyncio.Client(self.node.endpoint) as client:
@@ -54,6 +57,7 @@ class CopyTests(TestCase):
 
         return deferToThread(asyncio.run, check())
 
+    @slow
     async def test_a_copy_of_a_twisted_client_keeps_the_reactor(self):
         async with uring.client.Client(self.node.endpoint) as client:
             await self.check_copies(client)

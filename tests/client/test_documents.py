@@ -12,6 +12,7 @@ import uring.client.sync
 import uring.testing
 from docs.generate.api.entries import all_entries, resolve
 from tests.client import generate_sync
+from tests.selection import slow
 from uring.integrations import django, sqlalchemy
 
 MODULES = (uring.client, uring.client.ring, uring.client.sync, uring.testing, django, sqlalchemy)
@@ -38,6 +39,7 @@ def documented_members(cls):
 
 
 class CompletenessTests(SynchronousTestCase):
+    @slow
     def test_each_member_has_an_entry_of_its_own_or_shares_one(self):
         missing = {
             f"{name}.{member}"
@@ -49,6 +51,7 @@ class CompletenessTests(SynchronousTestCase):
         }
         self.assertEqual(sorted(missing - UNLISTED), [])
 
+    @slow
     def test_no_member_is_described_for_two_clients(self):
         names = Counter(name.replace(".sync.", ".") for name in all_entries())
         twice = [name for name, count in names.items() if count > 1]
@@ -58,6 +61,7 @@ class CompletenessTests(SynchronousTestCase):
         for name in ("give_up", "was_offered", "next"):
             self.assertIn(":meta private:", getattr(uring.client.sync.Partition, name).__doc__)
 
+    @slow
     def test_blocking_classes(self):
         """They are up to date: otherwise, run ``python -m tests.client.generate_sync``."""
 

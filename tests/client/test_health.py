@@ -8,6 +8,7 @@ import pickle
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.jobs.test_timers import TimersTestCase
+from tests.selection import slow
 from uring.client.health import OUTAGE_SECONDS, Health, HealthProblem
 from uring.client.jobs.batching import RepeatableCalls
 from uring.errors import Forbidden, Unavailable
@@ -30,6 +31,7 @@ class HealthProblemTests(SynchronousTestCase):
 
 
 class HealthTests(TimersTestCase):
+    @slow
     def test_worker_reports_an_outage_and_its_end_without_a_request(self):
         process = self.worker()
         self.clock.run_for(1)
@@ -42,6 +44,7 @@ class HealthTests(TimersTestCase):
         self.clock.run_for(10)
         self.assertEqual(process.client.health().problems, [])
 
+    @slow
     def test_client_without_workers_forgets_an_outage(self):
         self.admin.cut_off()
         self.assertRaises(Unavailable, self.done, self.admin.client.get("a"))

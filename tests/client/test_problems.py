@@ -3,6 +3,7 @@
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from tests.client.jobs.test_bad_jobs import FleetTestCase
+from tests.selection import slow
 from uring.client.problems import LOG_SECONDS, TTL, Problem
 from uring.core.diagnosis.findings import Kind
 from uring.core.diagnosis.jobs import check_processes
@@ -55,6 +56,7 @@ class ProblemTests(FleetTestCase):
         problem.resolve()
         self.assertEqual(self.worker.client.health().notices, [])
 
+    @slow
     def test_lasting_problem_is_logged_once_a_minute(self):
         with capturedLogs() as events:
             for second in range(round(LOG_SECONDS) + 2):

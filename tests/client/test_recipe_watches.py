@@ -3,6 +3,7 @@
 from twisted.internet.defer import Deferred
 
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.selection import slow
 from uring.client import put_op
 from uring.client.health import Health
 from uring.client.transport.failover import Transport
@@ -73,6 +74,7 @@ class RefusalTestCase(PartitionsTestCase):
 
 
 class RefusalTests(RefusalTestCase):
+    @slow
     def test_settings_resume(self):
         settings = self.done(self.program.settings("config/").start())
         self.check(
@@ -91,17 +93,20 @@ class RefusalTests(RefusalTestCase):
         health = self.program.health()
         self.assertEqual((health.ok, len(health.notices)), (True, 1))
 
+    @slow
     def test_group_observer_resumes(self):
         self.start(self.collect(self.program.group("web").observe()))
         group = self.admin.group("web")
         self.check(lambda name: group.join(name).start(), lambda name: name in self.seen[-1])
 
+    @slow
     def test_election_observer_resumes(self):
         leadership = self.admin.election("boss").campaign("first")
         self.done(leadership.acquire())
         self.start(self.collect(self.program.election("boss").observe()))
         self.check(leadership.proclaim, lambda name: self.seen[-1].value == name)
 
+    @slow
     def test_timer_worker_resumes(self):
         async def job(run):
             self.seen.append(run.timer)
@@ -109,6 +114,7 @@ class RefusalTests(RefusalTestCase):
         self.program.timers("set").start(job)
         self.check(lambda name: self.admin.timers("set").set(name, after=0), self.seen.__contains__)
 
+    @slow
     def test_schedule_worker_resumes(self):
         async def job(run):
             self.seen.append(run)
@@ -119,6 +125,7 @@ class RefusalTests(RefusalTestCase):
         self.program.schedule("report", every=1).start(job)
         self.check(forget_runs, lambda name: len(self.seen) > 1)
 
+    @slow
     def test_partition_worker_and_owner_lookup_resume(self):
         jobs = self.program.partitions("jobs", 1, ttl=TTL)
         jobs.start(self.hold)
@@ -129,6 +136,7 @@ class RefusalTests(RefusalTestCase):
 
         self.check(self.admin.get, is_owner_known)
 
+    @slow
     def test_assignment_worker_resumes(self):
         self.program.assignments("bots", 1).start(self.hold)
         bots = self.admin.assignments("bots")

@@ -10,6 +10,7 @@ from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
+from tests.selection import slow
 from tests.support.http import SiteTestCase
 from tests.support.waiting import TEST_SECONDS
 from uring.client import Client
@@ -73,6 +74,7 @@ class SecureClientTests(SiteTestCase):
         await client.put("k", "v")
         self.assertEqual(await client.get("k"), "v")
 
+    @slow
     async def test_unknown_authority(self) -> None:
         """A certificate of another authority is not trusted."""
         other = Authority.create(Path(self.mktemp()), "other CA")
@@ -88,6 +90,7 @@ class SecureClientTests(SiteTestCase):
         """Without https://, the error says that the node requires TLS."""
         await self.refused(self.client("localhost", None), TlsRequired, "https://")
 
+    @slow
     async def test_node_without(self) -> None:
         """With https://, the error says that the node does not speak TLS."""
         endpoint = TCP4ServerEndpoint(self.reactor, 0, interface="127.0.0.1")

@@ -21,6 +21,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from contrib.certificates import Authority
+from tests.selection import slow
 from tests.support.waiting import until
 from uring.client import Client
 from uring.client.abandoned_leases import FormerLeases
@@ -130,6 +131,7 @@ class WatcherTests(TestCase):
         self.channel.close()
         await self.until_requested("DELETE /lease/7")
 
+    @slow
     async def test_endpoints_that_hang(self) -> None:
         """A lookup or a node that hangs does not keep the request from the next endpoint."""
         is_over, look_up = Event(), socket.getaddrinfo
@@ -169,6 +171,7 @@ class WatcherTests(TestCase):
         worker.kill()
         await self.until_requested("DELETE /lease/7")
 
+    @slow
     async def test_closed_descriptors(self) -> None:
         """The lease is neither revoked nor renewed if a live worker has closed its descriptors."""
         self.watch()
@@ -176,6 +179,7 @@ class WatcherTests(TestCase):
         await deferLater(self.reactor, 1.5 * TTL)
         self.assertEqual(self.lease.requests, [])
 
+    @slow
     async def test_silent(self) -> None:
         """A worker is renewed while it is silent, but not for too long; then it is killed."""
         worker = self.watch(silent_for=1.5 * TTL, on_stuck="kill")
@@ -198,6 +202,7 @@ class WatcherTests(TestCase):
         worker = self.watch(on_stuck="kill")
         await until(lambda: worker.poll() is not None)
 
+    @slow
     async def test_relative_path(self) -> None:
         """The witness finds the file of the authority, although it has another directory."""
         ca = os.path.relpath(self.ca)
@@ -254,6 +259,7 @@ class WorkerTests(TestCase):
             self.assertIn("not renewed", await lost)
             lease.stop()
 
+    @slow
     async def test_embedded(self) -> None:
         """Where Python is embedded, no program is started, and the lease works without it."""
         from twisted.internet import reactor

@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from docs.generate.api.entries import all_entries
 from tests.compat import surface
+from tests.selection import slow
 from uring.server.limit_options import AllLimits
 from uring.testing import start_node
 
@@ -84,6 +85,7 @@ class SurfaceTests(TestCase):
         with warnings.catch_warnings(action="ignore", category=FutureWarning):
             AllLimits.of({line.split()[1]: "1" for line in recorded("limit")})
 
+    @slow
     async def test_released_metrics_still_exist(self):
         node = await start_node()
         self.addCleanup(node.stop)
@@ -107,6 +109,7 @@ class CoverageTests(SynchronousTestCase):
         self.assertIn("uring.client.errors", modules)
         self.assertEqual(modules - set(surface.MODULES), set())
 
+    @slow
     def test_the_manual_still_names_every_python_name_of_the_releases(self):
         """A name that the manual has lost would be missing from the next release's record."""
 

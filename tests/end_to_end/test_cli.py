@@ -18,6 +18,7 @@ from uring.errors import Unauthorized
 
 
 class CommandTests(CommandTestCase):
+    @slow
     async def test_commands(self) -> None:
         """Keys, members and the ring, by a client that is told of a dead node first."""
         cluster = await self.formed(1)

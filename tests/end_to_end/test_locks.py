@@ -16,6 +16,7 @@ TURNS = 4
 
 
 class LockTests(ProcessTestCase):
+    @slow
     async def test_leader_is_killed(self) -> None:
         """The leader dies while a lock is held and others wait: nobody loses it, none has it twice.
 

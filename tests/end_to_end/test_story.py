@@ -79,6 +79,7 @@ class StoryTests(ProcessTestCase):
         self.assertEqual(after["cluster"], before["cluster"])
         self.assertEqual(after["members"], before["members"])
 
+    @slow
     async def test_first_write_of_a_fresh_cluster(self) -> None:
         """The founder of a cluster answers its first write; no timeout has to pass before."""
         (port,) = free_ports(1)

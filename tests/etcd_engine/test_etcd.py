@@ -230,6 +230,7 @@ class SharedEtcdTests(EtcdTestCase):
             await each
         await write(engine, Put(b"ka", b""))
 
+    @slow
     async def test_waiting_writes(self) -> None:
         """Writes that have waited too long for others of the same key are all refused."""
         engine = await self.start_engine()
@@ -244,6 +245,7 @@ class SharedEtcdTests(EtcdTestCase):
         await self.assertFailure(engine.add_member(1, None), NotSupported)
         self.assertRaises(NotSupported, engine.begin_backup)
 
+    @slow
     async def test_compacted_revision(self):
         """A watch from exactly that revision says so: etcd has lost deletions and old values."""
         engine = await self.start_engine()
@@ -267,6 +269,7 @@ class SharedEtcdTests(EtcdTestCase):
         (done,) = await write(engine, Put(b"kother", b""))
         await until(lambda: recorder.marks and recorder.marks[-1] >= done.revision)
 
+    @slow
     async def test_large_messages(self):
         """Requests and events can be larger than frames and windows, also for a slow client."""
         engine, recorder = await self.start_engine(), EventRecorder(full=True)
@@ -363,6 +366,7 @@ class MemberFailureTests(EtcdTestCase):
         self.servers = running.__enter__()
         self.addCleanup(running.__exit__, None, None, None)
 
+    @slow
     async def test_member_fails(self) -> None:
         """When the member in use fails, requests and watches continue at another one."""
         engine, recorder = await self.start_engine(), EventRecorder()

@@ -6,6 +6,7 @@ from twisted.protocols import portforward
 from tests.core.engine.contract import turn
 from tests.core.engine.test_engines import EtcdTestCase
 from tests.etcd_engine.secured import COMPACT
+from tests.selection import slow
 from uring.client import Client, compare, put_op
 from uring.core.engine.requests import read, write
 from uring.core.etcd_protocol import messages as m
@@ -25,6 +26,7 @@ class MarkerTests(EtcdTestCase):
         request = m.RangeRequest(prefix + b"once/", prefix + b"once0")
         return (await self.engine.channel.call(methods.RANGE, request)).kvs
 
+    @slow
     async def test_same_result(self):
         """Another process returns the result of the first attempt, and changes nothing."""
         ops = (Range(b"ka"), Put(b"ka", b"3"), Range(b"ka"), DeleteRange(b"kb"), Range(b"kb"))
@@ -56,6 +58,7 @@ class MarkerTests(EtcdTestCase):
         self.assertEqual(again, first)
         self.assertGreater(new.revision, first.revision)
 
+    @slow
     async def test_markers_expire(self):
         """Each has a lease, and no lease has many of them."""
         for number in range(4):
@@ -148,6 +151,7 @@ class LostAnswerTests(EtcdTestCase):
         ]
         self.assertEqual(found, [(b"newer", 2), (b"", 1), (b"", 1), (b"", 1)])
 
+    @slow
     async def test_compacted_meanwhile(self):
         """A put and a swap need no old value, so their results outlive a compaction."""
         self.lose_answer(compacts=True)
@@ -161,6 +165,7 @@ class LostAnswerTests(EtcdTestCase):
             await self.client.txn(then=[put_op("a", "lose")])
         self.assertEqual(await self.client.get("a"), "newer")
 
+    @slow
     async def test_no_room(self):
         """The largest transaction is sent without a marker, and later writes have one again."""
         ops = [put_op(f"b{number}", "") for number in range(126)]

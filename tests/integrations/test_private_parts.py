@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import SOURCE
 from tests.integrations.django.manage import ProjectTestCase
+from tests.selection import slow
 from uring.integrations import private_parts
 from uring.integrations.private_parts import Attribute, Marker, Part
 
@@ -81,6 +82,7 @@ def foreign_names(tree, own, listed):
 
 
 class SourceTests(SynchronousTestCase):
+    @slow
     def test_integrations_use_private_parts_only_through_the_list(self):
         paths = set(LIST.parent.rglob("*.py")) - {LIST}
         trees = {path: ast.parse(path.read_text("utf-8")) for path in paths}
@@ -111,6 +113,7 @@ class SourceTests(SynchronousTestCase):
             found = foreign_names(tree, set(defined_names(tree)), {"undocumented"})
             self.assertEqual(len(found), 1, source)
 
+    @slow
     def test_list_imports_no_library(self):
         libraries = "celery", "django", "flask", "kombu", "psycopg_pool", "sentry_sdk", "sqlalchemy"
         program = (

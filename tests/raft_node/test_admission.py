@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.node_harness import RecordingMesh, make_harness
 from uring.raft_node.members.cluster_version import VERSION
@@ -28,6 +29,7 @@ class AdmissionTests(HarnessClusterTestCase):
     def test_a_member_is_accepted(self):
         self.assertIsNone(self.refusal(2))
 
+    @slow
     def test_a_node_of_another_cluster_is_refused(self):
         self.assertEqual(self.refusal(2, cluster_id=b"o" * 16), "cluster")
 

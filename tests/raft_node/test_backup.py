@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.selection import property_test
+from tests.selection import property_test, slow
 from tests.support.commands import get, put, value, values
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node_harness import NodeHarness, make_harness
@@ -83,6 +83,7 @@ class TakingTests(BackupTestCase):
             data = self.whole(self.harness.node.engine.begin_backup())
             self.assertEqual(len(data) % 512, 32)
 
+    @slow
     def test_bounded(self) -> None:
         """So many at a time, and a receiver that takes nothing is given up."""
         gone: list[int] = []
@@ -113,6 +114,7 @@ class RestoringTests(BackupTestCase):
         restore.restore_file(self.file(data), path, 7, "127.0.0.1:9999")
         return path
 
+    @slow
     def test_new_cluster(self) -> None:
         """A restored cluster has the keys, a new ID, one member, and higher revisions."""
         self.put(600)
@@ -128,6 +130,7 @@ class RestoringTests(BackupTestCase):
         )
         self.assertGreater(machine.revision(directory.state), 601 + 2**32)
 
+    @slow
     def test_large_deletion(self) -> None:
         """All changes of a transaction are in one block, however large that is."""
         for number in range(6):
@@ -137,6 +140,7 @@ class RestoringTests(BackupTestCase):
         self.harness.settle()
         self.restored(self.whole(self.harness.node.engine.begin_backup()))
 
+    @slow
     def test_runs(self) -> None:
         """A node runs on it, and takes writes."""
         self.put(3)
@@ -150,6 +154,7 @@ class RestoringTests(BackupTestCase):
         self.assertEqual(values(harness.query(get("k1"), stale=True)), ["x" * 1000])
         self.assertEqual(harness.stopped, [])
 
+    @slow
     def test_not_over_another(self) -> None:
         """An existing directory is left alone."""
         data = self.whole(self.harness.node.engine.begin_backup())
@@ -157,6 +162,7 @@ class RestoringTests(BackupTestCase):
         with self.assertRaisesRegex(ValueError, "new directory"):
             restore.restore_file(self.file(data), path, 7, "127.0.0.1:9999")
 
+    @slow
     def test_onto_a_volume(self) -> None:
         """The directory itself stays, as a mount point must, also if the restore fails."""
         data, volume = self.whole(self.harness.node.engine.begin_backup()), Path(self.mktemp())

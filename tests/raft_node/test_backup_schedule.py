@@ -96,6 +96,7 @@ class PeriodicTestCase(SynchronousTestCase):
 class TurnTests(PeriodicTestCase):
     """When it is a node's turn."""
 
+    @slow
     def test_first(self) -> None:
         """A node without any backup takes one soon after its start, and then one an interval."""
         self.pass_time(30)
@@ -211,6 +212,7 @@ class KeepingTests(PeriodicTestCase):
         self.assertIn(self.status()["last"], own)
         self.assertEqual(set(self.names()) - set(own), set(others))
 
+    @slow
     def test_nothing_goes_for_a_damaged_one(self) -> None:
         """One that cannot be read again after it was written is removed, and all others stay."""
         self.keep = 1
@@ -308,6 +310,7 @@ class FailureTests(PeriodicTestCase):
         self.assertEqual(self.harness.node.backups.running, [])
         return str(self.status()["problem"])
 
+    @slow
     def test_no_directory(self) -> None:
         """A directory that is not there is not made: a disk may not be mounted."""
         self.path.rmdir()
@@ -338,6 +341,7 @@ class FailureTests(PeriodicTestCase):
         self.assertEqual(self.failed(), "full")
         self.assertEqual(self.names(), [])
 
+    @slow
     def test_disk_that_hangs(self) -> None:
         """A directory that does not answer costs the attempt, and no other begins meanwhile."""
         self.harness.clock.advance(20)

@@ -8,6 +8,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.test_membership import hello
+from tests.selection import slow
 from tests.server.test_options import parse
 from tests.support.node_harness import NodeHarness, make_harness
 from uring.core.keyspace.commands import Command, Compare, Range
@@ -217,6 +218,7 @@ class OldProgramTests(SynchronousTestCase):
             text = str(self.assertRaises(ProgramTooOld, start))
             self.assertIn("start the newer uring", text)
 
+    @slow
     def test_recovery(self) -> None:
         """A recovery adopts the cluster version in the log, and requires a program for it."""
         directory = open_directory(Path(self.mktemp()), 1)

@@ -6,6 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node_harness import TICK, make_harness
@@ -59,6 +60,7 @@ class WriteTests(SynchronousTestCase):
             harness.pass_time(log_compaction.PAUSE_SECONDS)
         self.assertEqual(len(freed), 2)
 
+    @slow
     def test_end_of_a_load(self):
         """Much work is flushed when the load has ended, but neither before, nor little work."""
         self.patch(log_compaction, "RESTED_STEPS", 100)

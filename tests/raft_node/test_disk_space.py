@@ -9,6 +9,7 @@ from msgspec import msgpack, structs
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.test_node import NodeTestCase
+from tests.selection import slow
 from tests.support.commands import cas, delete, get, put, value, values
 from tests.support.memory_state import MemoryState
 from tests.support.node_harness import TICK, NodeHarness
@@ -118,6 +119,7 @@ class ReserveTests(NodeTestCase):
         self.assertIsNone(value(self.answer(harness, put("l", "v"))))
         self.assertEqual(harness.node.engine.status()["faults"], [])
 
+    @slow
     def test_quota(self) -> None:
         """Above the quota, puts are refused until enough keys are deleted."""
         harness = self.leader(quota=1 << 20)
@@ -190,6 +192,7 @@ class ReserveTests(NodeTestCase):
             refused = [each for each in commands if space.refusal(each, leader=2)]
             self.assertEqual(refused, commands[:expected])
 
+    @slow
     def test_small_locks_are_admitted_beyond_the_headroom(self) -> None:
         self.patch(headroom, "headroom_bytes", lambda quota, journal_bytes: 1)
         harness = self.over_quota()
@@ -202,12 +205,14 @@ class ReserveTests(NodeTestCase):
         harness = self.leader(free_bytes=lambda: 0, disk_reserve=RESERVE)
         self.assertIsInstance(self.answer(harness, put("k", "v")), DiskFull)
 
+    @slow
     def test_no_headroom_applies_below_the_reserve(self) -> None:
         harness = self.over_quota()
         self.free = RESERVE - 1
         self.look(harness)
         self.assertIsInstance(self.answer(harness, Grant(1000)), DiskFull)
 
+    @slow
     def test_quota_and_old_values(self) -> None:
         """If only replaced values exceed the quota, the node releases their space by itself."""
         harness = self.leader(quota=1 << 20)
@@ -219,6 +224,7 @@ class ReserveTests(NodeTestCase):
             self.look(harness)
         self.assertIsNone(value(self.answer(harness, put("l", "v"))))
 
+    @slow
     def test_space_of_deleted_keys(self) -> None:
         """Below the reserve, LevelDB releases the space of deleted keys at once."""
         harness = self.watched()
@@ -236,6 +242,7 @@ class ReserveTests(NodeTestCase):
             self.look(harness)
         self.assertLess(database.size(DATA, DATA_END), 1_000_000)
 
+    @slow
     def test_space_is_released_again(self) -> None:
         """Tables are merged again only when a considerable amount was deleted."""
         merge, merged = StateStore.merge, []
@@ -259,6 +266,7 @@ class ReserveTests(NodeTestCase):
             self.look(harness)
         self.assertEqual(len(merged), 2)
 
+    @slow
     def test_writes_while_space_is_released(self) -> None:
         """If the journal becomes full meanwhile, writes do not wait until all space is released."""
         self.patch(leveldb, "MERGED_BYTES", 100_000)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from tests.selection import slow
 from tests.support.commands import put
 from uring.core.etcd_protocol import messages as m
 from uring.core.keyspace.commands import Grant, Txn
@@ -25,6 +26,7 @@ class ServicesTestCase(HarnessClusterTestCase):
         return self.successResultOf(result)
 
 
+@slow
 class MemberTests(ServicesTestCase):
     def setUp(self):
         self.found(3)
@@ -91,6 +93,7 @@ class MemberTests(ServicesTestCase):
         self.assertEqual(self.call(2, GetNode(9).run)[0], 404)
 
 
+@slow
 class LeaseTests(ServicesTestCase):
     def left(self, node_id, lease_id):
         return self.call(node_id, lease.time_to_live, m.LeaseTimeToLiveRequest(lease_id)).TTL
@@ -119,6 +122,7 @@ class LeaseTests(ServicesTestCase):
 
 
 class LeaseIdTests(ServicesTestCase):
+    @slow
     def test_numbered_key_is_not_taken_for_a_lock_of_the_first_leases(self):
         self.found(3)
         for node_id in (2, 1, 3):

@@ -6,6 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.node_harness import TICK, NodeHarness, make_harness
 from uring.core.keyspace import history
@@ -44,6 +45,7 @@ class HistoryCompactionTests(SynchronousTestCase):
         harness.settle()
         self.assertEqual(self.records(harness), 15)
 
+    @slow
     def test_size(self) -> None:
         """The same applies to the size of the changes."""
         harness = self.start(history_bytes=20_000)
@@ -59,6 +61,7 @@ class HistoryCompactionTests(SynchronousTestCase):
             harness.settle()
         return history.floor(harness.directory.state)
 
+    @slow
     def test_age(self) -> None:
         """Without limits, young changes are kept, and the newest ones at any age."""
         self.patch(history_compaction, "NEWEST_REVISIONS", 8)
@@ -75,6 +78,7 @@ class HistoryCompactionTests(SynchronousTestCase):
         self.puts(harness, 20)
         self.assertEqual(self.floor(harness, 3), 0)
 
+    @slow
     def test_caps(self) -> None:
         """The cap and the free space win over the age, with one warning."""
         self.patch(history_compaction, "NEWEST_BYTES", 1000)

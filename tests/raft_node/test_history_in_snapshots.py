@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from tests.selection import slow
 from tests.support.commands import put
 from uring.core.keyspace import history
 from uring.core.keyspace.commands import Compact, CompactResult, Range
@@ -24,6 +25,7 @@ class HistoryInSnapshotsTests(HarnessClusterTestCase):
         self.pass_time(0.5)
         return getattr(answers[0], "code", None) or int(answers[0].items[0].value)
 
+    @slow
     def test_new_member(self):
         """It says that the revisions which it lacks are compacted.  The others keep them."""
         new = self.add(2)
@@ -43,6 +45,7 @@ class HistoryInSnapshotsTests(HarnessClusterTestCase):
         digests = {StateMachine().digest(each.directory.state) for each in self.harnesses.values()}
         self.assertEqual(len(digests), 1)
 
+    @slow
     def test_a_backup_omits_the_history(self):
         backup, pieces = self.leader.node.engine.begin_backup(), []
         while not pieces or pieces[-1]:

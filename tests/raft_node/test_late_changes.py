@@ -3,6 +3,7 @@
 from twisted.internet.defer import Deferred
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from tests.selection import slow
 from uring.core.keyspace import idempotency
 from uring.core.keyspace.commands import Call, Grant, Stamped
 from uring.errors import (
@@ -20,6 +21,7 @@ from uring.request_handlers.cluster import members
 from uring.request_handlers.idempotent_tasks import Stamp, run_once
 
 
+@slow
 class LateChangeTests(HarnessClusterTestCase):
     def setUp(self):
         self.leader = self.found(3).node

@@ -4,6 +4,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from tests.selection import slow
 from tests.support.node_harness import ELECTION, TICK, make_harness
 from uring.core.keyspace import leases
 from uring.core.keyspace.commands import (
@@ -42,6 +43,7 @@ class RenewalTestCase(HarnessClusterTestCase):
         return found[0][0].alive
 
 
+@slow
 class ClusterTests(RenewalTestCase):
     def setUp(self):
         self.begin(3)
@@ -224,6 +226,7 @@ class LimitTests(HarnessClusterTestCase):
         self.assertEqual([list(map(type, each)) for each in answers], [[], [], [Overloaded]])
 
 
+@slow
 class LeaderChangeTests(RenewalTestCase):
     def setUp(self):
         self.begin(3)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.node_harness import NodeHarness, make_harness
 from uring.core.keyspace.changes import Change
 from uring.core.keyspace.commands import Grant, Lease, Put, Revoke
@@ -76,6 +77,7 @@ class LeaseTimesTests(SynchronousTestCase):
         self.grant(130.0, 2)
         self.assertEqual(self.times.since(2, b"jobs"), Since(130.0, True))
 
+    @slow
     def test_bounds(self) -> None:
         """Only the latest releases are remembered."""
         for lease in range(1, LOCKS_MAX + 10):

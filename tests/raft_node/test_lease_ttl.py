@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from tests.raft_node.test_lease_renewals import RenewalTestCase
+from tests.selection import slow
 from uring.errors import NoLeader, Overloaded, Unavailable
 from uring.raft_node.peers.messages import LeaseTimeReply, LeaseTimeRequest
 from uring.raft_node.requests import lease_ttl
@@ -40,6 +41,7 @@ class RemainingTimeTests(RenewalTestCase):
         self.follower.node.raft.forget_leader()
         self.failureResultOf(self.ask(), NoLeader)
 
+    @slow
     def test_a_question_that_the_leader_never_answers_times_out(self):
         self.patch(lease_ttl, "REPEAT_SECONDS", 1000)
         waiting = self.ask()

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.peers import base
+from tests.selection import slow
 from tests.support.commands import put, values
 from tests.support.node_harness import NodeHarness, make_harness
 from uring.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
@@ -286,6 +287,7 @@ class RemoveTests(MembershipTestCase):
         self.harness.pass_time(0.1)
         self.assertIsNone(self.successResultOf(done))
 
+    @slow
     def test_removal_survives_a_restart(self) -> None:
         """When a removal is answered, the node knows of it after a loss of power, too."""
         self.add(2)
@@ -542,6 +544,7 @@ class ConnectionTests(SynchronousTestCase):
 class ReplayTests(SynchronousTestCase):
     """A member that lost its disk, and was added again, reads the log from the beginning."""
 
+    @slow
     def test_only_voter_of_long_ago(self) -> None:
         """It led alone once it had applied that its predecessor was the only voter."""
         path = self.mktemp()

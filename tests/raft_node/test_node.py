@@ -7,6 +7,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import get, put, values
 from tests.support.node_harness import ELECTION, TICK, NodeHarness, make_harness
 from tests.support.watch_harness import Recorder
@@ -384,6 +385,7 @@ class ClusterTests(NodeTestCase):
 class CompactionTests(NodeTestCase):
     """The log's past."""
 
+    @slow
     def test_log_is_bounded_and_nothing_is_lost(self) -> None:
         """Past the threshold old entries go, trailing ones stay, and a restart has every value."""
         path = self.mktemp()
@@ -424,6 +426,7 @@ class CompactionTests(NodeTestCase):
         self.assertEqual(harness.node.hub.history.recent(1), [])
         self.assertEqual(values(harness.query(get("k"), stale=True)), ["v"])
 
+    @slow
     def test_one_compaction_at_a_time(self) -> None:
         """While one is under way no other is begun."""
         harness = self.leader(log_entries_max=20, trailing_entries=5)

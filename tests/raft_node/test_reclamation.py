@@ -1,6 +1,7 @@
 """When a node with a quota reclaims the space of deleted keys."""
 
 from tests.raft_node.test_node import NodeTestCase
+from tests.selection import slow
 from tests.support.commands import put
 from uring.core.keyspace.commands import Compact, DeleteRange
 from uring.core.keyspace.history import present
@@ -46,6 +47,7 @@ class ReclamationTests(NodeTestCase):
         count = QUOTA * percent // 100 // VALUE_BYTES
         self.write(DeleteRange(CLIENT + b"k", CLIENT + b"k%03d" % count))
 
+    @slow
     def test_usage_falls_after_deletions_below_the_quota(self):
         self.fill(75)
         self.wait(3)
@@ -59,6 +61,7 @@ class ReclamationTests(NodeTestCase):
         self.wait(3)
         self.assertEqual(self.passes, 0)
 
+    @slow
     def test_small_writes_and_history_compactions_cause_no_further_pass(self):
         self.fill(110)
         for _ in range(10):
@@ -67,12 +70,14 @@ class ReclamationTests(NodeTestCase):
             self.wait(1)
         self.assertEqual(self.passes, 1)
 
+    @slow
     def test_retries_become_rarer_while_the_data_stays_large(self):
         self.patch(reclamation, "RETRY_SECONDS", 4.0)
         self.fill(85)
         self.wait(25)
         self.assertEqual(self.passes, 3)
 
+    @slow
     def test_node_rests_after_a_slow_pass(self):
         self.fill(85)
         self.running.pass_time(3.0)  # the background thread does not run meanwhile

@@ -84,6 +84,7 @@ class TransferTestCase(SynchronousTestCase):
 class TransferTests(TransferTestCase):
     """Faults during a transfer."""
 
+    @slow
     def test_newcomer_gets_the_state_in_chunks(self) -> None:
         """A newcomer that needs what the log no longer has gets the state, then the log."""
         self.pass_time(5)
@@ -91,6 +92,7 @@ class TransferTests(TransferTestCase):
         self.assertGreater(self.chunks, 10)
         self.assertGreater(self.newcomer.node.engine.status()["first_index"], 10)
 
+    @slow
     def test_read_after_the_snapshot(self) -> None:
         """A newcomer drops read indexes until it knows the members, and then asks again at once."""
         asked = []
@@ -121,12 +123,15 @@ class TransferTests(TransferTestCase):
         self.complete()
         return [len(each.data) for each in chunks[3:-1]]
 
+    @slow
     def test_fast_link_gets_large_chunks(self):
         self.assertGreater(min(self.chunk_sizes(0.001)), 1500)
 
+    @slow
     def test_slow_link_gets_small_chunks(self):
         self.assertLessEqual(max(self.chunk_sizes(0.1)), 500)
 
+    @slow
     def test_next_chunk_is_read_before_the_acknowledgement(self):
         while not self.chunks:
             self.pass_time(0.1)
@@ -143,6 +148,7 @@ class TransferTests(TransferTestCase):
         (ahead,) = positions
         self.assertTrue(sent.position < chunk.position < ahead)
 
+    @slow
     def test_connection_of_another_disk_stayed(self) -> None:
         """Connections are looked at again once a snapshot says which disk a member has."""
         wiped = Hello(
@@ -171,6 +177,7 @@ class TransferTests(TransferTestCase):
         self.pass_time(120, every_third)
         self.complete()
 
+    @slow
     def test_disk_that_fails_under_a_snapshot(self) -> None:
         """A receiver whose disk fails stops, instead of refusing one snapshot after the other."""
         while self.chunks < 2:
@@ -196,6 +203,7 @@ class TransferTests(TransferTestCase):
         (reason,) = self.newcomer.stopped
         self.assertIn("a snapshot could not be written", reason)
 
+    @slow
     def test_disk_that_becomes_full(self) -> None:
         """A receiver without space removes what it has, and receives all of it later."""
         while self.chunks < 5:
@@ -211,6 +219,7 @@ class TransferTests(TransferTestCase):
         self.pass_time(10)
         self.complete()
 
+    @slow
     def test_small_snapshot_was_refused(self) -> None:
         """A receiver uses a part of its reserve for a snapshot, which may free space."""
         self.free = RESERVE * 3 // 4
@@ -218,6 +227,7 @@ class TransferTests(TransferTestCase):
         self.assertIn("space", self.newcomer.node.context.faults)
         self.complete()
 
+    @slow
     def test_log_moves_on_meanwhile(self) -> None:
         """Entries written while the state travels are still there when it has arrived."""
         for _ in range(10):
@@ -247,6 +257,7 @@ class TransferTests(TransferTestCase):
         self.complete()
         self.flushLoggedErrors()
 
+    @slow
     def test_receiver_is_restarted_halfway(self) -> None:
         """A receiver that has forgotten what it got begins at the beginning."""
         while self.chunks < 5:
@@ -255,6 +266,7 @@ class TransferTests(TransferTestCase):
         self.pass_time(30)
         self.complete()
 
+    @slow
     def test_follower_that_is_still_behind_gets_another(self) -> None:
         """If the log was compacted past the snapshot meanwhile, another snapshot is sent."""
         self.patch(snapshot_transfer.SnapshotTransfers, "held_from", lambda self, now: 1 << 63)
@@ -266,6 +278,7 @@ class TransferTests(TransferTestCase):
         self.pass_time(30)
         self.complete()
 
+    @slow
     def test_request_timed_out_while_a_snapshot_was_installed(self) -> None:
         """The core knows the members in a snapshot before the node knows their addresses."""
         node, last = self.newcomer.node, list[SnapshotChunk]()
@@ -286,6 +299,7 @@ class TransferTests(TransferTestCase):
         self.failureResultOf(asked, StillLearning)
         self.assertEqual(self.newcomer.stopped, [])
 
+    @slow
     def test_old_snapshot_is_no_news(self) -> None:
         """A snapshot of what a node has already is answered and not taken."""
         self.pass_time(5)
@@ -303,6 +317,7 @@ class TransferTests(TransferTestCase):
         self.complete()
 
 
+@slow
 class LargeRecordTests(TransferTestCase):
     """The state has a record that does not fit in a message."""
 
@@ -390,6 +405,7 @@ class SlowLinkTests(TransferTestCase):
         self.complete()
         self.assertLessEqual(max(sizes[10:]), self.RATE)  # heartbeats wait for less than a second
 
+    @slow
     def test_duplicate_acknowledgement_requests_nothing(self):
         positions = []
 
@@ -405,6 +421,7 @@ class SlowLinkTests(TransferTestCase):
         self.complete()
 
 
+@slow
 class TokenTests(TransferTestCase):
     """Tokens that a node never saw being made."""
 

@@ -5,6 +5,7 @@ from itertools import product
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from tests.selection import slow
 from tests.support.commands import delete, put
 from tests.support.node_harness import ELECTION
 from uring.core.engine.timer_activity import TimerActivities
@@ -47,6 +48,7 @@ class CountingTests(SynchronousTestCase):
         self.assertEqual(self.counted(change(b"x", old=b""), change(b"run/a", CLAIM)), (0, 0, 0))
 
 
+@slow
 class CatchingUpTests(HarnessClusterTestCase):
     def claim(self):
         operations = (

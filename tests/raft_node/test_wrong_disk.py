@@ -7,6 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from tests.selection import slow
 from tests.support.commands import get, put
 from tests.support.disk import copy_live
 from tests.support.node_harness import make_harness
@@ -34,22 +35,26 @@ class OlderCopyTests(HarnessClusterTestCase):
         harness.node.peers.receive(1, [message for _, message in self.leader.mesh.sent])
         return harness
 
+    @slow
     def test_noticed_when_it_connects(self):
         """This needs no leader, so the copy cannot vote first."""
         (reason,) = self.restart(self.copy).stopped
         self.assertIn("has lost entries that it had acknowledged", reason)
 
+    @slow
     def test_noticed_after_its_hello_has_gained_the_cluster_id(self):
         hellos = self.leader.node.context.hellos
         hellos[2] = replace(hellos[2], cluster_id=b"c" * 16)
         (reason,) = self.restart(self.copy).stopped
         self.assertIn("has lost entries that it had acknowledged", reason)
 
+    @slow
     def test_a_node_restarts_normally_on_its_own_directory(self):
         harness = self.restart(self.harnesses[2].directory.path)
         self.pass_time(2)
         self.assertEqual((harness.stopped, harness.node.engine.is_current()), ([], True))
 
+    @slow
     def test_new_directory(self):
         """A replacement need not have the entries that the lost directory had applied."""
         self.leader.node.context.hellos[2] = Hello(1, b"", 2, b"n" * 16, "host:2")

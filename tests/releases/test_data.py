@@ -338,6 +338,7 @@ class CommandTests(DataTestCase):
 
 
 class ImportTests(DataTestCase):
+    @slow
     async def test_normal_start(self):
         """Only data of format 1 makes a node import the conversion."""
         self.unpack(FORMAT_2, "stopped")

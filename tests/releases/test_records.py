@@ -20,6 +20,7 @@ from tests.releases.catalog import (
     version_key,
 )
 from tests.releases.fixture import recorded
+from tests.selection import slow
 
 FIRST_COMPLETE = "0.5.0"
 COMPLETE = [release for release in RELEASES if release.is_at_least(FIRST_COMPLETE)]
@@ -47,6 +48,7 @@ class CompletenessTests(SynchronousTestCase):
         self.assertIn(FIRST_COMPLETE, required)
         self.assertEqual(required - BY_NAME.keys(), set(), HINT)
 
+    @slow
     def test_each_entry_matches_the_source_of_its_commit(self):
         require_history()
         self.assertEqual([record.describe(release.commit) for release in COMPLETE], COMPLETE)
@@ -58,6 +60,7 @@ class CompletenessTests(SynchronousTestCase):
         paths += [release.ring_sample for release in RELEASES if release.has_named_rings]
         self.assertEqual([path.name for path in paths if not path.exists()], [], HINT)
 
+    @slow
     def test_each_cluster_sample_has_keys_jobs_and_a_ring_with_handoffs(self):
         for release in COMPLETE:
             sample = recorded(release.cluster_sample)
@@ -66,6 +69,7 @@ class CompletenessTests(SynchronousTestCase):
             self.assertEqual(empty, [], release.version)
             self.assertTrue(parts["ring"]["nodes"], release.version)
 
+    @slow
     def test_each_application_sample_has_outbox_and_fence_rows(self):
         for release in COMPLETE:
             self.assertLessEqual({"node", "database"}, names_in(release.application_sample))

@@ -116,6 +116,7 @@ class EmbeddedNodeTests(TestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
 
+    @slow
     async def test_data_survives_a_restart(self):
         await self.start()
         async with Client(self.endpoint) as client:
@@ -127,6 +128,7 @@ class EmbeddedNodeTests(TestCase):
         async with Client(self.endpoint) as client:
             self.assertEqual(await client.get("a"), "1")
 
+    @slow
     async def test_port_in_use(self):
         """A start that fails releases the data directory, so that the next one can succeed."""
         host, port = self.endpoint.split(":")
@@ -136,6 +138,7 @@ class EmbeddedNodeTests(TestCase):
         await self.node.stopService()
         await self.start()
 
+    @slow
     async def test_fatal_error(self):
         """A fatal error stops the node and is reported, and the reactor continues."""
         await self.start()

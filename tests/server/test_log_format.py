@@ -162,6 +162,7 @@ RUNNERS = {
 }
 
 
+@slow
 class InstallTests(TestCase):
     """Both of Twisted's runners, in processes of their own."""
 
@@ -210,14 +211,12 @@ class InstallTests(TestCase):
                     lines += chunk
         self.assertIn(b"[loggy#info] begun here", lines)
 
-    @slow
     def test_text_with_both(self) -> None:
         """With either runner text is text."""
         for runner in RUNNERS:
             text = self.run_service(runner, "--text")
             self.assertEqual(text.count("[loggy#info] begun here\n"), 1, runner)
 
-    @slow
     def test_file_and_level_stay_theirs(self) -> None:
         """Events go to the file that the runner was told, from the level that it was told."""
         logged = self.run_service("twistd", before=("--logfile", "to.log"))

@@ -11,6 +11,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from uring.server.memory_release import (
     CACHE_SECONDS,
     CHECK_SECONDS,
@@ -145,6 +146,7 @@ class ReleaseTests(SynchronousTestCase):
         release()
         self.assertLess(_resident() - before, 20 << 20)
 
+    @slow
     def test_one_region(self) -> None:
         """Memory that threads have allocated is in the same region, and is returned, too."""
         if "glibc" not in _libc():
@@ -155,6 +157,7 @@ class ReleaseTests(SynchronousTestCase):
         self.assertNotIn('<heap nr="1">', done.stdout)
         self.assertIn('<heap nr="0">', done.stdout)
 
+    @slow
     def test_cycles(self) -> None:
         """Reference cycles are collected."""
         gc.disable()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.core.keyspace.base import KeyspaceTestCase
+from tests.selection import slow
 from tests.support.commands import get, put
 from tests.support.router_keys import router_keys, worker_key
 from uring.core.keyspace import history, keys, leases
@@ -114,6 +115,7 @@ class OwnerTests(KeyspaceTestCase):
         self.assertEqual(self.item(slot).create_revision, run.create_revision)
         self.assertEqual(self.item(slot).value, b"value")
 
+    @slow
     def test_routers_keys_wait_for_one_ttl_and_no_worker_remains(self):
         owned = router_keys("chats", 1, *map(str, range(KEYS_MAX)))
         self.apply(Grant(5000))

@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.raft_node.store.base import sync
+from tests.selection import slow
 from tests.support.commands import get, put, value
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover as command
@@ -206,6 +207,7 @@ class NewClusterTests(SynchronousTestCase):
         recover(directory, None)
         self.check(directory)
 
+    @slow
     def test_interrupted_anywhere(self) -> None:
         """After a crash or a power cut at any step the old cluster is safe, and it is repeated."""
         interrupted = 0

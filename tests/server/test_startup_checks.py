@@ -67,6 +67,7 @@ class ProblemsTests(SynchronousTestCase):
         self.refused("is not a directory", "-d", str(self.base / "file"))
         self.refused("nothing can be written in /proc", "-d", "/proc/uring")
 
+    @slow
     def test_certificates(self) -> None:
         """Certificates that are missing, for another node, or do not fit their key are refused."""
         authority = Authority.create(self.base)

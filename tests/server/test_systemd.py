@@ -17,6 +17,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 
 from contrib import SOURCE
+from tests.selection import slow
 from uring.raft_node.peers.address import advertised
 from uring.server.options import Options
 from uring.server.security import secure
@@ -87,6 +88,7 @@ class FileTests(TestCase):
         self.assertEqual(code, 0, text)
         return text
 
+    @slow
     async def test_systemd(self) -> None:
         """systemd accepts the units."""
         directory = Path(self.mktemp()).absolute()
@@ -111,6 +113,7 @@ class FileTests(TestCase):
         secure(options.settings, MemoryReactorClock())
         self.assertIn(f"ListenStream={advertised(options.settings.advertise or '')}\n", text)
 
+    @slow
     def test_health_check_of_the_container(self) -> None:
         """A node that expects TLS answers the health check with an error, and is healthy."""
         text = (SOURCE.parent / "contrib" / "container" / "Containerfile").read_text()

@@ -12,6 +12,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from tests.raft_node.peers.base import MeshHarness
+from tests.selection import slow
 from uring.errors import NodeFailure, stops_node_on_error
 from uring.raft_node.fail_stop import ProgramTooOld
 from uring.raft_node.peers.mesh import SWEEP_SECONDS, Mesh
@@ -86,6 +87,7 @@ class UnhandledTests(TestCase):
         (reason,) = self.reasons
         self.assertIn("dial: ZeroDivisionError: b:1", reason)
 
+    @slow
     async def test_caught(self) -> None:
         """An error that the node has caught and logged counts as handled."""
         Logger(namespace="uring.watch").failure("dropped", Failure(StoreFailed("one file")))

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring.client.asyncio
+from tests.selection import slow
 from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.testing.node import fresh_node
@@ -17,6 +18,7 @@ class AdvanceTests(SynchronousTestCase):
         self.node = self.enterContext(fresh_node())
         self.client = self.enterContext(Client())
 
+    @slow
     def test_timers_their_retries_and_schedules_follow_and_leases_do_not(self):
         attempts, nights = [], []
 
@@ -37,6 +39,7 @@ class AdvanceTests(SynchronousTestCase):
             self.assertEqual(attempts, expected)
         self.assertEqual((trials.list(), self.client.lease_ttl(lease)), ([], 600))
 
+    @slow
     def test_keyed_timers_have_run_when_their_time_has_passed(self):
         ran = []
         timers = self.client.timers("hooks")
@@ -45,6 +48,7 @@ class AdvanceTests(SynchronousTestCase):
         self.node.advance(timedelta(hours=5.5))
         self.assertEqual(ran, list("12345"))
 
+    @slow
     def test_timers_of_another_cluster_keep_their_time(self):
         ran = []
         real = self.enterContext(Client(self.node.endpoint)).timers("trials")
@@ -59,6 +63,7 @@ class AdvanceTests(SynchronousTestCase):
         self.assertLess(due, datetime.now(UTC) + timedelta(days=1))
         self.assertEqual([each.timer for each in ran], ["test", "later"])
 
+    @slow
     def test_coroutine_awaits_jobs_in_its_own_loop_and_those_that_they_set(self):
         async def main():
             async def job(run):
@@ -83,6 +88,7 @@ class AdvanceTests(SynchronousTestCase):
         with self.assertRaisesRegex(TimeoutError, "'slow'"):
             self.node.advance(5, timeout=0.2)
 
+    @slow
     def test_clock_is_reset_with_the_node(self):
         with fresh_node() as node:
             node.advance(days=10)

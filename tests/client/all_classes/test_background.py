@@ -3,6 +3,7 @@
 from queue import SimpleQueue
 
 from tests.client.all_classes.base import for_all_classes
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
@@ -30,6 +31,7 @@ class BackgroundTests:
     def take(self, count):
         return [self.held.get(timeout=WAIT_SECONDS) for _ in range(count)]
 
+    @slow
     def test_run_schedules_waits_until_all_have_stopped(self):
         workers = self.start_all(self.client)
         held = self.take(3)
@@ -43,6 +45,7 @@ class BackgroundTests:
         self.assertEqual([each.is_held for each in held], [False] * 3)
         self.assertIsNone(self.client.election("boss").leader())
 
+    @slow
     def test_closing_the_client_stops_them(self):
         client = self.new_client()
         self.start_all(client)
@@ -50,6 +53,7 @@ class BackgroundTests:
         client.close()
         self.assertEqual([each.is_held for each in held], [False] * 3)
 
+    @slow
     def test_items_and_elections_can_start_again_at_once(self):
         workers = self.start_all(self.client)
         before = self.take(3)

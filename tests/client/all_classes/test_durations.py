@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.all_classes.base import for_all_classes
 from tests.compat.surface import CONSTRUCTED, MODULES
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockTimeout
 
@@ -30,6 +31,7 @@ def annotations(name, value):
 
 
 class SignatureTests(SynchronousTestCase):
+    @slow
     def test_whatever_takes_seconds_takes_a_timedelta(self):
         found = {
             (owner, argument): kind
@@ -45,6 +47,7 @@ class SignatureTests(SynchronousTestCase):
 
 @for_all_classes()
 class DurationTests:
+    @slow
     def test_calls_and_locks_take_timedeltas(self):
         client = self.new_client(timeout=LONG, attempt_timeout=LONG)
         self.assertEqual(client.timeout, WAIT_SECONDS)
@@ -73,6 +76,7 @@ class DurationTests:
         items.stop()
         running.result(WAIT_SECONDS)
 
+    @slow
     def test_jobs_take_timedeltas(self):
         ran = SimpleQueue()
         timers = self.client.timers("t", ttl=LONG)

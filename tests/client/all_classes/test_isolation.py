@@ -4,6 +4,7 @@ from contextvars import ContextVar
 from queue import SimpleQueue
 
 from tests.client.all_classes.base import for_all_classes
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.wrappers import core_of
 
@@ -46,11 +47,13 @@ class IsolationTests:
         start(blocking if runtime.has_blocking_work else awaiting)
         return {seen.get(timeout=WAIT_SECONDS) for _ in range(count)}
 
+    @slow
     def test_timers_inherit_nothing(self):
         timers = self.client.timers("mails")
         timers.set_many({str(number): {"after": 0} for number in range(40)})
         self.assertEqual(self.seen_by(timers.start, 40), {None})
 
+    @slow
     def test_items_inherit_nothing(self):
         bots = self.client.assignments("bots", 1, grace=0)
         for name in "abc":

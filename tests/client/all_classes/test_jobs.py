@@ -8,6 +8,7 @@ from functools import partial
 from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import GiveUp, LockLost, RateLimited, Snooze
 from uring.client.rate_limits.planning import BACKDATE_SECONDS_MAX
@@ -16,6 +17,7 @@ from uring.errors import NotFound
 
 @for_all_classes()
 class TimerTests:
+    @slow
     def test_set_run_cancel(self):
         runs, timers = Queue(), self.client.timers("mail")
         timers.set("later", at=datetime(2100, 1, 1, tzinfo=UTC), data=[1])
@@ -30,6 +32,7 @@ class TimerTests:
         self.assertEqual([timers.cancel("later"), timers.cancel("later")], [True, False])
         self.assertEqual(self.keys(), [])
 
+    @slow
     def test_job_snoozes_at_a_rate_limit_and_gives_up(self):
         runs, timers = [], self.client.timers("hooks")
         limit = self.client.rate_limit("hooks", 1, 3600)
@@ -48,6 +51,7 @@ class TimerTests:
         self.assertEqual(len({each[0] for each in runs}), 1)
         self.flushLoggedErrors(OSError, GiveUp)
 
+    @slow
     def test_callback_gets_the_run_that_was_given_up(self):
         calls, timers = Queue(), self.client.timers("hooks")
 
@@ -66,6 +70,7 @@ class TimerTests:
         self.assertEqual(self.keys("timers/hooks/give_up/"), [])
         self.flushLoggedErrors(GiveUp)
 
+    @slow
     def test_shutdown_timeout_hands_a_blocking_job_over(self):
         runs, may_end, timers = Queue(), threading.Event(), self.client.timers("slow")
         self.stack.callback(may_end.set)
@@ -78,6 +83,7 @@ class TimerTests:
         self.new_client().timers("slow").start(self.flavour.work(runs.put), max_attempts=1)
         self.assertEqual(runs.get(timeout=WAIT_SECONDS).attempt, 2)
 
+    @slow
     def test_set_many_stores_new_timers_and_replaces_existing_ones(self):
         timers = self.client.timers("imported")
         timers.set_many({str(it): {"after": 3600, "data": "old"} for it in range(0, 700, 100)})
@@ -85,6 +91,7 @@ class TimerTests:
         self.assertEqual({each.data for each in timers.list()}, set(range(700)))
         self.assertEqual(self.client.all_timers()[0]["waiting"], 700)
 
+    @slow
     def test_clients_share_a_rate_limit_and_its_pause(self):
         one, other = (
             client.rate_limit("api", 1, 3600, burst=5)
@@ -95,6 +102,7 @@ class TimerTests:
         other.pause(86_400)
         self.assertGreater(self.assertRaises(RateLimited, one.acquire, wait=0).retry_after, 80_000)
 
+    @slow
     def test_waiting_callers_get_their_slots_one_after_the_other(self):
         limit = self.client.rate_limit("api", 50)
         began = time.monotonic()
@@ -102,6 +110,7 @@ class TimerTests:
             list(pool.map(lambda _: limit.acquire(), range(24)))
         self.assertGreater(time.monotonic() - began, 23 / 50 - BACKDATE_SECONDS_MAX)
 
+    @slow
     def test_timers_of_the_largest_size_are_claimed_together(self):
         """Many timers of the greatest size are claimed together."""
         timers, data, names = self.client.timers("large"), "ü" * (32 * 1024 - 1), set()
@@ -115,6 +124,7 @@ class TimerTests:
         self.wait_until(lambda: not self.keys("timers/large/timer/"))
         self.assertEqual(names, {str(number) for number in range(45)})
 
+    @slow
     def test_job_beyond_its_time_limit_cannot_write(self):
         """A job that ignores the limit is left behind, cannot write, and the worker goes on."""
         runs, may_end, timers = Queue(), threading.Event(), self.client.timers("slow")

@@ -3,12 +3,14 @@
 import io
 
 from tests.client.all_classes.base import for_all_classes
+from tests.selection import slow
 from uring.client import Swap, compare, delete_op, get_op, put_op
 from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed
 
 
 @for_all_classes(fallbacks=True)
 class KeyTests:
+    @slow
     def test_values(self):
         """Texts and bytes of any size come back as they were stored, under any key."""
         client = self.client

@@ -29,6 +29,7 @@ class LockTests:
         self.assertEqual(self.keys(), ["report"])
         self.assertRaises(LockLost, lock.put, "report", "late")
 
+    @slow
     def test_lost_before_the_thread_runs(self):
         """Blocking work does not begin if its thread runs only after the loss."""
         start, election, begun = Runtime.to_thread, self.client.election("jobs"), []
@@ -111,6 +112,7 @@ class LockTests:
             self.relay.loses_answer = True
         self.assertEqual(self.keys(), [])
 
+    @slow
     def test_closing_the_client_cancels_each_kind_of_wait(self):
         def acquirers(client):
             return [
@@ -170,6 +172,7 @@ class LockTests:
 
 @for_all_classes()
 class RollingUpgradeTests:
+    @slow
     def test_other_version(self):
         """Holders and waiters continue at a node of the other version."""
         for before, after in ((SHARED, OLD_NODE), (OLD_NODE, SHARED)):

@@ -6,6 +6,7 @@ import threading
 from contextlib import contextmanager
 
 from tests.client.all_classes.base import for_all_classes
+from tests.selection import slow
 from uring.client import JobLogFilter
 
 
@@ -18,6 +19,7 @@ class HookTests:
         self.wait_until(lambda: timers.history("a"))
         return timers.history("a")[-1]
 
+    @slow
     def test_hooks_nest_and_cannot_suppress_a_failure(self):
         calls = []
 
@@ -39,6 +41,7 @@ class HookTests:
         self.assertEqual(calls, ["a", "inner", "outer"])
         self.flushLoggedErrors(ZeroDivisionError)
 
+    @slow
     def test_hook_that_fails_after_the_job_leaves_its_success(self):
         @self.client.around_jobs
         @contextmanager
@@ -57,6 +60,7 @@ class HookTests:
         self.assertFalse(called.is_set())
         self.flushLoggedErrors(RuntimeError)
 
+    @slow
     def test_logged_failure_keeps_the_exception_that_led_to_it(self):
         error = OSError("cannot deliver")
         error.__context__ = ConnectionResetError()
@@ -68,6 +72,7 @@ class HookTests:
         self.flushLoggedErrors(OSError)
         self.assertIsInstance(error.__context__, ConnectionResetError)
 
+    @slow
     def test_log_filter_adds_the_run_to_records_of_the_job(self):
         def record():
             made = logging.makeLogRecord({})

@@ -11,6 +11,7 @@ from uring.errors import NotFound
 
 @for_all_classes()
 class PartitionTests:
+    @slow
     def test_run(self):
         """Each partition gets a thread at once, however many there are."""
         started = threading.Barrier(51, timeout=WAIT_SECONDS)
@@ -38,6 +39,7 @@ class PartitionTests:
         self.wait_until(lambda: first.count == second.count == 1000)
         self.assertEqual(first.number("user-7"), partition_number("user-7", 1000))
 
+    @slow
     def test_idle_worker_follows_a_resize(self):
         with self.client.partitions("jobs", count=1) as jobs:
             jobs.drain(timeout=0)

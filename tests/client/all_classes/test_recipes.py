@@ -13,6 +13,7 @@ from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout, delete_op, put_op
 
 
+@slow
 @for_all_classes()
 class ScheduleTests:
     def test_each_time_once(self):
@@ -70,7 +71,6 @@ class ScheduleTests:
         running.result(WAIT_SECONDS)
         self.assertEqual([each.error for each in schedule.history()], [None])
 
-    @slow
     def test_many_schedules(self):
         """When a client stops, its schedules continue in another one, without a second attempt."""
         runs, clients = [], [self.client, self.new_client()]
@@ -88,7 +88,6 @@ class ScheduleTests:
             dues = [due for run, due, _ in runs if run.name == name]
             self.assertEqual({b - a for a, b in pairwise(dues)} - {1}, set())
 
-    @slow
     def test_changed_expression(self):
         """The timetable of the newer process applies while the old one still runs."""
         dues = []
@@ -124,6 +123,7 @@ class SeveralHoldersTests:
         self.assertTrue(locks[2].wait_lost(WAIT_SECONDS))
         self.assert_holders(locks, 0, 3)
 
+    @slow
     def test_readers_do_not_overtake_a_writer(self):
         locks = self.queue({"shared": True}, {"shared": True}, {}, *[{"shared": True}] * 2)
         self.assert_holders(locks, 0, 1)
@@ -134,6 +134,7 @@ class SeveralHoldersTests:
         locks[2].release()
         self.assert_holders(locks, 3, 4)
 
+    @slow
     def test_the_strictest_limit_among_the_holders_applies(self):
         locks = self.queue({"limit": 2}, {"limit": 5}, {"limit": 5}, {"shared": True})
         self.assert_holders(locks, 0, 1)
@@ -143,6 +144,7 @@ class SeveralHoldersTests:
 
 @for_all_classes()
 class ElectionRunTests:
+    @slow
     def test_campaigns_again_and_resigns(self):
         terms = Queue()
         lead = self.flavour.work(lambda own: (terms.put(own.key), own.wait_lost()))
@@ -217,6 +219,7 @@ class SettingsTests:
             first = self.in_thread(next, iter(settings.changes()))
             self.assertEqual(first.result(WAIT_SECONDS), {"unseen"})
 
+    @slow
     def test_deleted_names_are_forgotten(self):
         """Names that come and go do not pile up in a program that only iterates."""
         with self.client.settings("config/") as settings:
@@ -264,6 +267,7 @@ class GroupTests:
             self.assertEqual(next(iter(group.observe())), ["b:1"])
         self.assertEqual(self.keys(), [])
 
+    @slow
     def test_a_member_rejoins_after_its_key_is_deleted(self):
         group = self.client.group("api")
         with group.join("a:1") as member:

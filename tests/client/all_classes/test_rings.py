@@ -125,6 +125,7 @@ class RingFixture:
 
 @for_all_classes()
 class RingTests(RingFixture):
+    @slow
     def test_data_follows_its_vnodes_through_a_join_and_a_departure(self):
         self.new_ring()
         first, first_data = self.start_filled()
@@ -151,6 +152,7 @@ class RingTests(RingFixture):
         self.assertRaises(Conflict, second.leave)
         self.assertEqual(self.enter(second, vnode=0), 0)
 
+    @slow
     def test_a_new_directory_is_refused_if_its_storage_has_data(self):
         self.new_ring()
         self.start_worker("a")
@@ -168,6 +170,7 @@ class RingTests(RingFixture):
         self.assertEqual((self.ring.size, self.ring.owner("key")), (SIZE, None))
         self.assertEqual(self.ring.number("key"), partition_number("key", SIZE))
 
+    @slow
     def test_invalid_arguments_are_refused_before_anything_is_stored(self):
         self.new_ring()
         for name in ("mring", "", "a/b"):
@@ -186,6 +189,7 @@ class RingTests(RingFixture):
         (summary,) = [each for each in self.client.all_rings() if each["name"] == self.ring_name]
         self.assertEqual((summary["workers"], list(self.volume.iterdir())), ([], []))
 
+    @slow
     def test_a_directory_serves_only_its_own_worker(self):
         self.new_ring()
         directory = self.volume / "a"
@@ -205,6 +209,7 @@ class RingTests(RingFixture):
         self.assertIn("uring ring abandon", str(error))
         self.assertEqual(self.start_worker("a").vnodes, ALL)
 
+    @slow
     def test_an_abandoned_worker_loses_its_vnodes_and_cannot_return(self):
         self.new_ring()
         first, first_data = self.start_filled()
@@ -219,6 +224,7 @@ class RingTests(RingFixture):
         self.assertEqual((first.vnodes, set(first_data.data)), (ALL, ALL - moved))
         self.assertIn("abandoned", str(self.assertRaises(Conflict, self.start_worker, "b")))
 
+    @slow
     def test_a_block_fails_if_the_lease_ends_while_it_is_open(self):
         self.new_ring()
         before = {each["id"] for each in self.client.all_leases()}
@@ -229,6 +235,7 @@ class RingTests(RingFixture):
             self.wait_until(lambda: {each["id"] for each in self.client.all_leases()} - before)
         self.assertEqual(self.enter(worker, vnode=0), 0)
 
+    @slow
     def test_a_vnode_that_cannot_be_sent_is_reported_and_holds_up_no_other(self):
         self.new_ring()
         client = self.new_client()
@@ -246,6 +253,7 @@ class RingTests(RingFixture):
         self.assert_intact(first_data, second_data)
         self.wait_until(lambda: not client.health().notices)
 
+    @slow
     def test_both_ends_make_requests_wait_while_a_vnode_moves(self):
         self.new_ring()
         first, _ = self.start_filled()
@@ -262,6 +270,7 @@ class RingTests(RingFixture):
         self.assertEqual(at_sender.exception(WAIT_SECONDS).owner.name, "b")
         self.assertEqual(at_target.result(WAIT_SECONDS), SIZE // 2)
 
+    @slow
     def test_a_request_waits_while_its_worker_joins(self):
         self.new_ring(hold=False)
         successor = self.join("a", directory=None)
@@ -280,6 +289,7 @@ class RingTests(RingFixture):
         self.assertEqual(request.result(WAIT_SECONDS), 1)
         joining.result(WAIT_SECONDS)
 
+    @slow
     def test_an_open_block_delays_its_handoff_and_admits_further_blocks(self):
         self.new_ring()
         first, first_data = self.start_filled()
@@ -291,6 +301,7 @@ class RingTests(RingFixture):
         self.assertTrue(self.ring.wait(WAIT_SECONDS))
         self.assert_intact(first_data, second_data)
 
+    @slow
     def test_data_never_goes_to_an_address_that_leads_to_another_worker(self):
         self.new_ring()
         client = self.new_client()
@@ -307,6 +318,7 @@ class RingTests(RingFixture):
         self.assertEqual(first.vnodes, ALL)
         self.assert_intact(first_data)
 
+    @slow
     def test_a_sender_stops_reporting_a_target_that_has_exited(self):
         self.new_ring()
         client = self.new_client()
@@ -315,6 +327,7 @@ class RingTests(RingFixture):
             self.wait_for_notice(client, "transfers to 'b'")
         self.wait_until(lambda: not client.health().notices)
 
+    @slow
     def test_vnodes_move_over_tls(self):
         self.new_ring()
         authority = Authority.create(self.volume / "authority")
@@ -404,6 +417,7 @@ class RingTests(RingFixture):
         self.assertEqual(len(commits), len(large))
         self.assertEqual(second_data.data, {vnode: [b"data"] for vnode in large})
 
+    @slow
     def test_a_load_that_returns_unfinished_work_costs_no_data(self):
         self.new_ring()
         client = self.new_client()

@@ -4,10 +4,12 @@ from contextlib import contextmanager
 
 from tests.client.all_classes.base import for_all_classes
 from tests.client.test_data_types import Hook
+from tests.selection import slow
 
 
 @for_all_classes()
 class TypedDataTests:
+    @slow
     def test_job_gets_an_instance_and_untyped_clients_get_json(self):
         timers = self.client.timers("hooks", data_type=Hook)
         self.assertEqual(timers.set("a", after=0, data=Hook(7)).data, Hook(7))

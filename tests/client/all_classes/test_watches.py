@@ -1,6 +1,7 @@
 """Watches."""
 
 from tests.client.all_classes.base import for_all_classes
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Change, Snapshot, delete_op, put_op
 from uring.client.watches import watch as watching
@@ -31,6 +32,7 @@ class WatchTests:
             self.assertIsInstance(first, Snapshot)
             self.assertEqual([item["key"] for item in first.items], ["a/0"])
 
+    @slow
     def test_lost_connections(self):
         """Each change comes once, in order."""
         other = self.new_client()
@@ -41,6 +43,7 @@ class WatchTests:
                 other.txn(then=[put_op(key, "x") for key in keys])
                 self.assertEqual([key_of(next(watch)) for _ in keys], keys)
 
+    @slow
     def test_slow_reader(self):
         """A reader that is behind misses nothing, and does not hold up calls."""
         self.patch(watching, "WAITING_MAX", 4)

@@ -3,6 +3,7 @@
 from collections import Counter
 
 from tests.client.assignments.base import SETTLED, AssignmentsTestCase
+from tests.selection import slow
 from uring.client import AssignmentInfo, LockLost, compare, put_op
 from uring.core.recipes.assignments import COUNT_MAX, AssignmentKeys
 from uring.errors import BadRequest
@@ -107,6 +108,7 @@ class ServingTests(AssignmentsTestCase):
         self.assertTrue(self.done(self.client.txn(item.fences, [put_op("k", "v")])).succeeded)
         self.assertRaises(AttributeError, getattr, item, "fence")
 
+    @slow
     def test_idle_items_cause_no_requests(self):
         self.add(*NAMES)
         self.begin("a", settle=3)
@@ -138,6 +140,7 @@ class MovingTests(AssignmentsTestCase):
         super().setUp()
         self.add(*NAMES)
 
+    @slow
     def test_new_worker_restarts_only_the_items_that_it_gets(self):
         self.begin("a", count=16)
         self.begin("b", count=16)
@@ -145,6 +148,7 @@ class MovingTests(AssignmentsTestCase):
         self.assertEqual(restarted, {name for name in NAMES if self.owners[name] == "b"})
         self.assertEqual(len(Counter(self.owners.values())), 2)
 
+    @slow
     def test_stopped_or_drained_worker_hands_its_items_over(self):
         for worker in "abc":
             self.begin(worker)
@@ -153,6 +157,7 @@ class MovingTests(AssignmentsTestCase):
         self.pass_time(0.5)
         self.assertEqual(self.owners, dict.fromkeys(NAMES, "c"))
 
+    @slow
     def test_every_item_is_served_after_a_resize(self):
         bots = self.begin("a", count=3)
         self.begin("b")

@@ -32,6 +32,7 @@ def raising(error):
 
 
 class FailingWorkTests(AssignmentsTestCase):
+    @slow
     def test_failing_work_is_restarted_with_backoff_and_disturbs_no_neighbour(self):
         self.behaviours = {
             "raises": raising(ValueError("no")),

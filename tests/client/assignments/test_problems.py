@@ -35,6 +35,7 @@ class ProblemTests(AssignmentsTestCase):
     def read_items_by(self, read):
         self.patch(follower, "FollowedKeys", type("Keys", (FollowedKeys,), {"_read": read}))
 
+    @slow
     def test_items_that_keep_failing_are_one_notice_until_they_recover_or_are_removed(self):
         self.behaviours = dict.fromkeys(("acme", "other"), raising(ValueError("no")))
         self.begin("a", self.worker)

@@ -134,6 +134,7 @@ class CrashTests(FleetTestCase):
 
         return start
 
+    @slow
     def test_crashing_job_backs_off_until_it_succeeds(self):
         """The pauses grow, other schedules lose no time, and a success ends the pauses."""
         start = self.schedules(bad={"every": 1}, good={"every": 1, "missed": "all"})
@@ -145,12 +146,14 @@ class CrashTests(FleetTestCase):
         self.clock.run_for(40)
         self.assertEqual((self.dues("bad")[-2:], self.keys(CRASHES)), ([99, 100], []))
 
+    @slow
     def test_backoff_continues_after_the_last_attempt(self):
         """The pauses continue with the next runs."""
         self.supervise(self.schedules(bad={"every": 1, "max_attempts": 1}), 2, 15)
         self.assertEqual(self.attempts("bad"), [(1, 1), (1, 2), (1, 5), (1, 11)])
         self.assertEqual([each.error for each in self.history("bad")], [GIVEN_UP] * 4)
 
+    @slow
     def test_crashes_of_another_job(self):
         """A job that is always in the same process is not given up, and the cause is."""
         good = {"every": 1, "seconds": 2, "max_attempts": 1, "missed": "all"}
@@ -158,6 +161,7 @@ class CrashTests(FleetTestCase):
         errors = {name: {each.error for each in self.history(name)} for name in ("bad", "good")}
         self.assertEqual(errors, {"bad": {INTERRUPTED, GIVEN_UP}, "good": {INTERRUPTED, None}})
 
+    @slow
     def test_timer_among_others(self):
         def start(process):
             process.client.timers("set").start(self.job(process, 1), max_attempts=2)
@@ -215,6 +219,7 @@ class HangingTests(FleetTestCase):
         self.assertIsNot(first.process, second.process)
         self.assertEqual([first.run.is_held, second.run.is_held], [False, False])
 
+    @slow
     def test_only_process_continues(self):
         """It leaves a limited number of calls behind, and goes on when they end."""
         self.behaviour["job"] = HANG
@@ -374,6 +379,7 @@ class FailingWriteTests(FleetTestCase):
         self.successResultOf(running)
         self.assertTakenOver()
 
+    @slow
     def test_cancelled_process_gives_up_a_run_that_it_cannot_hand_over(self):
         running = self.fail_during_a_run(Unavailable("no leader"))
         running.cancel()

@@ -11,6 +11,7 @@ from twisted.logger import LogLevel, formatEvent, globalLogPublisher
 
 from tests.client.jobs.test_bad_jobs import CRASH, SLEEP
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.selection import slow
 from uring.client.configuration import TIMEOUT_SECONDS
 from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues import due_queue
@@ -100,6 +101,7 @@ class UnusableRecordTests(LoggingTestCase):
         failing = {each.name for each in self.done(self.timers.list()) if each.error}
         self.assertEqual(failing, set(invalid))
 
+    @slow
     def test_unreadable_record_is_kept_and_runs_once_it_is_readable(self):
         record = Record("id", 0, 0, ONCE)
         self.store("a", record)
@@ -135,6 +137,7 @@ class UnusableRecordTests(LoggingTestCase):
         self.assertEqual(self.dues("job"), [10])
 
 
+@slow
 class TransientErrorTests(LoggingTestCase):
     """Each fault lasts until the client's own retries of a request have run out."""
 
@@ -173,22 +176,26 @@ class BusyTimerTests(LoggingTestCase):
         self.clock.run_for(0.1)
         return self.process(delay=lambda: 0.05).client
 
+    @slow
     def test_timers_that_catch_up_let_a_new_one_start(self):
         self.catch_up("a", "b", "c")
         self.set("new", after=0)
         self.clock.run_for(0.2)
         self.assertIn("new", self.names())
 
+    @slow
     def test_cancel_takes_effect_over_a_slow_link(self):
         self.assertTrue(self.done(self.catch_up("a").timers("set").cancel("a")))
         self.clock.run_for(0.1)
         self.assertEqual(self.stored(), [])
 
+    @slow
     def test_replacement_takes_effect_over_a_slow_link(self):
         self.done(self.catch_up("a").timers("set").set("a", after=1, data="new"))
         self.clock.run_for(2)
         self.assertEqual((self.starts[-1].run.data, self.stored()), ("new", []))
 
+    @slow
     def test_change_that_keeps_conflicting_raises_after_the_timeout(self):
         client = self.catch_up("a")
         calls, began = client._context.calls, self.clock.seconds()
@@ -217,6 +224,7 @@ class SetAgainTests(LoggingTestCase):
         self.clock.run_for(1)
         self.assertEqual((self.dues("a"), {it.run.data for it in self.starts}), ([10, 20], {2}))
 
+    @slow
     def test_retries_and_the_run_id_are_kept(self):
         self.behaviour["a"] = OSError()
         self.worker(0, retries=2)
@@ -284,6 +292,7 @@ class AttemptTests(LoggingTestCase):
         self.clock.run_for(10)
         self.assertEqual((self.attempts("a"), self.get("a").failed), ([(2, 0)], True))
 
+    @slow
     def test_shutdowns_do_not_use_up_max_attempts(self):
         self.set("a", after=0)
         self.behaviour = {"a": SLEEP, "job": SLEEP}
@@ -305,6 +314,7 @@ class AttemptTests(LoggingTestCase):
             self.assertEqual([it for it, _ in self.attempts(name)][:4], [1, 2, 3, 4])
         self.assertEqual((len(self.attempts("a")), self.get("a").failed), (4, True))
 
+    @slow
     def test_good_job_finishes_although_other_timers_keep_killing_its_process(self):
         self.set("good", after=0)
         for number in range(1, 10):
@@ -313,6 +323,7 @@ class AttemptTests(LoggingTestCase):
         self.supervise(lambda process: self.start(process, 15, max_attempts=3), 1, 60)
         self.assertIsNone(self.get("good"))
 
+    @slow
     def test_crashing_job_is_given_up_and_logged_in_a_worker_that_is_never_idle(self):
         self.behaviour["bad"] = CRASH
         self.set("bad", after=2)
@@ -416,6 +427,7 @@ class WrongClockTests(LoggingTestCase):
         self.clock.run_for(1)
         self.assertEqual(self.names(), ["soon", "later"])
 
+    @slow
     def test_freezegun_turns_the_protection_off(self):
         with freeze_time("2030-01-01"):
             self.fast_worker()

@@ -62,6 +62,7 @@ class ArgumentTests(KeyedTestCase):
         self.done(self.timers.cancel("a"))
         self.assertEqual(self.stored(), [])
 
+    @slow
     def test_new_key_keeps_the_due_time_of_a_recurring_timer(self):
         self.worker()
         first = self.set("a", every=30, concurrency_key="x")
@@ -71,6 +72,7 @@ class ArgumentTests(KeyedTestCase):
 
 
 class SlotTests(KeyedTestCase):
+    @slow
     def test_workers_share_the_limit_and_write_nothing_while_it_is_reached(self):
         self.fill("x", 10)
         for _ in range(3):
@@ -108,6 +110,7 @@ class SlotTests(KeyedTestCase):
         self.clock.run_for(1)
         self.assertEqual(len(self.starts), 4)
 
+    @slow
     def test_timers_of_a_key_start_in_order(self):
         self.fill("x", 5 * KEY_PAGE)
         self.worker(0.01, per_key=1)
@@ -147,6 +150,7 @@ class SlotTests(KeyedTestCase):
         self.clock.run_for(10)
         self.assertEqual((self.runs_by_key(), self.stored()), ({"x": 2, "y": 1}, []))
 
+    @slow
     def test_worker_recovers_from_a_compacted_watch(self):
         worker = self.worker(per_key=1)
         self.clock.run_for(1)
@@ -168,6 +172,7 @@ class FairnessTests(KeyedTestCase):
         self.clock.run_for(0.5)
         self.assertEqual(self.runs_by_key().keys(), {"busy", "early", "late", None})
 
+    @slow
     def test_new_worker_skips_a_backlog_that_has_grown_for_hours(self):
         self.patch(backlogs, "SCAN_PAGE", 5)
         old = {
@@ -194,6 +199,7 @@ class FairnessTests(KeyedTestCase):
         self.clock.run_for(0.5)
         self.assertIn("x/0000", self.names())
 
+    @slow
     def test_key_does_not_make_up_for_the_time_that_it_has_waited(self):
         self.behaviour["x/0000"] = SLEEP
         self.fill("x", 50)
@@ -218,6 +224,7 @@ class FairnessTests(KeyedTestCase):
             self.assertLessEqual(max(counts.values()) - min(counts.values()), 2)
         self.assertEqual(set(counts.values()), {25})
 
+    @slow
     def test_future_timers_take_no_memory_and_start_on_time(self):
         self.fill("before", 1, after=65)
         process = self.process()

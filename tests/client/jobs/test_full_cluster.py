@@ -1,6 +1,7 @@
 """A history must not keep a full cluster full, and a worker says that it is stuck."""
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.selection import slow
 from uring.client.jobs.timers import history_cleanup
 from uring.errors import DiskFull
 
@@ -55,6 +56,7 @@ class FullClusterTests(TimersTestCase):
         self.assertEqual(len(self.starts), 1)
         self.assertTrue(worker.client.health() and late.client.health())
 
+    @slow
     def test_stopping_worker_finishes_its_job_although_a_claim_is_refused(self):
         worker = self.process()
         timers = worker.client.timers("set", ttl=2)
@@ -69,6 +71,7 @@ class FullClusterTests(TimersTestCase):
         self.assertEqual([each.name for each in self.done(self.timers.list())], ["b"])
         self.assertEqual(self.keys(KEYS.worker), [])
 
+    @slow
     def test_stopping_a_schedule_whose_claim_is_refused_interrupts_no_other_job(self):
         worker = self.process()
         worker.client.schedule("long", every=20, ttl=2).start(self.job(worker, seconds=12))
@@ -98,6 +101,7 @@ class FullClusterTests(TimersTestCase):
         self.clock.run_for(3)
         self.assertIn("cannot start or record runs", worker.client.health().problems[0])
 
+    @slow
     def test_oldest_histories_are_deleted_beyond_the_limit(self):
         self.patch(history_cleanup, "NAMES_MAX", 3)
         self.worker()

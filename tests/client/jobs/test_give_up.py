@@ -6,6 +6,7 @@ from twisted.logger import formatEvent, globalLogPublisher
 
 from tests.client.jobs.test_bad_jobs import CRASH, HANG, SLEEP
 from tests.client.jobs.test_retries import RetriesTestCase
+from tests.selection import slow
 from uring.client import GiveUp, Run
 from uring.client.internal import limit_shutdown
 from uring.client.jobs.timers.attempts.claim import Claim
@@ -43,6 +44,7 @@ class GiveUpTestCase(RetriesTestCase):
 
 
 class ReasonTests(GiveUpTestCase):
+    @slow
     def test_last_retry_calls_back_once_with_the_run(self):
         self.behaviour["a"] = OSError("no")
         self.start(self.process(), retries=2)
@@ -56,6 +58,7 @@ class ReasonTests(GiveUpTestCase):
         self.assertEqual((error, len(self.runs("a"))), ("OSError: no", 3))
         self.assertEqual(self.keys(CALLS.timer) + self.keys(CALLS.due), [])
 
+    @slow
     def test_give_up_and_time_limit_call_back(self):
         self.behaviour = {"a": GiveUp("gone"), "b": SLEEP}
         self.start(self.process(), time_limit=1)
@@ -64,12 +67,14 @@ class ReasonTests(GiveUpTestCase):
         errors = [each.error for each in self.calls]
         self.assertEqual(errors, ["GiveUp: gone", f"{TIMED_OUT} of 1 s"])
 
+    @slow
     def test_crashes_call_back_in_another_process(self):
         self.behaviour["a"] = CRASH
         self.set("a", after=0)
         self.supervise(lambda process: self.start(process, max_attempts=2), 1, 30)
         self.assertEqual([each.error for each in self.calls], [GIVEN_UP])
 
+    @slow
     def test_data_that_does_not_fit_is_passed_as_json(self):
         self.start(self.process(), data_type=int)
         self.set("a", after=0, data={"n": 1})
@@ -77,6 +82,7 @@ class ReasonTests(GiveUpTestCase):
         self.assertEqual([each.run.data for each in self.calls], [{"n": 1}])
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)
 
+    @slow
     def test_each_run_of_a_recurring_timer_calls_back_while_the_timer_continues(self):
         def fail(process):
             if self.clock.seconds() < 35:
@@ -107,6 +113,7 @@ class ReasonTests(GiveUpTestCase):
 
 
 class DeliveryTests(GiveUpTestCase):
+    @slow
     def test_call_survives_its_process_and_never_runs_the_job_again(self):
         self.behaviour["a"] = OSError()
         self.in_callback = lambda process: len(self.calls) < 3 and process.kill()
@@ -114,6 +121,7 @@ class DeliveryTests(GiveUpTestCase):
         self.supervise(lambda process: self.start(process, max_attempts=1), 1, 30)
         self.assertEqual((self.called(), len(self.starts)), (["a"] * 3, 1))
 
+    @slow
     def test_failing_callback_is_retried_with_backoff_and_reported(self):
         def fail(process):
             raise OSError("no mail")
@@ -132,6 +140,7 @@ class DeliveryTests(GiveUpTestCase):
         self.in_callback = lambda process: None
         self.assertEqual((self.problems_after(30, process), len(self.calls)), ([], 5))
 
+    @slow
     def test_callback_that_gives_up_leaves_nothing_behind(self):
         def give_up(process):
             raise GiveUp
@@ -170,6 +179,7 @@ class WithdrawalTests(GiveUpTestCase):
         timers.stop()
         self.clock.run_for(3)
 
+    @slow
     def test_call_stays_withdrawn_if_a_worker_dies_after_its_first_claim(self):
         self.give_up_without_call(["a"], after=0)
         self.done(self.timers.cancel("a"))
@@ -182,6 +192,7 @@ class WithdrawalTests(GiveUpTestCase):
         self.clock.run_for(10)
         self.assertEqual((self.called(), self.keys(CALLS.timer)), ([], []))
 
+    @slow
     def test_retry_replacement_and_cancellation_withdraw_a_call(self):
         for arguments in ({"after": 0}, {"every": 3600}):
             self.calls.clear()
@@ -214,6 +225,7 @@ class WithdrawalTests(GiveUpTestCase):
         self.clock.run_for(1)
         self.assertEqual((self.called(), len({it.run.id for it in self.calls})), (["a", "a"], 1))
 
+    @slow
     def test_only_the_second_give_up_calls_back_if_the_first_call_has_not_begun(self):
         self.give_up_without_call(["a"], after=0)
         self.done(self.timers.retry("a"))
@@ -251,6 +263,7 @@ class ShutdownTests(GiveUpTestCase):
         process.client.schedule("job", every=100, ttl=2, **options).start(self.job(process))
         self.start(process, **options)
 
+    @slow
     def test_job_that_ignores_its_interruption_is_handed_over(self):
         returns = self.stop_during_jobs(HANG, shutdown_timeout=2, max_attempts=1)
         self.take_over()
@@ -275,6 +288,7 @@ class ShutdownTests(GiveUpTestCase):
         self.clock.run_for(10)
         self.assertEqual(([it.run.attempt for it in self.starts], self.calls), ([1, 2], []))
 
+    @slow
     def test_shorter_of_two_timeouts_applies(self):
         for name, first, second in ("a", 2, 50), ("b", 50, 2):
             self.behaviour = {name: SLEEP}
@@ -289,17 +303,20 @@ class ShutdownTests(GiveUpTestCase):
             self.clock.run_for(0.2)
             self.assertFalse(run.is_held)
 
+    @slow
     def test_job_can_finish_before_the_timeout(self):
         returns = self.stop_during_jobs(SLEEP, shutdown_timeout=2000)
         self.clock.run_for(1100)
         self.assertEqual([round(each) for each in returns], [1100, 1100])
 
+    @slow
     def test_run_returns_although_the_cluster_is_unreachable(self):
         returns = self.stop_during_jobs(SLEEP, shutdown_timeout=0.5)
         self.cluster.leave()
         self.clock.run_for(2.1)
         self.assertEqual(len(returns), 2)
 
+    @slow
     def test_worker_without_a_timeout_logs_what_it_waits_for(self):
         events = []
         globalLogPublisher.addObserver(events.append)

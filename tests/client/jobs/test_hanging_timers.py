@@ -6,6 +6,7 @@ from twisted.logger import capturedLogs
 from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.client.jobs.test_timers import KEYS
+from tests.selection import slow
 from uring.client import GiveUp
 from uring.client.jobs.timers.attempts import hanging_jobs
 from uring.core.recipes.problems import PREFIX
@@ -29,10 +30,12 @@ class HangingJobTests(KeyedTestCase):
         self.done(self.timers.cancel("x/0001"))
         self.assertEqual((self.problems_after(11, worker), self.keys(PREFIX)), ([], []))
 
+    @slow
     def test_key_that_makes_progress_in_another_slot_is_not_reported(self):
         self.fill("x", 30)
         self.assertEqual(self.problems_after(45, self.worker(3, per_key=2)), [])
 
+    @slow
     def test_job_that_fills_its_worker_is_reported_only_while_a_timer_is_late(self):
         self.set("hangs", after=0)
         worker = self.worker(concurrency=1)
@@ -71,6 +74,7 @@ class HangingJobTests(KeyedTestCase):
         workers = self.done(self.admin.client.page(KEYS.worker, None, 10)).items
         self.assertCountEqual([WorkerInfo.of(each).may_hang for each in workers], [True, False])
 
+    @slow
     def test_pause_ends_the_report(self):
         self.fill("x", 2)
         worker = self.worker(per_key=1)

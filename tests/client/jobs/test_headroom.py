@@ -1,6 +1,7 @@
 """Lack of space uses none of a job's retries, and failures take little space."""
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.selection import slow
 from uring.client import put_op
 from uring.client.jobs.timers.attempts.traceback_budget import BURST
 from uring.errors import DiskFull, OutcomeUnknown
@@ -48,6 +49,7 @@ class SettingTests(HeadroomTestCase):
         self.assertEqual(list(self.listed()), ["b", "c"])
         self.assertRaises(DiskFull, self.done, self.own.set("d", after=1))
 
+    @slow
     def test_second_timer_waits_and_is_reported_without_a_restart(self):
         self.fill(USED_UP)
         self.run_job_that_sets("bc")
@@ -58,17 +60,20 @@ class SettingTests(HeadroomTestCase):
         self.assertEqual((list(self.listed()), self.calls), (["b", "c"], [1]))
         self.assertEqual(self.client.health().problems, [])
 
+    @slow
     def test_timer_that_renews_itself_has_no_other_successor(self):
         self.fill(USED_UP)
         self.run_job_that_sets("ab")
         (timer,) = self.listed().values()
         self.assertGreater(timer.due.timestamp(), 3600)
 
+    @slow
     def test_timer_with_a_successor_waits_to_renew_itself(self):
         self.fill(USED_UP)
         self.run_job_that_sets("ba")
         self.assertLess(self.listed()["a"].due.timestamp(), 3600)
 
+    @slow
     def test_time_limit_postpones_a_waiting_job(self):
         self.fill(USED_UP)
         self.run_job_that_sets("bc", time_limit=2)
@@ -81,6 +86,7 @@ class SettingTests(HeadroomTestCase):
         self.run_job_that_sets("bc", time_limit=2, max_attempts=2)
         self.assertEqual((self.calls, self.listed()["a"].failed), ([1, 2], True))
 
+    @slow
     def test_stopping_worker_gives_a_waiting_job_back(self):
         self.fill(USED_UP)
         self.run_job_that_sets("bc")
@@ -88,6 +94,7 @@ class SettingTests(HeadroomTestCase):
         self.clock.run_for(2)
         self.assertEqual((self.keys(KEYS.worker), self.listed()["a"].attempts), ([], 0))
 
+    @slow
     def test_waiting_set_many_stores_every_timer(self):
         self.fill(USED_UP)
         self.own.start(lambda run: self.own.set_many({f"{n}": {"after": 99} for n in range(70)}))
@@ -96,6 +103,7 @@ class SettingTests(HeadroomTestCase):
         self.clock.run_for(1)
         self.assertEqual(len(self.listed()), 70)
 
+    @slow
     def test_refused_key_postpones_the_job_with_backoff(self):
         self.fill(0.5)
         self.own.start(lambda run: self.client.txn(then=[put_op("key", "value")]))
@@ -108,6 +116,7 @@ class SettingTests(HeadroomTestCase):
         self.assertEqual(self.listed(), {})
 
 
+@slow
 class MaxAttemptsTests(HeadroomTestCase):
     def setUp(self):
         super().setUp()
@@ -185,6 +194,7 @@ class ResultTests(HeadroomTestCase):
             {(len(it.error), it.traceback) for it in self.history("job")}, {(65, None)}
         )
 
+    @slow
     def test_refused_result_holds_up_no_other_timer(self):
         given_up = []
 
@@ -204,6 +214,7 @@ class ResultTests(HeadroomTestCase):
         self.clock.run_for(1)
         self.assertIn("recurring", given_up)
 
+    @slow
     def test_mass_failure_keeps_few_tracebacks_and_hides_no_other_error(self):
         self.behaviour = {str(number): ConnectionError(number) for number in range(2 * BURST)}
         self.set_many(self.behaviour, 1)
@@ -217,6 +228,7 @@ class ResultTests(HeadroomTestCase):
         for name, timer in timers.items():
             self.assertEqual((timer.attempts, timer.error), (3, f"ConnectionError: {name}"))
 
+    @slow
     def test_timers_that_recover_leave_their_tracebacks_to_others(self):
         self.behaviour = {str(number): OSError() for number in range(BURST)}
         self.set_many(self.behaviour, 1)

@@ -1,6 +1,7 @@
 """The history of timers, and tracebacks, on a simulated clock."""
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.selection import slow
 from uring.client.workers.error_text import TRACEBACK_LENGTH
 from uring.core.recipes.timer_history import EVENTS_MAX, TRACEBACKS_MAX
 
@@ -41,6 +42,7 @@ class HistoryTests(TimersTestCase):
         self.assertEqual(self.outcomes("a"), ["succeeded", "cancelled"])
         self.assertEqual(len(self.keys(KEYS.expiry)), 1)
 
+    @slow
     def test_crash_is_recorded_by_the_next_worker(self):
         first = self.worker(3)
         self.set("a", after=0)
@@ -51,6 +53,7 @@ class HistoryTests(TimersTestCase):
         self.assertEqual(self.outcomes("a"), ["succeeded", "interrupted"])
         self.assertIsNone(self.past("a")[1].duration)
 
+    @slow
     def test_one_name_keeps_a_limited_number_of_events_and_tracebacks(self):
         self.behaviour["a"] = OSError("x" * 10_000)
         self.worker()
@@ -61,6 +64,7 @@ class HistoryTests(TimersTestCase):
         self.assertLessEqual(len(tracebacks[0]), TRACEBACK_LENGTH)
         self.assertIn("raise behaviour", tracebacks[0])
 
+    @slow
     def test_expired_history_is_deleted(self):
         self.worker(), self.worker()
         self.done(self.timers.set_many({str(it): {"after": 0} for it in range(130)}))

@@ -21,6 +21,7 @@ SCHEDULES, EVERY, TTL, SKEW = ("a", "b", "c"), 2, 2, 0.4
 FAULT_SECONDS, CALM_SECONDS = 40, 400
 
 
+@slow
 class FaultTests(FleetTestCase):
     """Each job stores its effect, unless that exists, before it ends in any way."""
 
@@ -162,7 +163,7 @@ def _test(seed):
     def test(self):
         self.check(seed)
 
-    return slow(test) if seed else test
+    return test
 
 
 for _seed in range(int(os.environ.get("JOB_SEEDS", "5"))):

@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.client.jobs.test_timers import KEYS
+from tests.selection import slow
 from uring.client import delete_op, put_op
 from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.editing.key_removal import remove_keys
@@ -17,6 +18,7 @@ class KeyRemovalTests(KeyedTestCase):
     def keyed(self):
         return [key for key in self.stored() if "/keyed" in key]
 
+    @slow
     def test_timers_keep_everything_but_their_key(self):
         self.fill("x", 150, after=60)
         self.set("plain", after=60)
@@ -25,6 +27,7 @@ class KeyRemovalTests(KeyedTestCase):
         self.assertEqual([(it.name, it.due) for it in self.done(self.timers.list())], before)
         self.assertEqual((self.keyed(), len(self.keys(KEYS.due))), ([], 151))
 
+    @slow
     def test_each_timer_runs_once_if_workers_are_running(self):
         self.fill("x", 200)
         self.set("recurring", every=100, concurrency_key="y")

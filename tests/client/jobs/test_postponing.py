@@ -5,6 +5,7 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.python.failure import Failure
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.selection import slow
 from uring.client import GiveUp, RateLimited, Snooze, problems
 from uring.client.jobs import stalls
 from uring.client.jobs.backoff import check_backoff
@@ -86,6 +87,7 @@ class TimerTests(ScriptedTestCase):
         self.clock.run_for(3)
         self.assertEqual(self.runs, [(1, 1), (1, 1)])
 
+    @slow
     def test_many_snoozes_are_logged(self):
         self.raise_in_turn(*[Snooze(0.01)] * 100)
         self.start()
@@ -93,6 +95,7 @@ class TimerTests(ScriptedTestCase):
             self.clock.run_for(8)
         self.assertEqual(sum("snoozed 100 times" in formatEvent(each) for each in events), 1)
 
+    @slow
     def test_job_that_starves_itself_under_a_rate_limit_is_reported(self):
         async def act(run):
             for _ in range(2):
@@ -103,6 +106,7 @@ class TimerTests(ScriptedTestCase):
         self.clock.run_for(15)
         self.assertIn("several calls under the rate limit 'crm'", self.notices()[0])
 
+    @slow
     def test_job_that_cannot_be_called_waits_and_is_reported(self):
         async def act(run):
             if self.clock.seconds() < 30:
@@ -165,6 +169,7 @@ class TimerTests(ScriptedTestCase):
         self.clock.run_for(6)
         self.assertEqual(self.problems(), [])
 
+    @slow
     def test_silent_preparation_gives_its_run_back_without_using_an_attempt(self):
         async def act(run):
             begin_preparation(run)
@@ -177,6 +182,7 @@ class TimerTests(ScriptedTestCase):
         self.clock.run_for(3 * stalls.SLOW_SECONDS)
         self.assertEqual((len(self.runs), self.outcomes()), (2, ["succeeded"]))
 
+    @slow
     def test_preparation_whose_database_answers_keeps_waiting(self):
         async def act(run):
             begin_preparation(run)
@@ -192,6 +198,7 @@ class TimerTests(ScriptedTestCase):
         self.clock.run_for(10)
         self.assertEqual((len(self.runs), self.outcomes()), (1, ["succeeded"]))
 
+    @slow
     def test_third_disconnect_in_a_row_counts_as_a_failure(self):
         script = iter(["disconnect", "disconnect", "deadlock", *["disconnect"] * 3])
 
@@ -205,6 +212,7 @@ class TimerTests(ScriptedTestCase):
         self.clock.run_for(10)
         self.assertEqual(self.outcomes(), ["interrupted"] * 5 + ["failed"])
 
+    @slow
     def test_rollbacks_use_up_no_attempts_and_are_reported(self):
         self.raise_in_turn(*[RolledBack(2) for _ in range(7)])
         self.start(max_attempts=1)

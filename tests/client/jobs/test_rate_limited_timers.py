@@ -78,6 +78,7 @@ class LimitedTestCase(KeyedTestCase):
 
 
 class RateLimitedTimerTests(LimitedTestCase):
+    @slow
     def test_workers_start_timers_at_the_rate_with_one_attempt_each(self):
         self.set_many([str(number) for number in range(50)], 0)
         for _ in range(3):
@@ -100,6 +101,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.assertTrue(370 <= sum(counts) <= 402, counts)
         self.assertLessEqual(max(counts) - min(counts), 6, counts)
 
+    @slow
     def test_waiting_occupies_no_place_and_writes_nothing(self):
         self.rates["slow"] = 0.01
         self.fill("slow", 5)
@@ -123,6 +125,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.clock.run_for(4)
         self.assertEqual(self.runs_by_key(), {"x": 5, None: 5})
 
+    @slow
     def test_limited_key_gets_its_turn_in_a_full_worker(self):
         self.rates["x"] = 0.2
         self.fill("x", 3)
@@ -142,6 +145,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.clock.run_for(0.5)
         self.assertEqual(self.names(), ["x/0000", "new"])
 
+    @slow
     def test_idle_worker_stops_calling_the_function(self):
         self.rates["x"] = 1
         self.fill("x", 3)
@@ -151,6 +155,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.clock.run_for(30)
         self.assertEqual(self.lookups, lookups)
 
+    @slow
     def test_failing_function_delays_only_its_key_and_is_reported(self):
         self.rates["x"] = LookupError("no such tenant")
         self.fill("x", 1)
@@ -165,6 +170,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.assertEqual([(it.name, it.run.attempt) for it in self.starts[1:]], [("x/0000", 1)])
         self.assertEqual(worker.client.health().notices, [])
 
+    @slow
     def test_unusable_limit_is_reported_while_other_limits_work(self):
         self.forbid("crm/x")
         self.rates |= {"x": 1, "y": 1}
@@ -200,6 +206,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.clock.run_for(1)
         self.assertEqual(self.names(), ["y/0000", "x/0000", "x/0001"])
 
+    @slow
     def test_function_is_not_called_for_a_key_while_it_hangs_for_that_key(self):
         self.rates["x"] = 0.001
         self.fill("x", 3)
@@ -213,6 +220,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.clock.run_for(5)
         self.assertEqual(len(self.starts), 3)
 
+    @slow
     def test_number_of_hanging_calls_is_limited(self):
         for number in range(30):
             self.rates[f"k{number}"] = HANG
@@ -232,6 +240,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.assertEqual(self.names(), ["x/0000"])
         self.assertIn("it must return None, or a limit", str(worker.client.health().notices))
 
+    @slow
     def test_review_looks_up_a_bounded_number_of_waiting_keys(self):
         self.patch(key_limits, "REVIEWED_MAX", 5)
         self.rates = dict.fromkeys(self.fill_keys(50), 0.01)
@@ -241,6 +250,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.clock.run_for(6)
         self.assertEqual(self.lookups, 15)
 
+    @slow
     def test_changed_shared_limit_reaches_keys_that_were_not_reviewed(self):
         self.patch(key_limits, "REVIEWED_MAX", 5)
         keys = self.fill_keys(50)
@@ -251,6 +261,7 @@ class RateLimitedTimerTests(LimitedTestCase):
         self.clock.run_for(3)
         self.assertEqual(len(self.starts), 50)
 
+    @slow
     def test_new_key_does_not_wait_until_all_exhausted_keys_are_examined(self):
         async def rate_limit(key):
             await deferLater(self.clock, 0.05)
@@ -270,6 +281,7 @@ class RateLimitedTimerTests(LimitedTestCase):
 class OneLimitTests(LimitedTestCase):
     is_function = False
 
+    @slow
     def test_keys_take_turns_and_alternate_with_timers_without_a_key(self):
         keys = self.fill_keys(5, each=4)
         self.set_many([str(number) for number in range(20)], 0)
@@ -357,6 +369,7 @@ class PublishedStateTests(LimitedTestCase):
         self.clock.run_for(20)
         self.assertEqual(self.limited("x", "busy"), ["x"])
 
+    @slow
     def test_exhausted_limit_of_the_set_explains_a_delay_in_a_full_worker(self):
         self.fill("x", 3)
         self.shared_worker(False, 60, (1, 20, 1), concurrency=1)
@@ -365,6 +378,7 @@ class PublishedStateTests(LimitedTestCase):
         self.clock.run_for(30)
         self.assertEqual(self.limited("x", None), [])
 
+    @slow
     def test_generous_limit_does_not_explain_a_delay_in_a_full_worker(self):
         self.fill("x", 100)
         self.shared_worker(False, 1, (100, 1, 1), concurrency=4)
@@ -372,6 +386,7 @@ class PublishedStateTests(LimitedTestCase):
             self.clock.run_for(1.1)
             self.assertEqual(self.limited("x"), [])
 
+    @slow
     def test_only_keys_with_an_unusable_limit_are_late(self):
         self.forbid("crm/forbidden")
         self.rates |= {"forbidden": 1, "failing": LookupError(), "hanging": HANG, "slow": 0.001}

@@ -5,6 +5,7 @@ from datetime import timedelta
 from twisted.internet.defer import Deferred
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.selection import slow
 from uring.client import GiveUp, Snooze
 from uring.client.jobs.retry_options import Options
 from uring.core.recipes.timers import Record
@@ -35,6 +36,7 @@ class RetriesTestCase(TimersTestCase):
 
 
 class BackoffTests(RetriesTestCase):
+    @slow
     def test_function_sets_the_delays_and_the_last_attempt_is_announced(self):
         self.fail_with(OSError())
         self.start_both(retries=2, backoff=lambda failures: timedelta(seconds=10 * failures))
@@ -43,6 +45,7 @@ class BackoffTests(RetriesTestCase):
         for name in ("job", "timer"):
             self.assertEqual([it.is_last_attempt for it in self.runs(name)], [False, False, True])
 
+    @slow
     def test_broken_function_falls_back_to_the_default(self):
         self.fail_with(OSError())
         self.start_both(retries=1, backoff=lambda failures: "soon")
@@ -62,6 +65,7 @@ class BackoffTests(RetriesTestCase):
             with self.assertRaisesRegex((ValueError, TypeError), "backoff"):
                 self.admin.client.schedule("a", every=1, backoff=backoff)
 
+    @slow
     def test_give_up_skips_the_remaining_retries(self):
         self.fail_with(GiveUp("gone"))
         self.start_both(retries=5)
@@ -71,6 +75,7 @@ class BackoffTests(RetriesTestCase):
 
 
 class SnoozeTests(RetriesTestCase):
+    @slow
     def test_run_keeps_its_id_beyond_later_due_times_and_uses_up_nothing(self):
         self.fail_with(Snooze(70))
         self.start_both(retries=1, max_attempts=2)
@@ -85,6 +90,7 @@ class SnoozeTests(RetriesTestCase):
             self.assertEqual(len({each.id for each in self.runs(name)[:4]}), 1)
         self.assertEqual([each.attempt for each in self.history("job")][:2], [1, 2])
 
+    @slow
     def test_run_survives_the_death_of_its_worker(self):
         self.fail_with(Snooze(10))
         first = self.start_both()
@@ -104,6 +110,7 @@ class SnoozeTests(RetriesTestCase):
         self.clock.run_for(20)
         self.assertEqual((len(self.starts), self.stored()), (1, []))
 
+    @slow
     def test_stored_timer_has_an_attempt_so_that_0_4_keeps_its_due_time(self):
         self.fail_with(Snooze(500))
         self.start_both()
@@ -113,6 +120,7 @@ class SnoozeTests(RetriesTestCase):
 
 
 class ManualRetryTests(RetriesTestCase):
+    @slow
     def test_failed_timers_run_again_as_the_same_runs_with_new_retries(self):
         self.behaviour = dict.fromkeys(("a/once", "a/recurring", "b"), OSError())
         self.worker(retries=1, max_attempts=2)
@@ -151,6 +159,7 @@ class SetManyTests(RetriesTestCase):
         self.assertEqual({each.data for each in self.done(self.timers.list())}, set(range(300)))
         self.assertEqual(len(self.keys(KEYS.due)), 300)
 
+    @slow
     def test_outage_during_set_many_raises_and_a_second_call_completes_it(self):
         process, timers = self.process(), {str(it): {"after": 99} for it in range(1000)}
         set_many = process.client.timers("set").set_many

@@ -6,6 +6,7 @@ from unittest import TestCase
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from uring.client.jobs.time_arguments import make_timetable
 from uring.core.recipes.schedules.state import State, encode
 
@@ -30,6 +31,7 @@ def run_all(state, now, missed="all", offered_since=0):
 
 
 class TimetableTests(SynchronousTestCase):
+    @slow
     def test_daily_job_runs_once_when_the_clocks_change(self):
         """A daily job in the changed hour runs once on both days, whenever its processes look."""
         for zone, cron, due in (

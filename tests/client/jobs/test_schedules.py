@@ -4,6 +4,7 @@ import json
 from collections import Counter
 
 from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
+from tests.selection import slow
 from uring.client import compare, put_op
 from uring.client.jobs.schedules.claim_order import Offer, Ranking, digest
 from uring.client.jobs.schedules.writer import Writer
@@ -45,6 +46,7 @@ class SchedulesTestCase(MemoryClusterTestCase):
 
 
 class ScheduleTests(SchedulesTestCase):
+    @slow
     def test_simultaneous_runs_are_spread_and_batched(self):
         """200 runs spread over the processes, start on time, and share their transactions."""
         names = [f"job-{number}" for number in range(200)]
@@ -58,6 +60,7 @@ class ScheduleTests(SchedulesTestCase):
         self.assertGreater(min(Counter(each[3] for each in self.runs).values()), 60)
         self.assertLess(self.cluster.asked.count("Txn"), 15)
 
+    @slow
     def test_job_longer_than_interval(self):
         expected = {"all": [1, 2, 3, 4], "last": [1, 3, 5, 7], "none": [1, 4, 7]}
         for missed in expected:
@@ -67,6 +70,7 @@ class ScheduleTests(SchedulesTestCase):
         found = {name: [each[1] for each in self.runs if each[0] == name] for name in expected}
         self.assertEqual(found, expected)
 
+    @slow
     def test_runs_missed_in_an_outage_run_once_in_order(self):
         """The times that were missed run in order, once each."""
         for process in "ab":
@@ -78,6 +82,7 @@ class ScheduleTests(SchedulesTestCase):
         self.pass_time(4)
         self.assertEqual([each[1:3] for each in self.runs], [(due, 1) for due in range(2, 16, 2)])
 
+    @slow
     def test_newest_expression_wins_in_a_rolling_deployment(self):
         """The new expression applies from its appearance, also if an old process restarts."""
         old = [self.process(name, every=2) for name in "ab"]

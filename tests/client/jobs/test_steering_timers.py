@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.selection import slow
 from uring.client import NO_KEY, GiveUp, Overloaded, Unavailable, put_op
 from uring.client.jobs.store import ClientStore, as_operations
 from uring.client.jobs.timers.pausing import PauseFollower
@@ -18,6 +19,7 @@ class PauseTests(TimersTestCase):
     def started(self):
         return sorted(each.name for each in self.starts)
 
+    @slow
     def test_timers_wait_during_a_pause_and_run_after_it(self):
         self.worker(2)
         self.set("running", after=0)
@@ -79,6 +81,7 @@ class PauseTests(TimersTestCase):
 
 
 class CancelManyTests(TimersTestCase):
+    @slow
     def test_only_timers_with_the_prefix_are_cancelled(self):
         self.set_many([f"a/{number}" for number in range(1100)], 3600)
         self.set("ab", after=3600)
@@ -86,6 +89,7 @@ class CancelManyTests(TimersTestCase):
         self.assertEqual(self.done(self.timers.cancel_many(prefix="a/")), 0)
         self.assertEqual({key.rpartition("/")[2] for key in self.stored()}, {"ab"})
 
+    @slow
     def test_running_timer_of_a_key_is_cancelled_and_leaves_nothing(self):
         self.set("a", every=1, concurrency_key="x")
         self.set("b", after=60, concurrency_key="x")
@@ -96,6 +100,7 @@ class CancelManyTests(TimersTestCase):
         self.clock.run_for(70)
         self.assertEqual(([each.name for each in self.starts], self.stored()), (["a", "c"], []))
 
+    @slow
     def test_timer_that_gets_another_key_during_the_call_is_kept(self):
         async def replace_and_commit(*arguments):
             await self.timers.set("a", after=60, concurrency_key=next(keys, "y"))
@@ -109,6 +114,7 @@ class CancelManyTests(TimersTestCase):
         self.assertEqual(self.done(self.timers.cancel_many(concurrency_key="x")), 1)
         self.assertEqual(self.names(), ["a"])
 
+    @slow
     def test_timer_that_never_stops_changing_is_reported_after_the_others_are_cancelled(self):
         async def replace_and_commit(*arguments):
             await self.timers.set("a", after=60, concurrency_key="x")
@@ -126,6 +132,7 @@ class CancelManyTests(TimersTestCase):
     def names(self, **filters):
         return [each.name for each in self.done(self.timers.list(**filters))]
 
+    @slow
     def test_list_and_cancel_many_select_the_same_timers(self):
         async def job(run):
             if run.timer.startswith("running"):
@@ -184,6 +191,7 @@ class CancelManyTests(TimersTestCase):
         self.assertEqual([each["category"] for each in self.flushWarnings()], [DeprecationWarning])
 
 
+@slow
 class ConcurrencyTests(TimersTestCase):
     """Calls that lose some of their replies, beside workers that do too."""
 
@@ -242,6 +250,7 @@ class TriggerTests(TimersTestCase):
         for _ in range(2):
             self.assertTrue(self.done(self.timers.trigger("a")))
 
+    @slow
     def test_triggered_timer_runs_now_and_only_once(self):
         self.worker(2)
         self.set("a", after=30)
@@ -272,6 +281,7 @@ class TriggerTests(TimersTestCase):
         self.assertNotEqual(first.run.id, second.run.id)
         self.assertEqual(self.done(self.timers.get("a")), timer)
 
+    @slow
     def test_trigger_during_a_run_that_crashes_is_served_by_the_retry(self):
         worker = self.worker(2)
         self.set("a", after=30)

@@ -148,6 +148,7 @@ class RunningTests(TimersTestCase):
         self.assertEqual((self.dues("all"), self.dues("last")), ([2, 4, 6, 8], [6, 8]))
         self.assertEqual(len({each.run.id for each in self.starts}), 6)
 
+    @slow
     def test_last_failure_keeps_a_single_timer_and_continues_a_recurring_one(self):
         """A timer for one time stays with its error, and a recurring one goes on."""
         self.behaviour = {"once": OSError("no"), "again": OSError("no")}
@@ -199,6 +200,7 @@ class RunningTests(TimersTestCase):
         self.clock.run_for(60)
         self.assertEqual(set(self.cluster.asked), {"KeepAlive"})
 
+    @slow
     def test_history_is_gone(self):
         """A worker that cannot resume its watch reads the index again."""
         worker = self.worker()
@@ -250,6 +252,7 @@ class SharingTests(TimersTestCase):
         self.assertEqual(len(self.delays("quick")), 10)
         self.assertLess(max(self.delays("quick")), 0.03)
 
+    @slow
     def test_share_of_a_blocked_worker_does_not_wait_for_the_backlog_of_others(self):
         self.behaviour["blocks"] = SLEEP
         self.worker(concurrency=1)
@@ -261,6 +264,7 @@ class SharingTests(TimersTestCase):
         self.clock.run_for(4)
         self.assertEqual(len(self.delays("early")), 10)
 
+    @slow
     def test_many_slow_workers_rarely_conflict(self):
         for _ in range(8):
             process = self.process(delay=lambda: 0.1)

@@ -2,6 +2,7 @@
 
 from tests.client.jobs.test_bad_timers import ONCE, LoggingTestCase
 from tests.client.jobs.test_timers import KEYS
+from tests.selection import slow
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timers import Record
@@ -10,6 +11,7 @@ MARS = Timetable(None, None, "Mars")
 
 
 class UnusableTimerTests(LoggingTestCase):
+    @slow
     def test_timers_in_an_unknown_zone_are_reported_until_the_last_is_gone(self):
         self.store("plain", Record("id", 0, 0, MARS))
         self.store("keyed", Record("id", 1, 1, MARS, concurrency_key="x"))
@@ -26,6 +28,7 @@ class UnusableTimerTests(LoggingTestCase):
         self.assertEqual(self.problems_after(31, worker), [])
         self.assertEqual(len(self.problems_after(20, worker)), 1)
 
+    @slow
     def test_report_ends_although_the_worker_has_missed_the_cancellation(self):
         self.store("plain", Record("id", 0, 0, MARS))
         self.store("keyed", Record("id", 0, 0, MARS, concurrency_key="x"))
@@ -42,6 +45,7 @@ class UnusableTimerTests(LoggingTestCase):
         (problem,) = self.problems_after(21, self.worker())
         self.assertRegex(problem, "the timer 'a'.*index entry")
 
+    @slow
     def test_unreadable_record_is_reported_until_it_is_gone(self):
         self.store("a", Record("id", 0, 0, ONCE))
         self.put(KEYS.timer + "a", "from a later release")

@@ -16,6 +16,7 @@ import uring.client.asyncio
 import uring.client.sync
 from tests.client.all_classes.base import for_all_classes
 from tests.client.all_classes.flavours import Asyncio, Sync
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockTimeout, SelfDeadlock
 from uring.client.errors import InvalidType, InvalidValue
@@ -69,6 +70,7 @@ class Cases:
         return [each.key for each in self.client.keys("") if each.lease and "jobs" in each.key]
 
 
+@slow
 @for_all_classes()
 class GeneratorTests(Cases):
     def stream(self, block):
@@ -135,6 +137,7 @@ class GeneratorTests(Cases):
 
 @for_all_classes()
 class NestingTests(Cases):
+    @slow
     def test_within_own_block(self):
         def blocking(client):
             with ExitStack() as stack:

@@ -9,6 +9,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.memory_cluster import TICK, MemoryCluster
 from uring.client import Client, Lock, LockLost, LockTimeout, compare, put_op
 from uring.client.configuration import TIMEOUT_SECONDS
@@ -341,6 +342,7 @@ class LossTests(MemoryClusterTestCase):
         self.pass_time(3 * TTL)
         self.assertTrue(lock.is_held)
 
+    @slow
     def test_outage(self) -> None:
         """A holder keeps the lock during an outage that is shorter than the lease."""
         for seconds in (0.5, 1.0, 1.3, 1.6):

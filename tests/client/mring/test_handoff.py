@@ -11,6 +11,7 @@ from twisted.internet.testing import StringTransport
 from twisted.trial.unittest import TestCase
 
 from examples.counters.store import CHUNK_ROWS, Store
+from tests.selection import slow
 from uring.client.mring.handoff import FRAME_BYTES_MAX, Receiver, factory, send_vnode
 from uring.errors import Unavailable
 
@@ -35,6 +36,7 @@ class PeerTests(TestCase):
         where = address or f"127.0.0.1:{self.door.getHost().port}"
         await send_vnode(self.reactor, where, 5.0, self.source, "n1", "n2", 4, began)
 
+    @slow
     async def test_all_of_it(self) -> None:
         """A vnode of several chunks arrives whole, with the last increment of each client."""
         for number in range(CHUNK_ROWS + 20):
@@ -52,6 +54,7 @@ class PeerTests(TestCase):
         self.assertEqual(self.source.value(4, "counter 7"), 0)
         self.assertEqual(self.source.value(5, "of another vnode"), 1)
 
+    @slow
     async def test_going_on(self) -> None:
         """An interrupted transfer continues with the missing chunk; a new one begins anew."""
         for number in range(CHUNK_ROWS):

@@ -12,6 +12,7 @@ from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.mring.test_member import Storage
+from tests.selection import slow
 from tests.support.memory_cluster import TICK, MemoryCluster
 from uring.client.mring import member as member_module
 from uring.client.ring import RingMember
@@ -93,6 +94,7 @@ class MemberTests(SynchronousTestCase):
         self.assertIn("error", self.start_transfer(src="c", vnode=0))
         self.assertNotIn("error", self.start_transfer(src="a", vnode=15))
 
+    @slow
     def test_failing_handoffs_back_off_and_hold_up_no_others(self) -> None:
         self.failing = {8, 9}
         self.started("a")
@@ -110,6 +112,7 @@ class MemberTests(SynchronousTestCase):
         processes = filter(None, map(ProcessProblems.of, page.items))
         return "".join(report.text for each in processes for report in each.reports)
 
+    @slow
     def test_failing_handoff_is_reported_until_it_succeeds(self) -> None:
         self.failing = {8}
         self.started("a")
@@ -120,6 +123,7 @@ class MemberTests(SynchronousTestCase):
         self.advance(31)
         self.assertEqual(self.reported(), "")
 
+    @slow
     def test_hanging_handoff_is_reported_until_the_member_stops(self) -> None:
         self.failing = {8}
         self.seconds_to_fail = 1000

@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from tests.client.named_rings.copy_scenario import CopyScenario
 from tests.client.named_rings.scenario import enter
+from tests.selection import slow
 from uring.client.named_rings.errors import NotOwner
 from uring.client.named_rings.follower import OwnerTable
 from uring.errors import Unavailable
@@ -27,6 +28,7 @@ class AdmissionTests(CopyScenario):
     def assert_waits(self, vnode, text="is not ready"):
         self.assert_fails(Unavailable, text, enter(self.a.worker, vnode, timeout=0.1))
 
+    @slow
     def test_a_block_waits_for_an_arriving_vnode(self):
         self.resources.claims.expect([FOREIGN])
         self.assert_waits(FOREIGN)
@@ -40,6 +42,7 @@ class AdmissionTests(CopyScenario):
             self.assert_waits(FOREIGN)
             changed.restore()
 
+    @slow
     def test_a_timeout_names_the_open_blocks_that_delay_a_move(self):
         self.resources.gates.drain(OWN)
         self.assert_waits(OWN, "its open blocks have not ended")

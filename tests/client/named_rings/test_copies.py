@@ -6,6 +6,7 @@ from twisted.internet.defer import Deferred
 from tests.client.named_rings.copy_scenario import CopyScenario
 from tests.client.named_rings.scenario import SIZE, enter
 from tests.long.sim.rings.machine import TTL
+from tests.selection import slow
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.membership import joining
@@ -43,6 +44,7 @@ class HandoffTests(CopyScenario):
         self.settle()
         self.assertEqual((self.a.vnodes, self.stored(self.b)[LAST]), (ALL, (1,)))
 
+    @slow
     def test_a_sender_keeps_its_copy_until_the_receiver_confirms(self):
         self.enter(self.a)
         self.fill(self.a, 1)
@@ -68,6 +70,7 @@ class HandoffTests(CopyScenario):
         giving_up = worker._resources.give_up(worker._membership.session, {0: Mark("dropping")})
         self.assert_fails(StepFailed, "must be kept", giving_up)
 
+    @slow
     def test_a_departure_avoids_a_dead_worker(self):
         for machine in (self.a, self.b, self.c):
             self.enter(machine)
@@ -91,6 +94,7 @@ class HandoffTests(CopyScenario):
         self.assertLess(len(pieces), 200)
 
 
+@slow
 class RivalTests(CopyScenario):
     def test_a_recovery_needs_force_and_keeps_the_losing_copies(self):
         self.start_rivals()
@@ -205,6 +209,7 @@ class DirectoryTests(CopyScenario):
         self.enter(self.b)
         self.assertNotEqual(self.state().members["b"].instance, previous)
 
+    @slow
     def test_a_refused_disk_needs_no_acceptance_once_its_worker_has_left(self):
         backup = self.outdate()
         self.exit(self.a)
@@ -221,6 +226,7 @@ class DirectoryTests(CopyScenario):
         self.until(lambda: self.state().suspended == SIZE)
         self.assertEqual(self.stored(self.a).keys(), ALL)
 
+    @slow
     def test_an_accepted_disk_keeps_the_vnodes_that_have_moved_since(self):
         backup = self.outdate()
         self.enter(self.b)
@@ -278,6 +284,7 @@ class DirectoryTests(CopyScenario):
 
 
 class RecoveryTests(CopyScenario):
+    @slow
     def test_a_recovery_does_not_wait_if_no_worker_is_absent(self):
         self.start_rivals()
         self.until(lambda: not self.state().is_waiting)
@@ -343,6 +350,7 @@ class UnknownDataTests(CopyScenario):
         self.settle()
         self.assertEqual((list(self.state().members), self.stored(self.b)), (["a"], {LAST: (2,)}))
 
+    @slow
     def test_a_known_directory_is_not_searched(self):
         self.enter(self.a)
         self.fill(self.a, 1)
@@ -370,6 +378,7 @@ class UpgradeTests(CopyScenario):
         super().setUp()
         self.old_nodes = self.patch(NodeEngine, "has_cluster_version", lambda _, it: it <= 5)
 
+    @slow
     def test_running_workers_are_upgraded_without_losing_their_leases(self):
         self.enter(self.a)
         self.enter(self.b)
@@ -386,6 +395,7 @@ class UpgradeTests(CopyScenario):
         self.accept_refused(self.a)
         self.assertEqual(len(self.enter(self.a).vnodes), SIZE // 2)
 
+    @slow
     def test_a_kill_during_the_upgrade_keeps_no_copy_of_an_aborted_transfer(self):
         self.enter(self.a)
         self.enter(self.b)
@@ -459,6 +469,7 @@ class UpgradeTests(CopyScenario):
         self.assertTrue(self.state().lists_copies)
 
 
+@slow
 class UnexpectedUpgradeTests(CopyScenario):
     """The only copies of "b"'s writes are still marked as received when "a" upgrades the ring."""
 
@@ -505,6 +516,7 @@ class UnexpectedUpgradeTests(CopyScenario):
         self.until(lambda: (2,) not in self.stored(self.c).values())
 
 
+@slow
 class ForkedUpgradeTests(CopyScenario):
     """The copies of "a" and "c" have one generation, but only the history of "a" is upgraded."""
 

@@ -1,6 +1,7 @@
 """Open blocks delay only their own vnode's move, and steady traffic does not prevent it."""
 
 from tests.client.named_rings.scenario import Scenario, enter
+from tests.selection import slow
 from uring.client.named_rings.calls import RingCalls
 from uring.errors import Unavailable
 
@@ -49,17 +50,20 @@ class DrainTests(Scenario):
         self.until(lambda: LAST in self.worker._resources.storage.busy)
         self.assertEqual(len(self.worker._membership.reconciler._handoffs._active), 1)
 
+    @slow
     def test_steady_nested_blocks_do_not_keep_their_vnode_from_moving(self):
         self.keep_busy(0.1, 0, 0.01, inner=LAST)
         self.start(self.b)
         self.settle()
 
+    @slow
     def test_a_nested_block_enters_while_the_handoff_waits_for_the_outer_one(self):
         self.keep_busy(0.1, LAST, 0.5, timeout=5.0, inner=LAST)
         self.start(self.b)
         self.settle()
         self.assertEqual(self.failures, [])
 
+    @slow
     def test_a_long_block_is_reported_and_delays_no_request(self):
         self.begin(self.block(LAST, 20.0))
         self.keep_busy(0.1, LAST, 0.0, timeout=0.15)
@@ -78,6 +82,7 @@ class DrainTests(Scenario):
         self.run_for(0.02)
         self.assertFalse(self.worker._membership.reconciler._handoffs._drains.goes_alone(LAST))
 
+    @slow
     def test_a_long_drain_does_not_delay_other_handoffs(self):
         for vnode in MOVING:
             self.keep_busy(1.0, vnode, 20.0, timeout=0.1)
@@ -90,6 +95,7 @@ class DrainTests(Scenario):
 
 
 class RefusalTests(Scenario):
+    @slow
     def test_requests_for_a_dead_worker_share_one_read_of_the_ring(self):
         self.start_filled(self.a, self.b)
         (vnode, *_) = self.b.vnodes

@@ -6,6 +6,7 @@ from twisted.internet.defer import Deferred
 from tests.client.named_rings.copy_scenario import CopyScenario
 from tests.client.named_rings.scenario import SIZE, enter
 from tests.long.sim.rings.storage import Storage
+from tests.selection import slow
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.membership.joining import Joining
 from uring.core.named_rings import recovery
@@ -64,6 +65,7 @@ class FoundScenario(CopyScenario):
 
 
 class NewDirectoryTests(FoundScenario):
+    @slow
     def test_restored_files_are_served_only_after_a_forced_recovery(self):
         files = self.lose(self.b)
         self.bring_back(self.b, files)
@@ -79,10 +81,12 @@ class NewDirectoryTests(FoundScenario):
         self.lose(self.b)
         self.assertRegex(self.refusal(self.b), "restore a backup.*ring abandon")
 
+    @slow
     def test_the_dry_run_names_the_vnodes_that_would_start_empty(self):
         self.bring_back(self.b, {2: self.lose(self.b)[2]})
         self.assertEqual(self.plan(), {2: "b", 3: "empty"})
 
+    @slow
     def test_files_that_are_restored_or_removed_after_a_dry_run_count(self):
         files = self.lose(self.b)
         self.bring_back(self.b, {2: files[2]})
@@ -93,6 +97,7 @@ class NewDirectoryTests(FoundScenario):
         self.force()
         self.assertEqual(self.stored(self.b), files)
 
+    @slow
     def test_two_lost_workers_each_get_their_own_vnodes_despite_older_backups(self):
         older = dict.fromkeys(range(SIZE), LEFTOVERS)
         backups = {each: older | self.lose(each) for each in (self.a, self.b)}
@@ -102,6 +107,7 @@ class NewDirectoryTests(FoundScenario):
         self.assertEqual((self.a.vnodes, self.b.vnodes), ({0, 1}, {2, 3}))
         self.assertEqual({each: self.stored(each) for each in backups}, backups)
 
+    @slow
     def test_a_kill_during_the_accepted_join_needs_no_second_acceptance(self):
         files = self.lose(self.b)
         self.put(self.b, files)
@@ -115,6 +121,7 @@ class NewDirectoryTests(FoundScenario):
         self.force()
         self.assertEqual((self.b.vnodes, self.stored(self.b)), ({2, 3}, files))
 
+    @slow
     def test_the_original_disk_can_be_accepted_in_turn(self):
         original = self.b.disk
         self.lose(self.b)
@@ -131,6 +138,7 @@ class NewDirectoryTests(FoundScenario):
         self.pretend_old_nodes()
         self.assertIn("0.12.0 on all nodes", self.refusal(self.b))
 
+    @slow
     def test_earlier_releases_refuse_the_directory_only_while_it_has_found_data(self):
         self.bring_back(self.b, self.lose(self.b))
         self.assertEqual(self.directory(self.b)["format"], 3)
@@ -140,6 +148,7 @@ class NewDirectoryTests(FoundScenario):
         self.assertEqual(self.directory(self.b)["format"], 2)
 
 
+@slow
 class OldDirectoryTests(FoundScenario):
     def test_current_files_are_served_although_the_directory_predates_their_move(self):
         backup = self.back_up(self.b)
@@ -175,27 +184,32 @@ class LeftoverTests(FoundScenario):
         self.assertTrue(self.result(self.b.worker.leave(10)))
         self.assertEqual(self.stored(self.a), dict.fromkeys(range(SIZE), (1,)))
 
+    @slow
     def test_a_restart_does_not_keep_them(self):
         self.exit(self.a)
         self.enter(self.a)
         self.assert_overwritten_by_a_handoff()
 
+    @slow
     def test_a_plain_recovery_does_not_keep_them(self):
         self.replace_cluster()
         self.until(lambda: not self.a.vnodes)
         self.assertTrue(self.result(self.ring.recover()))
         self.assert_overwritten_by_a_handoff()
 
+    @slow
     def test_a_dry_run_shows_both_copies_but_does_not_keep_them(self):
         (doubtful,) = self.result(self.ring.plan_recovery("a"))
         copies = {each["worker"]: each["kind"] for each in doubtful["copies"]}
         self.assertEqual((doubtful["choice"], copies), ("a", {"a": "found", "b": "held"}))
         self.assert_overwritten_by_a_handoff()
 
+    @slow
     def test_a_mistyped_preference_does_not_keep_them(self):
         self.assert_fails(NotFound, "typo", self.ring.recover(force=True, prefer="typo"))
         self.assert_overwritten_by_a_handoff()
 
+    @slow
     def test_a_forced_recovery_keeps_them_until_they_are_discarded(self):
         self.force()
         self.assertEqual((self.b.vnodes, self.stored(self.a)[2]), ({2, 3}, LEFTOVERS))
@@ -204,12 +218,14 @@ class LeftoverTests(FoundScenario):
         self.settle()
         self.assert_overwritten_by_a_handoff()
 
+    @slow
     def test_an_operator_can_prefer_them_which_keeps_the_served_copy(self):
         self.force(prefer="a")
         self.assertIn(2, self.a.vnodes)
         self.assertEqual((self.stored(self.a)[2], self.stored(self.b)[2]), (LEFTOVERS, (1,)))
         self.assertEqual(self.kept(self.b).keys(), {2})
 
+    @slow
     def test_they_stay_kept_in_an_empty_cluster(self):
         self.force()
         kept = self.kept(self.a)
@@ -226,6 +242,7 @@ class LeftoverTests(FoundScenario):
         self.settle()
         self.assertEqual(self.stored(self.a).keys(), {0, 1})
 
+    @slow
     def test_requests_without_a_survey_make_the_worker_keep_them_before_they_are_chosen(self):
         self.lose(self.b)
         self.replace_cluster()
@@ -262,6 +279,7 @@ class AbandonTests(FoundScenario):
         self.put(self.b, self.lose(self.a))
         self.result(self.ring.abandon("a"))
 
+    @slow
     def test_the_vnodes_wait_for_restored_files_if_no_worker_was_running(self):
         files = self.lose(self.a) | self.lose(self.b)
         self.assertEqual([self.result(self.ring.abandon(name)) for name in "ab"], [2, 2])
@@ -271,12 +289,14 @@ class AbandonTests(FoundScenario):
         self.force()
         self.assertEqual((len(self.c.vnodes), self.stored(self.c)), (SIZE, files))
 
+    @slow
     def test_a_new_owner_does_not_delete_restored_files_to_start_empty(self):
         self.abandon_a_after_restoring_on_b()
         self.until(lambda: self.state().missing("b") == [0, 1])
         self.force()
         self.assertEqual((len(self.b.vnodes), len(self.stored(self.b))), (SIZE, SIZE))
 
+    @slow
     def test_restored_files_are_kept_beside_older_nodes_and_listed_after_their_upgrade(self):
         old_nodes = self.pretend_old_nodes()
         self.abandon_a_after_restoring_on_b()
@@ -296,12 +316,14 @@ class AbandonTests(FoundScenario):
 class DisposableDataTests(FoundScenario):
     hold = False
 
+    @slow
     def test_a_new_owner_drops_whatever_it_finds(self):
         self.put(self.b, self.lose(self.a))
         self.until(lambda: len(self.b.vnodes) == SIZE)
         self.assertEqual(self.stored(self.b).keys(), {2, 3})
 
 
+@slow
 class FailingSearchTests(FoundScenario):
     def test_a_drop_that_follows_a_slow_search_counts_as_running(self):
         searches = self.hold_up(self.b, "has_data")

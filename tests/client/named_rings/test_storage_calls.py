@@ -1,6 +1,7 @@
 """How a worker treats a storage whose files are in use, or that asks more of it."""
 
 from tests.client.named_rings.scenario import Scenario
+from tests.selection import slow
 from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.errors import FilesInUse, StorageRefused
 from uring.client.named_rings.transfers.restarts import SHORT_SECONDS
@@ -53,6 +54,7 @@ class FilesInUseTests(Scenario):
         self.run_for(2.0)
         self.assertEqual(set(self.b.vnodes), MOVING - {BUSY})
 
+    @slow
     def test_a_waiting_vnode_lends_its_slot_and_needs_it_back(self):
         self.busy = min(MOVING)
         self.start(self.b)
@@ -65,6 +67,7 @@ class FilesInUseTests(Scenario):
         self.run_for(1.0)
         self.assertEqual(len(self.worker.vnodes), SIZE - len(MOVING))
 
+    @slow
     def test_a_vnode_that_is_never_quiet_is_reported_and_mostly_served(self):
         self.start_waiting()
         seconds = ""
@@ -77,6 +80,7 @@ class FilesInUseTests(Scenario):
         self.assertLess(seconds.count("x"), 15)
         self.assertTrue(self.logged(f"handoff: vnode {BUSY} cannot be sent to 'b': a.db has"))
 
+    @slow
     def test_the_report_ends_once_the_vnode_has_moved(self):
         self.start_waiting()
         self.run_for(10.0)

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 
 from tests.client.named_rings.scenario import SIZE, Scenario, enter
 from tests.long.sim.rings.machine import PORT, TTL
+from tests.selection import slow
 from uring.client import NotOwner
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.directory import state_file
@@ -78,6 +79,7 @@ class ServingTests(Scenario):
         self.result(block.__aenter__())
         self.assert_fails(RuntimeError, "this block is open", block.__aenter__())
 
+    @slow
     def test_a_vnode_is_not_opened_under_a_lease_that_has_ended(self):
         self.start_filled(self.a)
         self.start(self.b)
@@ -157,6 +159,7 @@ class LifecycleTests(Scenario):
         self.assert_fails(RuntimeError, "only a running worker", worker.leave())
         self.assert_fails(Unavailable, "has exited", enter(worker, 0))
 
+    @slow
     def test_a_restart_cancels_a_departure_whose_request_arrives_later(self):
         self.start_filled(self.a, self.b)
         calls = RingCalls(self.ring._context, self.ring.name)
@@ -205,6 +208,7 @@ class LifecycleTests(Scenario):
         follower._update = lambda state: None
         self.assertIn("back in time", str(self.assertRaises(Unavailable, self.finish, joining)))
 
+    @slow
     def test_a_ring_that_does_not_exist_has_no_size_and_no_recovery(self):
         ring = self.operator.client.ring("none")
         self.assertRaises(RuntimeError, getattr, ring, "size")

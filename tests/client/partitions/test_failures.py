@@ -205,6 +205,7 @@ class FailureTests(PartitionsTestCase):
         self.assertEqual([round(pause) for pause in pauses], [1, 1, 2, 4, 8])
         self.assertEqual(len(self.flushLoggedErrors(KeyError)), len(calls) - 2)
 
+    @slow
     def test_failures_before_a_long_run_neither_delay_nor_move_the_work(self) -> None:
         parts: list[Partition] = []
         pauses: list[int] = []
@@ -243,6 +244,7 @@ class FailureTests(PartitionsTestCase):
         self.assertGreater(owners.count(others[0]), 5)
         self.flushLoggedErrors(KeyError)
 
+    @slow
     def test_broken_worker(self) -> None:
         """Others get all partitions of a worker on which all work fails, and keep their own."""
 

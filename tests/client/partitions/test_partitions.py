@@ -134,6 +134,7 @@ class SharingTests(PartitionsTestCase):
         self.assertEqual(self.loads(), dict.fromkeys("abcd", 2))
         self.assertEqual(len(self.began), 8)
 
+    @slow
     def test_never_settled(self) -> None:
         """The first workers do not wait for ever while others join."""
         for number in range(15):

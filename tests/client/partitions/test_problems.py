@@ -6,6 +6,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.selection import slow
 from uring.client.health import Health, check_health
 from uring.client.key_calls import KeyCalls
 from uring.client.partitions.worker import Membership
@@ -172,6 +173,7 @@ class OutageTests(PartitionsTestCase):
         (keys,) = self.done(read(self.cluster.engine, partitions_range("jobs")))
         return {each.reason for each in read_moves(load("jobs", keys.items))}
 
+    @slow
     def test_workers_that_outlive_an_outage_have_not_crashed(self):
         self.begin("a")
         self.begin("b")

@@ -14,6 +14,7 @@ from contrib import ROOT
 from tests.client.rate_limits.test_rate_limits import RateLimitTestCase
 from tests.client.rate_limits.test_waiting import abandon
 from tests.releases.catalog import BY_NAME
+from tests.selection import slow
 from uring.cli.commands.export import Export
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
@@ -60,6 +61,7 @@ class OlderReleaseTests(RateLimitTestCase):
         self.clock.run_for(11)
         self.assertEqual([round(each) for each in self.grants], [10, 20])
 
+    @slow
     def test_callers_that_reserve_far_ahead_do_not_starve_new_ones(self):
         for rate in (5, 0.1):
             counts = Counter()
@@ -73,6 +75,7 @@ class OlderReleaseTests(RateLimitTestCase):
                 process.kill()
             self.clock.run_for(10 / rate)
 
+    @slow
     def test_both_releases_together_keep_the_limit_although_callers_leave(self):
         random = Random(1)
         old = self.old_limit(10, 3)

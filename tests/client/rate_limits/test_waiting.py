@@ -81,6 +81,7 @@ class LeavingTests(RateLimitTestCase):
             self.failureResultOf(each, CancelledError)
         self.done(self.limit(rate=0.1).acquire(wait=1))
 
+    @slow
     def test_callers_that_time_out_do_not_lower_the_rate(self):
         limit = self.limit(rate=10)
         for timeout in (1, 0.15):
@@ -91,6 +92,7 @@ class LeavingTests(RateLimitTestCase):
             self.assertApproximates(sum(each > end - 2 for each in self.grants), 20, 1)
             self.clock.run_for(2)
 
+    @slow
     def test_caller_that_a_pause_refuses_is_refunded(self):
         limit = self.limit(rate=0.01)
         self.ask(limit)
@@ -103,6 +105,7 @@ class LeavingTests(RateLimitTestCase):
         self.clock.run_for(5)
         self.assertEqual(self.rounded(), [0, 104.9])
 
+    @slow
     def test_outage_fails_only_the_callers_whose_turn_has_come(self):
         limit = self.limit(rate=0.01)
         _, second, _ = [self.ask(limit) for _ in range(3)]
@@ -136,6 +139,7 @@ class LatenessTests(RateLimitTestCase):
             self.clock.run_for(2)
             self.assertEqual(len(self.grants), 50, stall_after)
 
+    @slow
     def test_repeated_stalls_do_not_release_the_waiters_together(self):
         for limit in [self.limit(rate=10) for _ in range(8)] * 5:
             self.ask(limit)
@@ -175,6 +179,7 @@ class SharingTests(RateLimitTestCase):
         self.assertAlmostEqual(refusal.retry_after, 20, places=1)
         self.assertLess(self.clock.seconds(), 0.1)
 
+    @slow
     def test_processes_take_turns_however_many_callers_they_have(self):
         counts = Counter()
         for name, callers in enumerate((20, 1, 1)):

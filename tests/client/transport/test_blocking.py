@@ -13,6 +13,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
+from tests.selection import slow
 from uring.client.errors import TlsFailed
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Limits
@@ -150,6 +151,7 @@ class BlockingTests(SynchronousTestCase):
         self.assertEqual(run(KeyCalls(transport).get("a")), "1")
         self.assertEqual((len(server.requests), told), (3, ["waiting"]))
 
+    @slow
     def test_tls(self) -> None:
         """Nothing is sent to a node with another authority, or with another name."""
         authority, other = (Authority.create(Path(self.mktemp()), name) for name in ("one", "two"))

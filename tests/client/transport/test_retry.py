@@ -12,6 +12,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.transport.test_transport import Response
+from tests.selection import slow
 from uring.client import Client, put_op
 from uring.errors import Conflict, NotFound, NotSupported, OutcomeUnknown, Unavailable
 
@@ -74,6 +75,7 @@ class RetryTests(SynchronousTestCase):
         (found,) = self.done(self.client.batch([get]), 200, [{"code": 200, "data": "v"}])
         self.assertEqual(found.data, "v")
 
+    @slow
     def test_proxies(self) -> None:
         """The error page of a proxy does not tell whether the node has got the request."""
         self.sent.append(("", "", ""))  # no answer is lost

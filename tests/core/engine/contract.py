@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
+from tests.selection import slow
 from tests.support.waiting import until
 from tests.support.watch_harness import Recorder, read_names
 from uring.core.engine.interface import Engine
@@ -133,6 +134,7 @@ class EngineContract:
         self.assertEqual(revisions, sorted(revisions))
         self.assertEqual((await self.get(b"ka")).value, b"2")
 
+    @slow
     async def test_order_of_requests(self) -> None:
         """Writes of the same key are carried out in their order, also if none waits for another."""
         commands: list[Command] = [Put(b"ka", b"%d" % number) for number in range(40)]
@@ -194,6 +196,7 @@ class EngineContract:
 
     # -- transactions ----------------------------------------------------------------------------
 
+    @slow
     async def test_comparisons(self) -> None:
         """Each field of a key can be compared; a missing key has zeros, and no value."""
         done = await self.one(Put(b"ka", b"1"))
@@ -264,6 +267,7 @@ class EngineContract:
         self.assertTrue((await self.one(Revoke(lease.id))).ttl_ms)
         self.assertEqual(await self.names(Range(b"k", after(b"k"))), [b"kc"])
 
+    @slow
     async def test_many_leases(self) -> None:
         """All leases with their keys can be read in several parts."""
         leases = await write(self.engine, *[Grant(60_000)] * 17)
@@ -285,6 +289,7 @@ class EngineContract:
         ((lease, names),) = await read(self.engine, GetLease(12345))
         self.assertEqual((lease.alive, names), (False, []))
 
+    @slow
     async def test_expiry(self) -> None:
         """A lease that is not renewed ends by itself."""
         lease = await self.one(Grant(1000))
@@ -311,6 +316,7 @@ class EngineContract:
         self.assertEqual(recorder.events[1].revision, done.revision)
         subscription.close()
 
+    @slow
     async def test_sink_that_fails(self) -> None:
         """The watch ends, and can be resumed at the change that the sink has not got."""
         start = (await self.one(Put(b"ka", b"1"))).revision

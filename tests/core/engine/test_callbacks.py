@@ -6,6 +6,7 @@ from typing import Any, NoReturn
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import get, put, values
 from tests.support.node_harness import make_harness
 from tests.support.watch_harness import Recorder
@@ -94,6 +95,7 @@ class CallbackTests(SynchronousTestCase):
         self.harness.background.run_all()
         self.check()
 
+    @slow
     def test_abandoned_backup(self) -> None:
         """The callback of a receiver that takes no piece of its backup for too long."""
         self.node.engine.begin_backup().on_abort = fail

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from uring.core.keyspace.commands import (
     Command,
     Compare,
@@ -43,6 +44,7 @@ class ProposalTests(SynchronousTestCase):
         proposal = Proposal(3, 5, 7, 6, COMMANDS)
         self.assertEqual(decode(encode(proposal)), proposal)
 
+    @slow
     def test_joined(self) -> None:
         """Commands that were encoded apart or together make the same bytes."""
         for count in (1, 7, 15, 16, 100, 1 << 16):

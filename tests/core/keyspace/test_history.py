@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from tests.core.keyspace.base import KeyspaceTestCase
 from tests.core.keyspace.etcd import Uring, commands, random_range
+from tests.selection import slow
 from tests.support.fake_engine import copy_of
 from tests.support.memory_state import MemoryState
 from tests.support.properties import examples
@@ -36,6 +37,7 @@ class HistoryTestCase(KeyspaceTestCase):
 
 
 class LargeRecordTests(HistoryTestCase):
+    @slow
     def test_same_bytes(self):
         """Large records are encoded in another way, with the same result."""
         for count in (1, 15, 16, 192, 70_000):

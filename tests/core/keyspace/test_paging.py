@@ -7,6 +7,7 @@ from random import Random
 from msgspec.structs import replace
 
 from tests.core.keyspace.base import KeyspaceTestCase
+from tests.selection import slow
 from uring.core.keyspace import paging
 from uring.core.keyspace.commands import Compact, DeleteRange, Put, Range
 from uring.core.keyspace.paging import Cursors
@@ -53,6 +54,7 @@ class CursorTests(KeyspaceTestCase):
             )
             self.assertEqual([each.count for each in found], [50 + step, 100 - step])
 
+    @slow
     def test_counts_stay_exact_while_keys_change(self):
         random = Random(1)
         for _ in range(500):
@@ -66,6 +68,7 @@ class CursorTests(KeyspaceTestCase):
             query = random.choice((FIRST, Range(b"ka", end, count_only=True)))
             self.assertEqual(answer(self.state, [query], self.cursors), [self.query(query)])
 
+    @slow
     def test_same_answers(self):
         """Clients read pages while keys change, some at the revision of their first page."""
         random, queries = Random(1), [FIRST] * 4

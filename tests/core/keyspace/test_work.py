@@ -115,6 +115,7 @@ class WorkTests(SynchronousTestCase):
             machine.query(state, requests.txn(reads=True))
             self.assertLessEqual(state.visited, 10 * KEYS + 1, where)
 
+    @slow
     def test_random_workloads_pass_the_work_checks(self):
         for seed in range(3):
             self.try_seed(seed)

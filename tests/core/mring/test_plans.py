@@ -103,6 +103,7 @@ class PlanTests(RingTestCase):
         self.create(64, replicas=3)
         self.add("n1", "n2", "n3", "n4", "n5", "n6")
 
+    @slow
     def test_shown_and_committed(self) -> None:
         """The ring after a plan has the moves, the loads and the owners that the plan showed."""
         change = RingChange((NewNode("n7", 2, "b"),), ("n1",), {"n2": 3}, {"n3": "a"})

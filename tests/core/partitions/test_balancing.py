@@ -38,6 +38,7 @@ class BalancingTests(SynchronousTestCase):
         self.assertGreater(len(fleet.reports), 300)
         self.assertLess(max(Counter(map(int, fleet.reports)).values()), 20)
 
+    @slow
     def test_load_is_divided_by_weight(self):
         fleet = Fleet(64)
         fleet.rates = zipf(64, 0.6)
@@ -46,12 +47,14 @@ class BalancingTests(SynchronousTestCase):
         fleet.run(45)
         self.assertLess(fleet.imbalance(), 1.1)
 
+    @slow
     def test_steady_loads_write_nothing(self):
         fleet = balanced(seconds=80)
         writes = fleet.writes
         fleet.run(60)
         self.assertEqual(fleet.writes, writes)
 
+    @slow
     def test_crash_with_the_keeper(self):
         """The next keeper knows the loads of a worker whose report has ended with its lease."""
         fleet = balanced(workers=5, skew=0.6)
@@ -74,6 +77,7 @@ class BalancingTests(SynchronousTestCase):
         self.assertApproximates(new["fullness"], 1, 0.15)
         self.assertEqual(fleet.view()["moves"][0]["reason"], "join")
 
+    @slow
     def test_idle(self):
         """Partitions without any load are distributed by their number."""
         fleet = Fleet(30)
@@ -83,6 +87,7 @@ class BalancingTests(SynchronousTestCase):
         fleet.run(30)
         self.assertEqual(set(fleet.sizes().values()), {10})
 
+    @slow
     def test_restart(self):
         """A worker with a name gets the same partitions again, and nothing else moves."""
         fleet = Fleet(64)
@@ -96,6 +101,7 @@ class BalancingTests(SynchronousTestCase):
         fleet.run(30)
         self.assertEqual({label: each.numbers() for label, each in fleet.running.items()}, before)
 
+    @slow
     def test_workers_without_reports(self):
         """Their partitions count with the mean, and the result comes to rest."""
         fleet = Fleet(64)
@@ -111,6 +117,7 @@ class BalancingTests(SynchronousTestCase):
         fleet.run(90)
         self.assertEqual(len(fleet.interruptions), interruptions)
 
+    @slow
     def test_a_partition_that_is_too_heavy_is_reported(self):
         fleet = balanced(skew=2.0)
         self.assertEqual([each["partition"] for each in fleet.view()["too_heavy"]], [0])
@@ -119,6 +126,7 @@ class BalancingTests(SynchronousTestCase):
         self.assertIn("uring partitions resize jobs 320", finding.next[0])
         self.assertEqual(findings(balanced(skew=0.5)), [])
 
+    @slow
     def test_resize(self):
         """After a resize, all partitions are served, and are balanced again."""
         fleet = balanced(count=32)
@@ -142,6 +150,7 @@ class BalancingTests(SynchronousTestCase):
         self.assertEqual(moves["jobs", "balance"], len(fleet.interruptions))
         self.assertEqual(moves, fleet.cluster.engine.measures.partition_moves)
 
+    @slow
     def test_damaged_notes(self):
         """Invalid values in the new keys never keep partitions from being served."""
         fleet = balanced(count=8, workers=2, seconds=20)

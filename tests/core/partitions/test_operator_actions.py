@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.partitions.fleet import Fleet, findings
+from tests.selection import slow
 from uring.client.partitions import partition_count
 from uring.core.partitions import operator_actions
 from uring.errors import BadRequest, NotFound
@@ -47,6 +48,7 @@ class DrainTests(ActionTestCase):
         self.assertEqual(set(fleet.sizes().values()), {4})
         self.assertFalse(fleet.running["w1"].jobs.is_drained)
 
+    @slow
     def test_new_lease(self):
         """A process stays drained when it joins again."""
         self.act(operator_actions.drain, "w1")
@@ -104,12 +106,14 @@ class PauseTests(ActionTestCase):
         self.assertEqual((len(fleet.served()), findings(fleet)), (12, []))
         self.assertEqual(fleet.view()["moves"][0]["reason"], "resume")
 
+    @slow
     def test_all_partitions_can_be_paused_and_resumed(self):
         self.act(operator_actions.pause, range(12))
         self.assertEqual(self.fleet.served(), set())
         self.act(operator_actions.resume, range(12), self.fleet.now)
         self.assertEqual(set(self.fleet.sizes().values()), {4})
 
+    @slow
     def test_resize(self):
         """All pieces of a paused partition stay paused, and can be resumed singly."""
         self.act(operator_actions.pause, [5])

@@ -28,6 +28,7 @@ class BadPartitionTests(SynchronousTestCase):
             found = contain(delay, seed, later_seconds=70)
             self.assertFalse(found.wrong(), found)
 
+    @slow
     def test_retries(self):
         """The pauses grow, and a repaired partition is served again."""
         fleet = with_bad(5)
@@ -40,6 +41,7 @@ class BadPartitionTests(SynchronousTestCase):
         fleet.run(130)
         self.assertEqual((len(fleet.served()), findings(fleet)), (16, []))
 
+    @slow
     def test_resume_retries_a_partition_that_was_set_aside(self):
         fleet = with_bad(5)
         fleet.run(25)
@@ -49,6 +51,7 @@ class BadPartitionTests(SynchronousTestCase):
         fleet.run(0.2)
         self.assertEqual((len(fleet.served()), fleet.view()["moves"][0]["reason"]), (16, "retry"))
 
+    @slow
     def test_new_keepers(self):
         """The search goes on although the keeper changes every second."""
         fleet = with_bad(5)
@@ -82,6 +85,7 @@ class BadPartitionTests(SynchronousTestCase):
         fleet.run(0.1)
         self.assertEqual((len(fleet.served()), fleet.view()["moves"][0]["reason"]), (16, "crash"))
 
+    @slow
     def test_planned_stops(self):
         """Workers that stop are no crashes, even if nobody returns for their partitions."""
         fleet = Fleet(16)
@@ -118,6 +122,7 @@ class BadPartitionTests(SynchronousTestCase):
             self.assertEqual(aside(fleet), [5])
 
 
+@slow
 class CrashingWorkerTests(SynchronousTestCase):
     def crash(self, fleet, starts, has_witness=True, **options):
         """Start and kill a worker; return the times of the starts."""
@@ -138,7 +143,6 @@ class CrashingWorkerTests(SynchronousTestCase):
         self.assertEqual(len(fleet.served()), 32)
         return fleet
 
-    @slow
     def test_named(self):
         """After its repair, it gets partitions when it has stayed up."""
         fleet = self.check(name="crashing")

@@ -6,6 +6,7 @@ from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.watch_harness import Recorder, Replica
 from uring.core.keyspace.records import CLIENT
@@ -32,6 +33,7 @@ class SharingTests(SynchronousTestCase):
         self.replica.subscribe(sink, CLIENT + prefix.encode(), start=start)
         return sink
 
+    @slow
     def test_history_is_read_once(self):
         """This holds for quiet keys, also if the watches come one by one, and for busy ones."""
         for number in range(300):
@@ -65,6 +67,7 @@ class SharingTests(SynchronousTestCase):
             counts.append(len(cache._pieces))
         self.assertEqual((counts[-1], max(counts)), (hub.CACHE_SECONDS, hub.CACHE_SECONDS))
 
+    @slow
     def test_random_watches(self):
         """Each gets exactly its changes, whichever pieces the others have left in the cache."""
         self.patch(history_cache, "NAMES_BYTES", 3000)

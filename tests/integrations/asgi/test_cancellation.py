@@ -18,6 +18,7 @@ from tests.integrations.asgi.support import (
     wait_for_disconnect,
 )
 from tests.integrations.asgi.thread_support import WAYS, Blocker
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.routers import endings
 from uring.integrations.asgi.exchange import BrokenResponse
@@ -73,6 +74,7 @@ class Cases:
         self.may_end.set()
         await eventually(lambda: "end k" in self.events)
 
+    @slow
     async def test_a_socket_that_never_receives_is_cancelled(self):
         async def view(scope, receive, send):
             await send(ACCEPT)
@@ -81,10 +83,12 @@ class Cases:
         await self.lose_key(await self.call(view, "SOCKET"))
         await self.assertCancelled()
 
+    @slow
     async def test_a_long_poll_is_cancelled(self):
         await self.lose_key(await self.call(lambda *_: self.hang()))
         await self.assertCancelled()
 
+    @slow
     async def test_a_stream_that_waits_for_nothing_lets_the_loop_run_and_is_cancelled(self):
         async def view(scope, receive, send):
             await send(start())
@@ -100,6 +104,7 @@ class Cases:
         await self.lose_key(await self.call(view))
         await self.assertCancelled()
 
+    @slow
     async def test_a_discarded_message_does_not_suspend_its_sender(self):
         """Starlette would cancel a stream there, and leave its generator to the collector."""
 
@@ -113,10 +118,12 @@ class Cases:
         await eventually(lambda: len(self.events) == 2)
         self.assertEqual(self.events, ["sent", "next turn"])
 
+    @slow
     async def test_a_post_is_not_cancelled(self):
         await self.lose_key(await self.call(lambda *_: self.hang(), "POST"))
         await self.assertLeftAlone()
 
+    @slow
     async def test_a_post_that_begins_to_stream_after_its_interruption_is_cancelled(self):
         async def view(scope, receive, send):
             await eventually(lambda: not self.owned.is_held)
@@ -126,6 +133,7 @@ class Cases:
         await self.lose_key(await self.call(view, "POST"))
         await self.assertCancelled()
 
+    @slow
     async def test_background_work_is_not_cancelled(self):
         async def view(scope, receive, send):
             await send(start())
@@ -135,6 +143,7 @@ class Cases:
         await self.lose_key(await self.call(view))
         await self.assertLeftAlone()
 
+    @slow
     async def test_background_work_is_not_cancelled_although_its_response_was_discarded(self):
         async def view(scope, receive, send):
             scope["state"]["owned"]._live.lose()
@@ -145,6 +154,7 @@ class Cases:
         self.assertEqual((await (await self.call(view))).status, 502)
         await self.assertLeftAlone()
 
+    @slow
     async def test_a_call_that_has_received_its_disconnect_is_cancelled_only_after_timeout(self):
         async def view(scope, receive, send):
             await wait_for_disconnect(receive)
@@ -156,6 +166,7 @@ class Cases:
         change_options(self.owner, timeout=0.3)
         await self.assertCancelled()
 
+    @slow
     async def test_a_handler_whose_message_was_refused_may_clean_up(self):
         async def view(scope, receive, send):
             await send(ACCEPT)
@@ -168,6 +179,7 @@ class Cases:
         await self.lose_key(await self.call(view, "SOCKET"))
         await self.assertLeftAlone()
 
+    @slow
     async def test_a_handler_that_has_closed_its_socket_may_clean_up(self):
         async def view(scope, receive, send):
             await send(ACCEPT)
@@ -177,6 +189,7 @@ class Cases:
         await self.lose_key(await self.call(view, "SOCKET"))
         await self.assertLeftAlone()
 
+    @slow
     async def test_a_refused_broadcast_tells_the_sockets_handler_nothing(self):
         async def view(scope, receive, send):
             await send(ACCEPT)
@@ -192,6 +205,7 @@ class Cases:
         await socket
         await self.assertCancelled()
 
+    @slow
     async def test_a_call_is_cancelled_only_once_its_thread_has_returned(self):
         async def view(scope, receive, send):
             try:
@@ -210,6 +224,7 @@ class Cases:
         await self.assertCancelled()
         self.assertEqual(self.events, ["written", "cancelled", "end k"])
 
+    @slow
     async def test_an_endless_series_of_threads_is_cancelled_and_its_last_one_awaited(self):
         def write():
             self.events.append("writes")
@@ -226,6 +241,7 @@ class Cases:
         await a_moment()
         self.assertEqual(self.events[-2:], ["written", "end k"])
 
+    @slow
     async def test_a_lost_key_ends_without_a_post_that_does_not_return(self):
         async def view(scope, receive, send):
             await self.hang()
@@ -238,6 +254,7 @@ class Cases:
         self.may_end.set()
         await eventually(lambda: "state of k" in self.events)
 
+    @slow
     async def test_a_stop_cancels_a_post_and_saves_although_it_goes_on(self):
         async def view(scope, receive, send):
             with contextlib.suppress(asyncio.CancelledError):
@@ -254,6 +271,7 @@ class Cases:
         self.assertEqual([it async for it in self.client.keys("routers/") if it.lease == lease], [])
         self.may_end.set()
 
+    @slow
     async def test_an_exception_after_a_planned_disconnect_has_no_traceback(self):
         async def view(scope, receive, send):
             await wait_for_disconnect(receive)
@@ -263,6 +281,7 @@ class Cases:
         await eventually(lambda: "the socket is not connected" in self.log)
         self.assertNotIn("Traceback", self.log)
 
+    @slow
     async def test_a_socket_that_its_stopping_server_has_closed_counts_as_interrupted(self):
         async def view(scope, receive, send):
             await send(ACCEPT)
@@ -275,6 +294,7 @@ class Cases:
         await eventually(lambda: "the socket is not connected" in self.log)
         self.assertNotIn("Traceback", self.log)
 
+    @slow
     async def test_a_frameworks_own_disconnect_is_not_logged(self):
         async def view(scope, receive, send):
             await wait_for_disconnect(receive)
@@ -296,6 +316,7 @@ class Cases:
 
 
 class OnTheOwnerTests(Cases, RouterTestCase):
+    @slow
     async def test_a_call_that_its_server_has_cancelled_is_cancelled_after_the_grace(self):
         request = await self.call(lambda *_: self.hang())
         request.task.cancel()

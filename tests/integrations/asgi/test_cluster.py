@@ -34,6 +34,7 @@ class OutageTests(RouterTestCase):
             await a_moment()
         self.assertEqual((await request).text, "a")
 
+    @slow
     async def test_known_keys_and_new_connections_need_no_cluster(self):
         proxy = self.behind_proxy()
         owner, entry = await self.pair(ttl=600)

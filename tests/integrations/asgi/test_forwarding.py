@@ -43,6 +43,7 @@ class MessageTests(RouterTestCase):
         self.assertEqual(scopes[0]["state"], {"owned": self.owned})
         self.assertEqual(scopes[0]["extensions"], {"http.response.trailers": {}})
 
+    @slow
     async def test_a_body_travels_although_outer_middleware_has_removed_its_length(self):
         @self.view
         async def echo(scope, receive, send):
@@ -69,6 +70,7 @@ class MessageTests(RouterTestCase):
         _, entry = await self.pair()
         self.assertEqual((await entry.request("/rooms/k/trail")).sent, messages)
 
+    @slow
     async def test_an_oversized_message_from_the_client_closes_its_socket_with_1009(self):
         self.patch(links, "FRAME_BYTES_MAX", 2 << 20)
         _, entry = await self.pair()
@@ -90,6 +92,7 @@ class MessageTests(RouterTestCase):
         _, entry = await self.pair()
         self.assertIn("at most 1 MiB", (await entry.socket("/rooms/k/shout")).sent[1]["text"])
 
+    @slow
     async def test_a_body_may_be_larger_than_a_frame(self):
         @self.view
         async def echo(scope, receive, send):
@@ -105,6 +108,7 @@ class MessageTests(RouterTestCase):
         response = await entry.request("/rooms/k/echo", "POST", b"x" * (3 << 20), headers=headers)
         self.assertEqual(len(response.text), 3 << 20)
 
+    @slow
     async def test_a_stalled_reader_stops_its_own_stream_and_no_other(self):
         sent = []
 
@@ -150,6 +154,7 @@ class MessageTests(RouterTestCase):
         self.assertEqual(outcomes[0], "disconnected")
 
 
+@slow
 class BrokenConnectionTests(RouterTestCase):
     async def begin(self, **options):
         """Return a worker that reaches the owner of "k" through ``self.proxy``."""
@@ -209,7 +214,6 @@ class BrokenConnectionTests(RouterTestCase):
             link._stream.unanswered_seconds = lambda: 1
         self.assertEqual((await request).status, 502)
 
-    @slow
     async def test_an_unreachable_owner_gives_503_and_is_reported_until_it_is_back(self):
         entry = await self.begin(timeout=1)
         with self.proxy.down():
@@ -223,7 +227,6 @@ class BrokenConnectionTests(RouterTestCase):
             self.assertIn("b", answers)
         await eventually(lambda: not entry.notices)
 
-    @slow
     async def test_a_silent_owner_is_reported_although_requests_give_up_before_a_handshake(self):
         entry = await self.begin(timeout=0.5)
         (self.proxy.target,) = free_ports(1)

@@ -13,6 +13,7 @@ from tests.integrations.asgi.support import (
     eventually,
     start,
 )
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.integrations.asgi.exchange import BrokenResponse
 
@@ -26,6 +27,7 @@ class Cases:
         self.owner, other = await self.pair(**options)
         return other if self.is_forwarded else self.owner
 
+    @slow
     async def test_a_request_whose_key_is_lost_gets_502_and_is_not_retried(self):
         received = []
 
@@ -43,6 +45,7 @@ class Cases:
         self.assertEqual((len(self.calls), received[1]), (1, DISCONNECT))
         self.assertNotIn("too late", request.text)
 
+    @slow
     async def test_nothing_is_sent_once_the_lease_has_run_out(self):
         @self.view
         async def pause(scope, receive, send):
@@ -64,6 +67,7 @@ class Cases:
         await eventually(lambda: received)
         self.assertEqual(received, [DISCONNECT])
 
+    @slow
     async def test_a_stream_whose_key_is_lost_does_not_look_complete(self):
         @self.view
         async def stream(scope, receive, send):
@@ -80,12 +84,14 @@ class Cases:
             await request
         self.assertEqual(request.text, "first")
 
+    @slow
     async def test_a_socket_whose_key_is_lost_closes_with_1012(self):
         socket = await (await self.begin()).open_socket("/rooms/k")
         await self.revoke(self.owner)
         self.assertEqual((await socket).sent[1:], [{"type": "websocket.close", "code": 1012}])
         await eventually(lambda: "end k" in self.events)
 
+    @slow
     async def test_a_lost_key_starts_again_for_the_next_request(self):
         entry = await self.begin()
         await entry.request("/rooms/k")
@@ -111,6 +117,7 @@ class Cases:
         await eventually(lambda: len(self.events) == 3)
         self.assertEqual(self.events, ["start k", "view returned", "end k"])
 
+    @slow
     async def test_the_servers_cancellation_does_not_end_a_key_under_a_view_in_a_thread(self):
         async def cancel(request):
             request.task.cancel()
@@ -119,6 +126,7 @@ class Cases:
 
         await self.check_that_the_lifespan_waits_for_a_thread(_fastapi, cancel)
 
+    @slow
     async def test_a_lost_key_ends_only_after_its_view_in_a_thread(self):
         async def revoke(request):
             await self.revoke(self.owner)
@@ -126,6 +134,7 @@ class Cases:
 
         await self.check_that_the_lifespan_waits_for_a_thread(_fastapi, revoke)
 
+    @slow
     async def test_a_stalled_reader_does_not_keep_a_lost_key(self):
         @self.view
         async def flood(scope, receive, send):
@@ -140,6 +149,7 @@ class Cases:
         await eventually(lambda: "end k" in self.events)
         request.task.cancel()
 
+    @slow
     async def test_sending_to_a_socket_whose_key_is_lost_raises_oserror(self):
         raised = []
 
@@ -157,6 +167,7 @@ class Cases:
         await self.revoke(self.owner)
         await eventually(lambda: raised)
 
+    @slow
     async def test_a_failure_reaches_the_server_and_leaves_the_key(self):
         @self.view
         async def fail(scope, receive, send):

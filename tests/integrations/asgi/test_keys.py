@@ -11,6 +11,7 @@ from uring.errors import Conflict, Unavailable
 
 
 class OwnedTests(RouterTestCase):
+    @slow
     async def test_the_lifespan_and_all_requests_share_one_owned(self):
         seen = []
 
@@ -25,6 +26,7 @@ class OwnedTests(RouterTestCase):
         self.assertEqual((owned.key, owned.state, owned.is_held), ("k", "state of k", True))
         self.assertEqual(owned.token, (await self.record("k")).revision)
 
+    @slow
     async def test_concurrent_first_requests_start_one_lifespan(self):
         workers = [await self.worker(name) for name in "abc"]
         requests = [each.request("/rooms/k") for each in workers * 10]
@@ -49,16 +51,19 @@ class OwnedTests(RouterTestCase):
         user.set("ann")
         self.assertIsNone((await worker.app.claim("k")).state)
 
+    @slow
     async def test_claiming_an_owned_key_raises_conflict(self):
         for worker in await self.pair():
             with self.assertRaises(Conflict):
                 await worker.app.claim("k")
 
+    @slow
     async def test_one_of_several_concurrent_claims_succeeds(self):
         claims = [each.app.claim("new") for each in await self.pair() for _ in range(3)]
         outcomes = await asyncio.gather(*claims, return_exceptions=True)
         self.assertEqual(sorted(type(it).__name__ for it in outcomes), ["Conflict"] * 5 + ["Owned"])
 
+    @slow
     async def test_a_full_or_stopping_worker_cannot_claim(self):
         full, stopping = await self.pair(max_keys=1)
         stopping.signal()
@@ -121,6 +126,7 @@ class OwnedTests(RouterTestCase):
 
 
 class StayTests(RouterTestCase):
+    @slow
     async def test_a_key_that_was_never_accepted_is_released_immediately(self):
         @self.view
         async def refuse(scope, receive, send):
@@ -139,6 +145,7 @@ class StayTests(RouterTestCase):
             await self.released("preflight")
             await self.released("socket")
 
+    @slow
     async def test_an_accepted_key_stays_while_workers_come_and_go(self):
         first = await self.worker("a")
         await first.request("/rooms/request")
@@ -159,6 +166,7 @@ class StayTests(RouterTestCase):
         await self.released("k")
         self.assertEqual(self.events, ["start k", "end k"])
 
+    @slow
     async def test_full_workers_evict_nothing_and_answer_503(self):
         first, second = await self.pair(max_keys=5)
         responses = [await first.request(f"/rooms/{number}") for number in range(12)]
@@ -167,6 +175,7 @@ class StayTests(RouterTestCase):
         self.assertEqual((await second.request("/rooms/k")).text, "a")
         self.assertIn("max_keys", first.notices)
 
+    @slow
     async def test_a_flood_of_new_keys_never_exceeds_max_keys(self):
         _, second = await self.pair(max_keys=10)
         flood = [second.request(f"/rooms/{number}") for number in range(200)]
@@ -176,6 +185,7 @@ class StayTests(RouterTestCase):
 
 
 class FailingLifespanTests(RouterTestCase):
+    @slow
     async def test_a_lifespan_that_fails_to_start_gives_503_and_releases_the_key(self):
         @asynccontextmanager
         async def lifespan(owned):
@@ -235,6 +245,7 @@ class FailingLifespanTests(RouterTestCase):
         await worker.request("/rooms/k")
         return self.events
 
+    @slow
     async def test_a_key_cannot_forge_a_line_of_the_log_through_an_exception(self):
         @asynccontextmanager
         async def lifespan(owned):

@@ -10,6 +10,7 @@ from fastapi.testclient import TestClient
 from contrib.cluster import free_ports
 from tests.integrations.asgi.fakes import LoopTestCase, settle
 from tests.integrations.asgi.support import NAME, Conversation, RouterTestCase, Server
+from tests.selection import slow
 from tests.support.servers import HOST
 from uring.core.recipes.routers import workers_prefix
 from uring.integrations.asgi import Router
@@ -91,6 +92,7 @@ class ProtocolTests(LifespanTestCase):
         self.assertEqual(worker.lifespan.sent[1]["type"], "lifespan.shutdown.failed")
         self.assertEqual(self.events[2:], ["end k", "shutdown"])
 
+    @slow
     async def test_add_middleware_gives_a_forwarded_request_the_owners_app(self):
         servers = []
         for api in (self.api(), self.api()):
@@ -155,6 +157,7 @@ class EventTests(LoopTestCase):
 
 
 class TestClientTests(LifespanTestCase):
+    @slow
     def test_one_router_works_in_one_with_block_after_another(self):
         app = Router(self.api(), NAME, key="/rooms/{key}", lifespan=self.lifespan)
         for _ in range(2):
@@ -162,6 +165,7 @@ class TestClientTests(LifespanTestCase):
                 self.assertEqual(client.get("/rooms/k").json(), "k")
         self.assertEqual(self.events, ["startup", "start k", "end k", "shutdown"] * 2)
 
+    @slow
     def test_two_clients_of_one_router_are_two_workers(self):
         app = Router(self.api(), NAME, key="/rooms/{key}", lifespan=self.lifespan)
         with TestClient(app) as first, TestClient(app) as second:

@@ -7,6 +7,7 @@ import struct
 import msgspec
 
 from tests.integrations.asgi.support import NAME, RouterTestCase, a_moment, eventually
+from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.context import process_name
 from uring.client.routers import links
@@ -66,6 +67,7 @@ class PortTests(RouterTestCase):
         finally:
             channel.abort()
 
+    @slow
     async def test_garbage_is_dropped(self):
         await self.begin()
         http = b"GET /rooms/k HTTP/1.1\r\n\r\n"
@@ -82,6 +84,7 @@ class PortTests(RouterTestCase):
         with_short_patience.restore()
         await self.check_that_the_key_is_unharmed()
 
+    @slow
     async def test_a_flood_of_connections_keeps_no_worker_out(self):
         await self.begin()
         self.patch(channels, "HANDSHAKE_SECONDS", 2 * WAIT_SECONDS)
@@ -91,6 +94,7 @@ class PortTests(RouterTestCase):
         for _, writer in strangers:
             writer.close()
 
+    @slow
     async def test_a_request_after_a_wrong_proof_is_never_executed(self):
         await self.begin()
         reader, writer = await self.open()
@@ -104,6 +108,7 @@ class PortTests(RouterTestCase):
         self.assertIn("refused a connection to its forwarding port", self.log)
         await self.check_that_the_key_is_unharmed()
 
+    @slow
     async def test_a_handshake_for_another_lease_router_or_purpose_is_refused(self):
         await self.begin()
         previous = msgspec.structs.replace(self.parties, receiver_lease=1)
@@ -112,6 +117,7 @@ class PortTests(RouterTestCase):
                 await self.shake_hands(**changes)
         await self.check_that_the_key_is_unharmed()
 
+    @slow
     async def test_an_invalid_frame_from_a_worker_closes_only_its_connection(self):
         await self.begin()
         for data in (b"\xff\xff\xff\xff", framed("text"), framed(["Request", 1]), bytes(4)):
@@ -120,6 +126,7 @@ class PortTests(RouterTestCase):
             await eventually(lambda link=link: link.is_closed)
         await self.check_that_the_key_is_unharmed()
 
+    @slow
     async def test_a_second_request_during_an_exchange_closes_only_its_connection(self):
         await self.begin()
         link = await self.shake_hands()
@@ -127,6 +134,7 @@ class PortTests(RouterTestCase):
         await eventually(lambda: link.is_closed)
         await self.check_that_the_key_is_unharmed()
 
+    @slow
     async def test_a_request_that_crosses_the_goodbye_is_not_executed(self):
         await self.begin()
         self.socket.say({"type": "websocket.disconnect", "code": 1000})

@@ -13,6 +13,7 @@ from tests.integrations.asgi.support import (
     start,
     wait_for_disconnect,
 )
+from tests.selection import slow
 from uring.client.routers import links
 from uring.integrations.asgi import relay
 
@@ -111,6 +112,7 @@ class DisconnectTests(RelayTestCase):
         socket.say(*[{"type": "websocket.receive", "bytes": bytes(1000)}] * 600)
         socket.say({"type": "websocket.disconnect", "code": 1000})
 
+    @slow
     async def test_sending_fails_although_the_disconnect_is_behind_unread_messages(self):
         @self.view
         async def tick(scope, receive, send):
@@ -158,6 +160,7 @@ class DisconnectTests(RelayTestCase):
         self.entry.app._worker()._pools.cut(lease)
         self.assertEqual((await request).status, 502)
 
+    @slow
     async def test_a_goodbye_is_not_reported_as_a_stop(self):
         await self.begin()
         request = links.Request("k", False, 1, {"type": "http", "path": "/", "headers": []})
@@ -169,6 +172,7 @@ class DisconnectTests(RelayTestCase):
 
 
 class ConversionTests(RelayTestCase):
+    @slow
     async def test_subclasses_of_builtin_types_arrive_as_those_types(self):
         class Html(bytes):
             pass

@@ -80,6 +80,7 @@ class EndingTestCase(RingRouterTestCase):
 
 
 class MoveTests(EndingTestCase):
+    @slow
     async def test_a_move_waits_for_a_download_and_serves_meanwhile(self):
         first = await self.worker(lifespan=None)
         download = await self.stream(first, f"{PATH}/download")
@@ -93,6 +94,7 @@ class MoveTests(EndingTestCase):
         await self.assertRestarted(socket)
         await self.moved(second)
 
+    @slow
     async def test_a_move_waits_for_a_task(self):
         first = await self.worker()
         await first.request(f"{PATH}/spawn")
@@ -102,6 +104,7 @@ class MoveTests(EndingTestCase):
         await self.moved(second)
         self.assertFalse(self.task.cancelled())
 
+    @slow
     async def test_a_download_that_begins_just_before_the_close_survives(self):
         async def offer(transfer, *arguments):
             await original(transfer, *arguments)
@@ -123,6 +126,7 @@ class MoveTests(EndingTestCase):
         self.assertEqual((await downloads[0]).text, "first last")
         await self.moved(second)
 
+    @slow
     async def test_a_move_ends_listeners_that_ignore_their_disconnect_without_waiting(self):
         @self.view
         async def push(scope, receive, send):
@@ -136,6 +140,7 @@ class MoveTests(EndingTestCase):
         await self.assertRestarted(socket)
         await self.assertBroken(stream)
 
+    @slow
     async def test_a_long_poll_fails_the_first_attempt_and_is_interrupted_by_the_second(self):
         self.held_view()
         first = await self.worker(shutdown_timeout=0)
@@ -155,6 +160,7 @@ class MoveTests(EndingTestCase):
         await self.moved(second)
         self.assertEqual(self.events[1:], ["written", f"end {MOVING}", "dump 1"])
 
+    @slow
     async def test_a_move_waits_for_the_thread_of_a_cancelled_task(self):
         blocker = Blocker(self, self.events)
         self.work = lambda: WAYS["run_in_executor"](blocker.write)
@@ -162,6 +168,7 @@ class MoveTests(EndingTestCase):
         await self.assertDumpedAfterThread(blocker)
         self.assertTrue(self.task.cancelled())
 
+    @slow
     async def test_a_move_waits_for_the_thread_of_a_view_that_its_framework_has_cancelled(self):
         @self.view
         async def like_django(scope, receive, send):
@@ -187,6 +194,7 @@ class MoveTests(EndingTestCase):
 
 
 class StopTests(EndingTestCase):
+    @slow
     async def test_a_task_keeps_all_keys_served_and_listeners_end_only_after_it(self):
         entry, owner = await self.pair(shutdown_timeout=NEVER)
         await entry.request(f"{PATH}/spawn")
@@ -209,6 +217,7 @@ class StopTests(EndingTestCase):
         self.assertFalse(self.task.cancelled())
         self.assertIn(f"end {MOVING}", self.events)
 
+    @slow
     async def test_a_listener_that_is_slow_to_clean_up_reopens_the_keys(self):
         @self.view
         async def tidy(scope, receive, send):
@@ -225,6 +234,7 @@ class StopTests(EndingTestCase):
         self.may_end.set()
         await stopping
 
+    @slow
     async def test_the_servers_own_event_streams_do_not_keep_it_from_shutting_down(self):
         _, owner = await self.pair(shutdown_timeout=NEVER)
         streams = [await self.stream(owner, f"/rooms/{key}/events") for key in (STAYING, MOVING)]
@@ -232,6 +242,7 @@ class StopTests(EndingTestCase):
         for each in streams:
             await self.assertBroken(each)
 
+    @slow
     async def test_a_server_that_never_shuts_down_saves_and_refuses_without_delay(self):
         entry, owner = await self.pair()
         await entry.request(PATH)
@@ -253,6 +264,7 @@ class StopTests(EndingTestCase):
         self.assertEqual(await owners.acquire(MOVING, Use(), False, deadline), STOPPING)
         self.assertEqual(self.events, [])
 
+    @slow
     async def test_a_stop_saves_under_a_thread_but_hands_no_vnode_over(self):
         @self.view
         async def write(scope, receive, send):
@@ -284,6 +296,7 @@ class LossTests(EndingTestCase):
                 change_options(each, timeout=0.2)
                 self.assertNotExecuted(await each.request(PATH), "the cluster does not respond")
 
+    @slow
     async def test_a_socket_is_closed_when_its_entry_loses_its_lease(self):
         entry, _ = await self.pair()
         socket = await entry.open_socket(PATH)

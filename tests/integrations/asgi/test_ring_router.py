@@ -26,6 +26,7 @@ from tests.integrations.asgi.support import (
     eventually,
     start,
 )
+from tests.selection import slow
 from tests.support.servers import HOST
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS
@@ -49,6 +50,7 @@ def hello_to(name, lease):
 
 
 class ForwardingTests(RingRouterTestCase):
+    @slow
     async def test_requests_and_sockets_reach_the_owner_of_the_vnode_from_each_entry(self):
         for entry in await self.pair():
             self.assertEqual((await entry.request(f"/rooms/{STAYING}")).text, "a")
@@ -57,6 +59,7 @@ class ForwardingTests(RingRouterTestCase):
             self.assertEqual(self.calls[-1], ("b", PATH))
         self.assertEqual(self.events, [f"start {STAYING}", f"start {MOVING}"])
 
+    @slow
     async def test_without_a_lifespan_a_key_ends_with_its_request_and_the_token_grows(self):
         seen = []
 
@@ -116,6 +119,7 @@ class ForwardingTests(RingRouterTestCase):
         self.assertNotExecuted(await worker.request(PATH), "failed to start")
         self.assertEqual(self.events, ["attempt"])
 
+    @slow
     async def test_a_worker_that_is_offered_a_foreign_key_names_its_owner(self):
         first, second = await self.pair()
         deadline = first.app._context.runtime.seconds() + WAIT_SECONDS
@@ -132,6 +136,7 @@ class ForwardingTests(RingRouterTestCase):
         with patch.object(owners._follower, "state", None):
             self.assertEqual(await owners.route(MOVING, attempt, 0), ring_owners.NOT_JOINED)
 
+    @slow
     async def test_a_lost_lease_ends_the_keys_and_the_worker_serves_them_again(self):
         entry, owner = await self.pair()
         sockets = [await each.open_socket(PATH) for each in (entry, owner)]
@@ -142,6 +147,7 @@ class ForwardingTests(RingRouterTestCase):
             self.assertEqual((await each.request(PATH)).text, "b")
         self.assertEqual(self.events, [f"start {MOVING}", f"end {MOVING}", f"start {MOVING}"])
 
+    @slow
     async def test_a_handshake_for_another_secret_ring_worker_or_lease_is_refused(self):
         entry, _ = await self.pair()
         owners = owners_of(entry)
@@ -171,6 +177,7 @@ class ForwardingTests(RingRouterTestCase):
         self.assertEqual((await entry.request(PATH)).text, "b")
 
 
+@slow
 class MovingTests(RingRouterTestCase):
     async def test_a_move_ends_listeners_then_requests_then_lifespans_and_then_dumps(self):
         self.patch(endings, "GRACE_SECONDS", 0.2)
@@ -310,6 +317,7 @@ class MovingTests(RingRouterTestCase):
         self.assertEqual((self.storages["b"].path(1) / "file").read_text(), "data")
 
 
+@slow
 class LeavingTests(RingRouterTestCase):
     async def test_a_worker_that_has_left_goes_on_forwarding_even_to_later_workers(self):
         first, second = await self.pair()

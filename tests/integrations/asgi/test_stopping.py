@@ -14,6 +14,7 @@ from tests.integrations.asgi.support import (
     eventually,
     start,
 )
+from tests.selection import slow
 from uring.client.routers import endings, links, search
 
 
@@ -68,6 +69,7 @@ class StoppingTests(RouterTestCase):
         self.assertFalse(socket.task.done())
         socket.say({"type": "websocket.disconnect", "code": 1000})
 
+    @slow
     async def test_a_request_gets_503_soon_if_every_worker_is_stopping(self):
         self.patch(search, "ALL_STOPPING_SECONDS", 0)
         workers = await self.pair(timeout=NEVER, shutdown_timeout=NEVER)
@@ -76,12 +78,14 @@ class StoppingTests(RouterTestCase):
         await self.released("k")
         self.assertNotExecuted(await workers[1].request("/rooms/k"), "stopping")
 
+    @slow
     async def test_a_stopping_worker_passes_new_keys_on(self):
         stopping, other = await self.pair()
         stopping.signal()
         requests = [it.request(f"/rooms/{n}") for it in (stopping, other) for n in range(10)]
         self.assertEqual({(await each).text for each in requests}, {"b"})
 
+    @slow
     async def test_requests_and_tasks_finish_before_their_key_ends(self):
         may_end = self.add_slow_view()
         workers = owner, _ = await self.pair(shutdown_timeout=NEVER)
@@ -107,6 +111,7 @@ class StoppingTests(RouterTestCase):
         self.assertEqual((await request).text, "done")
         await stopping
 
+    @slow
     async def test_shutdown_timeout_interrupts_requests_and_cancels_tasks(self):
         @self.view
         async def wait(scope, receive, send):
@@ -121,6 +126,7 @@ class StoppingTests(RouterTestCase):
         self.assertEqual([(await each).status for each in requests], [502] * 2)
         self.assertEqual((task.cancelled(), self.events), (True, ["start k", "end k"]))
 
+    @slow
     async def test_shutdown_timeout_also_limits_what_an_entry_relays(self):
         may_end = self.add_slow_view()
         _, entry = await self.pair(shutdown_timeout=0.1)
@@ -130,12 +136,14 @@ class StoppingTests(RouterTestCase):
         self.assertEqual((await request).status, 502)
         may_end.set()
 
+    @slow
     async def test_sockets_close_with_1012_when_their_owner_stops(self):
         workers = owner, _ = await self.pair(shutdown_timeout=NEVER)
         sockets = [await each.open_socket("/rooms/k") for each in workers]
         owner.signal()
         self.assertEqual([(await each).sent[-1]["code"] for each in sockets], [1012] * 2)
 
+    @slow
     async def test_a_socket_closes_with_1012_when_its_entry_stops_and_its_key_stays(self):
         _, entry = await self.pair(shutdown_timeout=NEVER)
         socket = await entry.open_socket("/rooms/k")
@@ -175,6 +183,7 @@ class StoppingTests(RouterTestCase):
         request.is_reading.set()
         self.assertEqual(len((await request).text), 500_000)
 
+    @slow
     async def test_forwarded_requests_keep_the_state_that_granian_clears_at_shutdown(self):
         states = []
 

@@ -10,6 +10,7 @@ from celery.backends.cache import CacheBackend
 from celery.signals import after_task_publish, before_task_publish
 
 from tests.integrations.celery.support import BeatTestCase
+from tests.selection import slow
 from uring.integrations.celery import caller_context, send_later
 
 tenant = ContextVar("tenant", default="public")
@@ -80,9 +81,11 @@ class ContextTests(BeatTestCase):
         self.assertEqual(self.sent(), [("remind", "acme"), ("remind", "globex")])
         self.assertEqual(self.warnings(), [])
 
+    @slow
     def test_header_from_send_task_is_kept(self):
         self.assert_each_tenant_is_kept(self.task(TenantApp))
 
+    @slow
     def test_header_from_apply_async_is_kept(self):
         self.assert_each_tenant_is_kept(self.task(base=TenantTask))
 
@@ -93,6 +96,7 @@ class ContextTests(BeatTestCase):
         self.assert_each_tenant_is_kept(self.task())
         self.assertEqual(published, ["public"] * 2)
 
+    @slow
     def test_every_message_of_a_canvas_has_the_header(self):
         remind = self.task(base=TenantTask)
         self.connect(before_task_publish, add_tenant)
@@ -109,17 +113,20 @@ class ContextTests(BeatTestCase):
         self.set_for("acme", chord([remind.s(), remind.s()], remind.s()))
         self.assertIn(("celery.chord_unlock", "acme"), self.sent())
 
+    @slow
     def test_explicit_header_wins(self):
         remind = self.task(TenantApp)
         self.set_for("acme", group(remind.s().set(headers={"tenant": "own"}), remind.s()))
         self.set_for("acme", (remind.s() | remind.s()).set(headers={"tenant": "outer"}))
         self.assertEqual([name for _, name in self.sent()], ["acme", "outer", "own"])
 
+    @slow
     def test_task_without_stored_context_is_sent_with_that_of_beat(self):
         remind = self.task(TenantApp)
         self.timers.set("a", after=0, data={"id": "1", "signature": dict(remind.s())})
         self.assertEqual(self.sent(), [("remind", "public")])
 
+    @slow
     def test_override_that_takes_a_lock_is_left_to_beat_with_a_warning(self):
         locks = set()
 
@@ -147,6 +154,7 @@ class ContextTests(BeatTestCase):
         self.assertEqual(calls, [])
         self.assertIn("override of apply_async", *self.warnings())
 
+    @slow
     def test_header_that_is_only_named_as_a_keyword_is_kept(self):
         class ByKeyword(Task):
             def apply_async(self, args=None, kwargs=None, task_id=None, **_):
@@ -156,6 +164,7 @@ class ContextTests(BeatTestCase):
 
         self.assert_each_tenant_is_kept(self.task(base=ByKeyword))
 
+    @slow
     def test_context_in_the_arguments_causes_a_warning(self):
         class InArguments(Task):
             def apply_async(self, args, kwargs, headers=None, **options):
@@ -164,6 +173,7 @@ class ContextTests(BeatTestCase):
         self.set_for("acme", self.task(base=InArguments).s())
         self.assertEqual(self.warnings(), ["an extension changes its arguments"])
 
+    @slow
     def test_eager_task_has_the_header(self):
         seen = []
 

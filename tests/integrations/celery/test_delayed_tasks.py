@@ -17,6 +17,7 @@ from kombu import pools
 from kombu.exceptions import OperationalError
 
 from tests.integrations.celery.support import BeatTestCase
+from tests.selection import slow
 from uring.cli.commands.token import PRESETS
 from uring.client.sync import Client, Timers
 from uring.errors import Forbidden
@@ -47,6 +48,7 @@ class DelayedTests(BeatTestCase):
             waiting = connection.SimpleQueue(queue or self.queue)
             return [waiting.get_nowait() for _ in range(waiting.qsize())]
 
+    @slow
     def test_task_is_sent_with_its_id_arguments_and_options(self):
         details = {
             "at": datetime.now(UTC),
@@ -63,10 +65,12 @@ class DelayedTests(BeatTestCase):
         self.assertEqual((message.headers["id"], message.headers["a"]), (task_id, "b"))
         self.assertEqual(message.properties["priority"], 3)
 
+    @slow
     def test_signature_that_is_used_twice_gives_two_ids(self):
         signature = self.remind.s(17)
         self.assertNotEqual(*(send_later(signature, name=name, after=60) for name in "ab"))
 
+    @slow
     def test_only_due_tasks_that_were_not_cancelled_or_replaced_are_sent(self):
         for name in ("cancelled", "replaced", "kept"):
             task_id = send_later(self.remind.s(name), name=name, after=0)
@@ -77,6 +81,7 @@ class DelayedTests(BeatTestCase):
         self.start(self.app)
         self.assertEqual(sorted(it.payload[0][0] for it in self.messages()), ["kept", "new"])
 
+    @slow
     def test_failed_send_is_retried_with_the_same_id(self):
         ids = []
 
@@ -92,6 +97,7 @@ class DelayedTests(BeatTestCase):
         self.until(lambda: not self.timers.list())
         self.assertEqual(ids, [task_id] * 4)
 
+    @slow
     def test_send_that_outlasts_the_ttl_is_reported_and_not_duplicated(self):
         self.patch(delayed_sender, "BACKOFF_SECONDS", (0, 60))
         self.patch(delayed_sender, "STALLED_SECONDS", 0.01)
@@ -108,6 +114,7 @@ class DelayedTests(BeatTestCase):
         self.until(lambda: not self.timers.list())
         self.assertEqual([it.args[1][0] for it in self.app.send_task.call_args_list], [17, 18])
 
+    @slow
     def test_tasks_of_a_canvas_keep_their_ids_when_it_is_sent_again(self):
         first, second = self.remind.si(1), self.remind.si(2)
         canvases = [(first | second, 1), (group(first, second), 2), (chord([first], second), 1)]
@@ -120,6 +127,7 @@ class DelayedTests(BeatTestCase):
                 sent.append([it.headers["id"] for it in self.messages()])
             self.assertEqual((sent[0], len(sent[0])), (sent[1], count))
 
+    @slow
     def test_outage_of_the_broker_is_reported_until_a_task_is_sent(self):
         self.patch(delayed_sender, "BACKOFF_SECONDS", (0.01, 60))
         self.app.send_task = mock.Mock(side_effect=OperationalError("the broker is down"))
@@ -129,6 +137,7 @@ class DelayedTests(BeatTestCase):
         del self.app.send_task
         self.until(health)
 
+    @slow
     def test_failure_of_the_result_backend_is_retried(self):
         self.patch(delayed_sender, "BACKOFF_SECONDS", (0, 0))
         send_later(chord([self.remind.s(1)], self.remind.s()), name="a", after=0)
@@ -137,12 +146,14 @@ class DelayedTests(BeatTestCase):
             self.until(lambda: self.timers.get("a").attempts > 1)
         self.assertEqual(len(self.messages()), 1)
 
+    @slow
     def test_tasks_that_get_the_previous_result_are_accepted(self):
         first = self.remind.s(17)
         for canvas in (first | self.remind.s(), chord([first], self.remind.s())):
             send_later(canvas, name="a", after=60)
         send_later(first | group(self.remind.s(), self.remind.s()), name="a", after=60)
 
+    @slow
     def test_refused_task_fails_for_good_at_its_first_attempt(self):
         self.app.conf.task_create_missing_queues = False
         good = self.remind.s(17)
@@ -160,6 +171,7 @@ class DelayedTests(BeatTestCase):
         self.until(lambda: all(each.failed for each in self.timers.list()))
         self.assertEqual([each.attempts for each in self.timers.list()], [1] * 6)
 
+    @slow
     def test_group_that_a_deployment_has_made_invalid_sends_no_member(self):
         self.remind.typing = False
         send_later(group(self.remind.s(17), self.remind.s()), name="a", after=0)
@@ -169,6 +181,7 @@ class DelayedTests(BeatTestCase):
         self.until(lambda: self.timers.get("a").failed)
         self.app.send_task.assert_not_called()
 
+    @slow
     def test_each_canvas_is_sent_with_one_producer(self):
         self.app.conf.broker_url = f"memory://{self.queue}"  # each URL has a pool of its own
         self.addCleanup(pools.set_limit, pools.get_limit())
@@ -180,6 +193,7 @@ class DelayedTests(BeatTestCase):
         self.start(self.app)
         self.assertEqual(len(self.messages()), 5)
 
+    @slow
     def test_current_app_stands_for_the_application(self):
         self.addCleanup(_state._set_current_app, _state._tls.current_app)
         self.app.set_current()
@@ -187,6 +201,7 @@ class DelayedTests(BeatTestCase):
         self.assertIsNotNone(self.timers.get("a"))
         self.assertTrue(cancel_later(current_app, "a"))
 
+    @slow
     def test_unless_waiting_keeps_a_waiting_task_and_replaces_a_failed_one(self):
         def request(name):
             return send_later(self.remind.s(2), name=name, after=60, replace="unless_waiting")
@@ -213,6 +228,7 @@ class DelayedTests(BeatTestCase):
         self.assertTrue(warns(self.remind.s(17, status=HTTPStatus.OK)))
         self.assertFalse(warns(self.remind.s({"a": [2]}, sum=Decimal(1))))
 
+    @slow
     def test_beat_without_access_to_timers_warns_and_sends_its_entries(self):
         self.patch(Timers, "run", mock.Mock(side_effect=Forbidden("no")))
         self.patch(delayed_sender.log, "warning", warning := mock.Mock())
@@ -222,6 +238,7 @@ class DelayedTests(BeatTestCase):
         self.assertIn("timers/", warning.call_args.args[0])
         self.assertEqual(self.world.tasks(), [("a", 10)])
 
+    @slow
     def test_tasks_are_sent_once_the_token_file_grants_access_to_timers(self):
         admin = self.client.add_token("admin")["token"]
         self.client = self.enterContext(Client(token=admin))
@@ -237,6 +254,7 @@ class DelayedTests(BeatTestCase):
         file.write_text(self.client.add_token("write", prefixes=PRESETS["jobs"])["token"])
         self.assertEqual([it.headers["id"] for it in self.messages()], [task_id])
 
+    @slow
     def test_failed_worker_is_restarted_and_warns_only_once(self):
         self.patch(delayed_sender, "RESTART_SECONDS", 0)
         self.patch(delayed_sender.log, "warning", warning := mock.Mock())
@@ -260,12 +278,14 @@ class DelayedTests(BeatTestCase):
             group(task | pair, chord([task | task, task], task | pair)),
         ]
 
+    @slow
     def test_caller_does_not_use_the_result_backend(self):
         with mock.patch.object(CacheBackend, "add_pending_result") as subscribe:
             for canvas in self.canvases():
                 send_later(canvas, name="a", after=60)
         subscribe.assert_not_called()
 
+    @slow
     def test_beat_does_not_subscribe_to_results(self):
         for number, canvas in enumerate(self.canvases()):
             send_later(canvas, name=str(number), after=0)
@@ -274,6 +294,7 @@ class DelayedTests(BeatTestCase):
             self.until(lambda: not self.timers.list())
         subscribe.assert_not_called()
 
+    @slow
     def test_shared_backend_still_subscribes_for_other_threads(self):
         self.app.conf.result_backend_thread_safe = True
         send_later(group(self.remind.si(1), self.remind.si(2)), name="a", after=0)

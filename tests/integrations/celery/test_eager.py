@@ -4,6 +4,7 @@ from celery import Celery
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.cluster import free_ports
+from tests.selection import slow
 from uring.integrations.celery import cancel_later, send_later
 from uring.testing.node import fresh_node
 
@@ -30,6 +31,7 @@ class EagerTests(SynchronousTestCase):
         self.assertRaises(ValueError, send_later, self.remind.s(1), name="a", after=-1)
         self.assertEqual(self.calls, [])
 
+    @slow
     def test_task_runs_when_the_test_node_reaches_its_time(self):
         node = self.enterContext(fresh_node())
         task_id = send_later(self.remind.s(1), name="kept", after=7200)

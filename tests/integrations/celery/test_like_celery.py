@@ -19,6 +19,7 @@ from tests.selection import slow
 from uring.integrations.celery import Scheduler, scheduler_thread
 
 
+@slow
 class RefusalTests(BeatTestCase):
     def attempts(self, apply_async):
         """Return the IDs with which beat calls ``apply_async`` before the entry is due again."""
@@ -87,6 +88,7 @@ class RefusalTests(BeatTestCase):
         self.assertEqual(len(self.attempts(apply_async)), 3)
 
 
+@slow
 class DeadlineTests(BeatTestCase):
     def sent_after_outage(self, schedule, seconds):
         """The broker fails when the entry is due, after 30 s, and is back ``seconds`` later."""
@@ -130,6 +132,7 @@ class DeadlineTests(BeatTestCase):
 
 
 class RecoveryTests(BeatTestCase):
+    @slow
     def test_schedule_that_has_raised_is_asked_again_with_backoff(self):
         asked, world = [], self.world
 
@@ -145,6 +148,7 @@ class RecoveryTests(BeatTestCase):
 
 
 class ProbeTests(BeatTestCase):
+    @slow
     def test_tick_does_not_return_while_the_broker_hangs(self):
         """Celery answers pings for as long as ticks return."""
         beat, continues = self.beat({"a": 60}), Event()
@@ -184,6 +188,7 @@ class ProbeTests(BeatTestCase):
 
 
 class SentryTests(BeatTestCase):
+    @slow
     def test_each_task_opens_one_check_in(self):
         """This installs only Sentry's wrapper of beat: its other patches cannot be undone."""
         check_ins = []

@@ -21,6 +21,7 @@ def refuse():
 
 
 class SendingTests(BeatTestCase):
+    @slow
     def test_three_beats_send_each_task_once(self):
         """Each task is sent once, with an ID of its own, whichever beat comes first."""
         beats = [self.beat({"a": 20, "b": crontab()}) for _ in range(3)]
@@ -29,6 +30,7 @@ class SendingTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 20), ("b", 30), ("a", 40), ("a", 60)])
         self.assertEqual(len({each.id for each in self.world.sent}), 4)
 
+    @slow
     def test_simultaneous_ticks_send_each_task_once(self):
         beats = [self.beat({"a": 20}) for _ in range(3)]
         for _ in range(5):
@@ -49,6 +51,7 @@ class SendingTests(BeatTestCase):
             beat.close()
         self.assertEqual(list(self.client.keys()), [])
 
+    @slow
     def test_times_missed_without_a_beat_are_merged(self):
         """Times at which no beat ran are merged, and the interval counts from that sending."""
         self.beat({"a": 20}).close()
@@ -57,6 +60,7 @@ class SendingTests(BeatTestCase):
         self.run_for(30, self.beat({"a": 20}))
         self.assertEqual(self.world.tasks(), [("a", 70), ("a", 90)])
 
+    @slow
     def test_tasks_from_add_periodic_task_are_sent(self):
         app = self.world.app({})
         long = "line\n" * 1000
@@ -69,6 +73,7 @@ class SendingTests(BeatTestCase):
         for name in self.listed():
             self.assertEqual(len(self.client.schedule(name).history()), 1)
 
+    @slow
     def test_entry_added_later(self):
         beat = self.beat({})
         beat.add(name="a", task="a", schedule=10)
@@ -76,6 +81,7 @@ class SendingTests(BeatTestCase):
         self.run_for(10, beat)
         self.assertEqual(self.world.tasks(), [("a", 10)])
 
+    @slow
     def test_schedule_that_raises(self):
         self.run_for(20, self.beat({"broken": Broken(), "a": 10}))
         self.assertEqual(self.world.tasks(), [("a", 10), ("a", 20)])
@@ -99,6 +105,7 @@ class FailureTests(BeatTestCase):
         self.addCleanup(resume)
         return resume
 
+    @slow
     def test_failed_send_is_retried_with_the_same_id(self):
         """It is repeated with the same ID, and stands for the times that were missed meanwhile."""
         beat = self.beat({"a": 20})
@@ -124,6 +131,7 @@ class FailureTests(BeatTestCase):
         self.run_for(1, other, cut_off, step=1)
         self.assertEqual(health().problems, [])
 
+    @slow
     def test_beat_without_a_broker(self):
         cut_off, other = self.beat({"a": 60}), self.beat({"a": 60})
         cut_off.app.after_sending = refuse
@@ -132,6 +140,7 @@ class FailureTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 60), ("a", 61)])
         self.assertIsNone(self.listed()[NAME]["last"]["error"])
 
+    @slow
     def test_another_beat_resends_after_a_lost_lease(self):
         """Another beat repeats the sending at once.  The late record of the first has no effect."""
         first, second = self.beat({"a": 60}), self.beat({"a": 60})
@@ -148,6 +157,7 @@ class FailureTests(BeatTestCase):
         self.run_for(60, first, second, step=60)
         self.assertEqual(self.world.tasks()[2:], [("a", 120)])
 
+    @slow
     def test_sending_that_hangs(self):
         first, second = self.beat({"a": 60}), self.beat({"a": 60})
         self.hanging(first)
@@ -156,6 +166,7 @@ class FailureTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 60), ("a", 70)])
         self.assertEqual(self.world.sent[0].id, self.world.sent[1].id)
 
+    @slow
     def test_beats_that_all_send_slowly_do_not_repeat_a_task_forever(self):
         first = self.beat({"a": 60})
         second = self.beat({"a": 60})
@@ -168,6 +179,7 @@ class FailureTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 60), ("a", 75)])
         self.assertIsNone(self.listed()[NAME]["last"]["error"])
 
+    @slow
     def test_close_during_a_sending(self):
         """The sending is recorded, also if the schedule has changed meanwhile; no copy follows."""
         first, second = self.beat({"a": 60}), self.beat({"a": 60})
@@ -200,6 +212,7 @@ class FailureTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 30), ("a", 80)])
 
 
+@slow
 class DeploymentTests(BeatTestCase):
     def test_newest_schedule_applies(self):
         """The newest schedule applies, from the last sending on, and the old one after it."""
@@ -242,6 +255,7 @@ class DeploymentTests(BeatTestCase):
 
 
 class OperatorTests(BeatTestCase):
+    @slow
     def test_entries_are_listed_as_schedules(self):
         schedule = {"a": 2.5, "b": crontab(0, 3, "mon-fri"), "c": Broken()}
         for _ in range(2):
@@ -267,6 +281,7 @@ class OperatorTests(BeatTestCase):
         self.run_for(60, beat)
         self.assertEqual(self.world.tasks(), [("a", 150)])
 
+    @slow
     def test_trigger_sends_an_additional_task(self):
         """It sends an additional task, also during a pause, and does not move the interval."""
         beat, schedule = self.beat({"a": 30}), self.client.schedule(NAME)
@@ -278,6 +293,7 @@ class OperatorTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 10), ("a", 30), ("a", 40)])
         self.assertEqual(len({each.id for each in self.world.sent}), 3)
 
+    @slow
     def test_removed_entry_is_stored_again_by_its_beat(self):
         """A beat that has the entry stores it again, and knows the last sending of another one."""
         first, second = self.beat({"a": 30}), self.beat({"a": 30})

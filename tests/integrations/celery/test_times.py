@@ -106,6 +106,7 @@ class TimesTests(BeatTestCase):
     def test_times_match_celery_in_the_local_zone(self):
         self.compare("2030-03-30", enable_utc=False)
 
+    @slow
     def test_times_match_celery_when_dst_begins(self):
         self.compare("2030-03-30", timezone="Europe/Berlin")
 

@@ -28,6 +28,7 @@ class ConnectionsTestCase(OutboxTestCase):
 
 
 class OpenTransactionTests(ConnectionsTestCase):
+    @slow
     def test_cancel_many_cancels_the_timers_of_its_own_transaction(self):
         self.timers.set(None, "a/stored", after=60)
         with self.sessions.begin() as session:
@@ -50,6 +51,7 @@ class OpenTransactionTests(ConnectionsTestCase):
         self.relay()
         self.assertEqual(self.stored(), {})
 
+    @slow
     def test_trigger_does_not_send_a_change_that_is_rolled_back(self):
         with self.sessions() as session:
             self.timers.set(session, "a", after=60)
@@ -58,6 +60,7 @@ class OpenTransactionTests(ConnectionsTestCase):
 
 
 class SingleConnectionTests(ConnectionsTestCase):
+    @slow
     def test_immediate_calls_neither_commit_nor_roll_back_the_callers_transaction(self):
         engine = self.new_engine(
             "sqlite://", poolclass=StaticPool, connect_args={"check_same_thread": False}

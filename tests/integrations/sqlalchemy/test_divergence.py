@@ -96,6 +96,7 @@ class DivergenceTestCase(OutboxTestCase):
 
 
 class DetectionTests(DivergenceTestCase):
+    @slow
     def test_database_that_lacks_one_change_is_named_until_reconcile(self):
         self.change()
         restore = self.back_up_database()
@@ -111,6 +112,7 @@ class DetectionTests(DivergenceTestCase):
             self.assertEqual(list(self.client.keys(ALARMS)), [])
             wait_until(lambda: not self.alarms(web))
 
+    @slow
     def test_cluster_that_lacks_one_change_is_named_until_reconcile(self):
         self.change()
         restore = self.back_up_cluster()
@@ -121,6 +123,7 @@ class DetectionTests(DivergenceTestCase):
             self.database.reconcile(apply=True)
             self.assertEqual(self.alarms(self.program()), [])
 
+    @slow
     def test_worker_names_an_emptied_cluster_and_keeps_running_jobs(self):
         runs = []
         self.timers.handler(lambda run, session: runs.append(run.timer))
@@ -133,6 +136,7 @@ class DetectionTests(DivergenceTestCase):
         self.assertEqual(self.counts(), ([2], []))
         self.assertEqual(self.alarms(self.program()), ["the cluster"])
 
+    @slow
     def test_deleted_row_starts_a_new_pair_without_an_alarm(self):
         self.change()
         self.sql(f"DELETE {PAIR}")
@@ -140,6 +144,7 @@ class DetectionTests(DivergenceTestCase):
         wait_until(lambda: self.counts() == ([2], [2, 2]))
         self.assertEqual(self.alarms(self.program()), [])
 
+    @slow
     def test_steps_between_reading_the_row_and_its_key_raise_no_alarm(self):
         self.change()
         self.client.close()
@@ -189,6 +194,7 @@ class PostgresTests(DetectionTests):
 
 
 class ActivityTests(DivergenceTestCase):
+    @slow
     def test_each_kind_of_change_advances_the_pair(self):
         items = self.database.assignments("accounts")
         Base.metadata.create_all(self.engine)
@@ -204,6 +210,7 @@ class ActivityTests(DivergenceTestCase):
             self.client.close()
             self.assertEqual(sum(self.counts()[1]), before + 2)
 
+    @slow
     def test_finished_jobs_advance_the_pair(self):
         self.timers.handler(lambda run, session: None)
         self.database.timers("plain").handler(atomic=False)(lambda run: None)
@@ -218,6 +225,7 @@ class ActivityTests(DivergenceTestCase):
         with self.database:
             wait_until(lambda: self.counts() == ([2], [2]))
 
+    @slow
     def test_idle_program_writes_nothing_and_needs_no_query_for_each_set(self):
         self.change()
         worker = self.program("reminders", *(f"set{number}" for number in range(200)))
@@ -236,6 +244,7 @@ class ActivityTests(DivergenceTestCase):
         self.assertEqual({each.split()[0] for each in statements} - {"PRAGMA"}, {"SELECT"})
         self.assertLess(sum("digest IN" in each for each in statements), 2)
 
+    @slow
     def test_script_that_ends_with_an_open_client_advances_the_pair(self):
         async def script():
             engine = create_async_engine(self.url.replace("sqlite", "sqlite+aiosqlite", 1))
@@ -246,6 +255,7 @@ class ActivityTests(DivergenceTestCase):
         asyncio.run(script())
         self.assertEqual(self.counts(), ([2], [2]))
 
+    @slow
     def test_nothing_is_written_on_a_test_node_or_in_memory(self):
         with mock.patch.object(detector, "TESTING_VARIABLE", TESTING_VARIABLE):
             self.commit(self.timers.set, "a", **LATER)
@@ -257,6 +267,7 @@ class ActivityTests(DivergenceTestCase):
 
 
 class ReportTests(DivergenceTestCase):
+    @slow
     def test_doctor_names_the_store_after_all_processes_have_ended(self):
         self.change()
         self.empty_cluster()
@@ -268,6 +279,7 @@ class ReportTests(DivergenceTestCase):
         self.assertEqual((finding.kind, finding.subject), (Kind.DIVERGENCE, "the cluster"))
         self.assertEqual(f"the cluster {finding.text}", notice)
 
+    @slow
     def test_other_prefixes_and_programs_neither_see_nor_clear_the_alarm(self):
         self.change()
         self.empty_cluster()
@@ -278,6 +290,7 @@ class ReportTests(DivergenceTestCase):
         self.assertEqual(self.counts(), ([2], []))
         self.assertEqual(len(list(self.client.keys(ALARMS))), 1)
 
+    @slow
     def test_outage_is_neither_an_alarm_nor_a_problem_of_an_idle_web_process(self):
         self.change()
         with self.node.unreachable():

@@ -62,6 +62,7 @@ class GiveUpTests(EndOfJobTestCase):
             wait_until(lambda: len(attempts) == 6)
         self.assertEqual((attempts, len(self.effects())), ([False, True, True] * 2, 2))
 
+    @slow
     def test_callback_of_a_handler_without_a_session_gets_none(self):
         errors = SimpleQueue()
         self.timers.handler(atomic=False)(lambda run: 1 / 0)
@@ -72,6 +73,7 @@ class GiveUpTests(EndOfJobTestCase):
             self.timers.set(None, "a", after=0)
             self.assertIn("ZeroDivisionError", errors.get(timeout=WAIT_SECONDS))
 
+    @slow
     def test_advance_waits_for_the_callback(self):
         self.timers.handler(fail)
         self.timers.on_give_up(note)
@@ -80,6 +82,7 @@ class GiveUpTests(EndOfJobTestCase):
             self.node.advance(hours=1)
             self.assertEqual(self.effects(), ["a: OSError: no"])
 
+    @slow
     def test_callback_is_skipped_if_the_job_has_committed(self):
         queue_result = OwnRelease.queue_result
 
@@ -154,6 +157,7 @@ class WorkerTests(EndOfJobTestCase):
         self.plain.set("a", after=0)
         return begun
 
+    @slow
     def test_run_returns_at_the_timeout_although_jobs_and_items_hang(self):
         database = Database(self.client, self.sessions, Base.metadata, shutdown_timeout=0.1)
         begun = self.hanging_jobs(database)
@@ -191,6 +195,7 @@ class WorkerTests(EndOfJobTestCase):
         database.stop()
         running.result(WAIT_SECONDS)
 
+    @slow
     def test_draining_worker_is_not_ready(self):
         [port] = free_ports(1)
         begun = self.hanging_jobs(self.database)
@@ -207,6 +212,7 @@ class WorkerTests(EndOfJobTestCase):
         error = self.assertRaises(ValueError, running.result, WAIT_SECONDS)
         self.assertIn("pass None", str(error))
 
+    @slow
     def test_only_the_named_sets_run_and_the_relay_serves_all(self):
         database = Database(self.client, self.sessions, Base.metadata, prefix="staging.")
         sets = {name: database.timers(name) for name in ("mails", "exports")}
@@ -223,6 +229,7 @@ class WorkerTests(EndOfJobTestCase):
 
 
 class AsyncioTests(AsyncTestCase):
+    @slow
     @in_loop
     async def test_async_callback_commits_its_session(self):
         @self.timers.handler

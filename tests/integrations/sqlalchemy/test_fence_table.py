@@ -90,6 +90,7 @@ class ConfirmationTests(FenceTestCase):
         for kind in LockLost, Forbidden:
             self.assertRaises(kind, confirm, self.backend, Holder(1, kind()))
 
+    @slow
     def test_loss_ends_the_wait_for_a_row(self):
         holder = Holder()
         with self.assertLogs("uring"):
@@ -97,6 +98,7 @@ class ConfirmationTests(FenceTestCase):
             self.assertRaises(LockLost, self.enter, holder, lock_row, holder.lose)
 
 
+@slow
 class TokenTests(FenceTestCase):
     def test_higher_token_is_stored_without_asking_the_cluster(self):
         self.check_token(Holder(5))
@@ -120,10 +122,12 @@ class TokenTests(FenceTestCase):
 
 
 class RunTests(FenceTestCase):
+    @slow
     def test_committed_run_cannot_be_recorded_again(self):
         self.record("job", "1")
         self.assertRaises(IntegrityError, self.record, "job", "1")
 
+    @slow
     def test_check_refuses_a_committed_run_and_leaves_no_row(self):
         with self.transaction() as table:
             table.check_uncommitted("job", "1", 1)
@@ -131,6 +135,7 @@ class RunTests(FenceTestCase):
         with self.assertRaises(IntegrityError), self.transaction() as table:
             table.check_uncommitted("job", "1", 1)
 
+    @slow
     def test_row_that_was_rolled_back_is_not_recorded(self):
         self.record("job", "earlier")
         self.record("other", "1")
@@ -141,6 +146,7 @@ class RunTests(FenceTestCase):
             connection.execute("ROLLBACK")
             self.assertFalse(table.is_recorded("job", "1", transaction))
 
+    @slow
     def test_only_the_same_run_of_the_same_job_counts_as_recorded(self):
         self.record("a", "1")
         self.record("b", "2")
@@ -155,6 +161,7 @@ class CleanUpTests(FenceTestCase):
     def runs(self):
         return self.sql("SELECT run FROM uring_fence ORDER BY id")
 
+    @slow
     def test_recent_rows_and_the_last_run_of_an_existing_job_are_kept(self):
         self.client.put("job", "")
         for key, run_id in ("job", "first"), ("job", "last"), ("gone", "old"):
@@ -163,6 +170,7 @@ class CleanUpTests(FenceTestCase):
         self.record("other", "recent")
         self.assertEqual(self.runs(), ["last", "recent"])
 
+    @slow
     def test_last_run_of_an_existing_job_is_kept_even_if_every_row_counts_as_old(self):
         self.patch(SessionBackend, "keep_days", -1)
         self.client.put("job", "")
@@ -180,6 +188,7 @@ class CleanUpTests(FenceTestCase):
         self.record("other", "recent")
         self.assertEqual(self.runs(), ["old", "recent"])
 
+    @slow
     def test_nothing_is_deleted_while_the_cluster_cannot_say_what_exists(self):
         self.record("job", "old")
         self.age_rows()
@@ -199,6 +208,7 @@ class CleanUpTests(FenceTestCase):
         with self.assertLogs("uring"):
             self.record("job", "3")
 
+    @slow
     def test_cluster_is_not_asked_about_recent_rows_or_locks(self):
         look = Mock(return_value=None)
         self.patch(fence_table, "look", look)

@@ -16,6 +16,7 @@ from contrib.cluster import free_ports
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.integrations.sqlalchemy.support import Base
+from tests.selection import slow
 from tests.support.probes import probe
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, wait_until
 from uring.client.sync import Client
@@ -44,6 +45,7 @@ else:
 
 
 class BlockingTests(OutboxTestCase):
+    @slow
     def test_old_change_in_the_outbox_is_a_problem_until_it_is_relayed(self):
         self.leave_behind(self.timers.set, "a", after=60)
         self.sql("UPDATE uring_outbox SET created = created - 60000")
@@ -74,6 +76,7 @@ class BlockingTests(OutboxTestCase):
         self.before_each_query(lambda: self.sql(delete))
         self.assertEqual(self.database.health().problems, [])
 
+    @slow
     def test_progress_of_new_changes_does_not_hide_a_stuck_one(self):
         self.leave_old_rows("stuck")
         self.leave_behind(self.timers.set_many, {str(it): {"after": 60} for it in range(50)})
@@ -84,6 +87,7 @@ class BlockingTests(OutboxTestCase):
         )
         self.assertIn("behind", self.database.health().problems[0])
 
+    @slow
     def test_missing_table_is_a_problem(self):
         self.sql("DROP TABLE uring_outbox")
         [problem] = self.database.health().problems
@@ -132,6 +136,7 @@ class BlockingTests(OutboxTestCase):
         answered.set()
         wait_until(self.database.health)
 
+    @slow
     def test_health_recovers_although_an_earlier_query_still_hangs(self):
         is_hanging = Event()
         answered = Event()
@@ -149,10 +154,12 @@ class BlockingTests(OutboxTestCase):
         self.assertFalse(self.database.health())
         wait_until(self.database.health)
 
+    @slow
     def test_forked_child_of_a_checked_process_is_healthy(self):
         program = [sys.executable, "-W", "ignore", "-c", FORKING, self.url]
         self.assertEqual(subprocess.check_output(program, text=True, timeout=TEST_SECONDS), "[]\n")
 
+    @slow
     def test_flask_application_is_healthy_before_its_first_timer(self):
         db = SQLAlchemy()
         database = Database(self.client, db.session, db.metadata)
@@ -163,6 +170,7 @@ class BlockingTests(OutboxTestCase):
             self.addCleanup(db.engine.dispose)
             self.assertEqual(database.health().problems, [])
 
+    @slow
     def test_only_readiness_fails_in_an_outage_of_the_cluster(self):
         [port] = free_ports(1)
         self.timers.handler()(lambda run, session: None)
@@ -208,6 +216,7 @@ class BlockingTests(OutboxTestCase):
         self.assertFalse(path.exists())
 
 
+@slow
 class AsyncioTests(AsyncTestCase):
     @in_loop
     async def test_only_readiness_fails_without_the_database(self):

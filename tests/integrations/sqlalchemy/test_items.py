@@ -59,6 +59,7 @@ class ItemTestCase(OutboxTestCase):
 
 
 class SqliteChangeTests(ItemTestCase):
+    @slow
     def test_changes_take_effect_with_the_commit(self):
         with self.sessions.begin() as session:
             self.accounts.add(session, "a/ü", data={"b": 1, "a": [2.5, None]})
@@ -71,6 +72,7 @@ class SqliteChangeTests(ItemTestCase):
         self.assertEqual(self.items(), {"b": None})
         self.assertEqual(self.database.backlog().size, 0)
 
+    @slow
     def test_last_of_the_waiting_changes_wins(self):
         self.leave_behind(self.accounts.add, "a", data=1)
         self.leave_behind(self.accounts.remove, "a")
@@ -82,6 +84,7 @@ class SqliteChangeTests(ItemTestCase):
         self.relay()
         self.assertEqual(self.items(), {"a": 2})
 
+    @slow
     def test_equal_data_does_not_rewrite_the_item(self):
         self.accounts.add(None, "a", data={"x": 1, "y": "é"})
         before = self.revision()
@@ -90,6 +93,7 @@ class SqliteChangeTests(ItemTestCase):
         self.commit(self.accounts.add, "a", data=2)
         self.assertEqual(self.items(), {"a": 2})
 
+    @slow
     def test_item_that_is_removed_and_added_again_is_restarted(self):
         self.accounts.add(None, "a", data=1)
         before = self.revision()
@@ -98,6 +102,7 @@ class SqliteChangeTests(ItemTestCase):
             self.accounts.add(session, "a", data=1)
         self.assertGreater(self.revision(), before)
 
+    @slow
     def test_many_large_items_are_relayed(self):
         expected = {
             f"{number:01000}": "x" * (60_000 if number < 40 else 1) for number in range(150)
@@ -107,12 +112,14 @@ class SqliteChangeTests(ItemTestCase):
                 self.accounts.add(session, name, data=data)
         self.assertEqual(self.items(), expected)
 
+    @slow
     def test_immediate_change_follows_a_waiting_one(self):
         self.leave_behind(self.accounts.add, "a")
         self.accounts.remove(None, "a")
         self.relay()
         self.assertEqual(self.items(), {})
 
+    @slow
     def test_repeated_relay_does_not_undo_a_later_change(self):
         self.leave_behind(self.accounts.add, "a")
         self.relay_and_die()
@@ -136,12 +143,14 @@ class SqliteChangeTests(ItemTestCase):
         self.assertEqual(calls.call_count, 2)
         self.assertEqual(self.items(), {})
 
+    @slow
     def test_full_cluster_accepts_a_removal(self):
         self.accounts.add(None, "a")
         with full_cluster():
             self.commit(self.accounts.remove, "a")
             self.assertEqual(self.items(), {})
 
+    @slow
     def test_invalid_arguments_are_refused_before_the_commit(self):
         plans = self.database.assignments("plans", data_type=Plan)
         with self.sessions.begin() as session:
@@ -163,6 +172,7 @@ class SqliteChangeTests(ItemTestCase):
             self.assertEqual(other.backlog().size, 0)
         self.assertNotIn("uring_item_outbox", metadata.tables)
 
+    @slow
     def test_health_covers_the_outbox_of_items(self):
         self.leave_behind(self.accounts.add, "a")
         self.assertTrue(self.database.health())
@@ -193,6 +203,7 @@ class SqliteChangeTests(ItemTestCase):
         self.accounts.run_handler("b", data=2)
         self.assertEqual(self.effects(), ["a 1", "b 2"])
 
+    @slow
     def test_run_handler_refuses_stored_data_that_does_not_fit(self):
         plans = self.database.assignments("plans", data_type=Plan)
         plans.handler(lambda plan: None)

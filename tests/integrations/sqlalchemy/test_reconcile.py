@@ -47,6 +47,7 @@ class ReconcileTestCase(OutboxTestCase):
 
 
 class ComparisonTests(ReconcileTestCase):
+    @slow
     def test_report_lists_each_kind_and_changes_nothing(self):
         self.plain.set_many({"same": LATER, "other": LATER | {"data": 1}, "extra": LATER})
         self.wanted = {"same": {"after": 5}, "other": LATER | {"data": 2}, "lost": LATER}
@@ -58,6 +59,7 @@ class ComparisonTests(ReconcileTestCase):
         self.assertEqual(self.database.reconcile(), expected)
         self.assertEqual(self.plain.list(), before)
 
+    @slow
     def test_each_compared_property_makes_a_difference(self):
         pairs = {
             "due": ({"at": NOON}, {"at": NOON + timedelta(seconds=1)}),
@@ -78,6 +80,7 @@ class ComparisonTests(ReconcileTestCase):
         self.wanted = {"a": {"at": NOON, "data": {"y": 2, "x": 1}, "zone": "Asia/Tokyo"}}
         self.assert_agree()
 
+    @slow
     def test_changes_in_the_outbox_are_no_difference(self):
         self.plain.set("cancelled", **LATER)
         self.leave_behind(self.timers.cancel, "cancelled")
@@ -93,6 +96,7 @@ class ComparisonTests(ReconcileTestCase):
         self.after_reading[1] = add
         self.assert_agree()
 
+    @slow
     def test_due_times_within_a_second_are_equal(self):
         self.plain.set("a", at=NOON)
         self.wanted = {"a": {"at": NOON - timedelta(milliseconds=999)}}
@@ -117,6 +121,7 @@ class ComparisonTests(ReconcileTestCase):
         self.assertRaises(ValueError, self.database.reconcile, remove=True)
         self.assertRaises(ValueError, self.database.reconcile, force=True)
 
+    @slow
     def test_function_reads_from_the_primary(self):
         primary = self.engine
         replica = self.new_engine(self.new_url())
@@ -132,6 +137,7 @@ class ComparisonTests(ReconcileTestCase):
         timers.expected(lambda session: [(it, LATER) for it in session.scalars(EFFECTS)])
         self.assertEqual(names(database.reconcile().missing), ["a"])
 
+    @slow
     def test_progress_is_logged(self):
         self.plain.set("a", **LATER)
         with mock.patch.object(logging.getLogger("uring.sqlalchemy"), "info") as info:
@@ -140,6 +146,7 @@ class ComparisonTests(ReconcileTestCase):
 
 
 class RepairTests(ReconcileTestCase):
+    @slow
     def test_extra_timers_are_cancelled_only_with_remove(self):
         self.plain.set_many({"extra": LATER, "other": LATER})
         self.wanted = {"lost": LATER | {"data": 1}, "other": LATER | {"data": 2}}
@@ -161,6 +168,7 @@ class RepairTests(ReconcileTestCase):
         self.assertEqual({it.name: it.data for it in accounts.list("o")}, {"other": 2})
         self.assert_agree()
 
+    @slow
     def test_recorded_run_renews_a_one_off_timer_but_does_not_move_a_recurring_one(self):
         self.timers.handler()(lambda run, session: session.add(Effect(text=run.timer)))
         self.wanted = {"once": {"after": 0}, "hourly": {"every": 3600}}
@@ -180,6 +188,7 @@ class RepairTests(ReconcileTestCase):
         self.assertEqual(self.plain.get("hourly").due, due)
         self.assert_agree()
 
+    @slow
     def test_changes_that_commit_after_the_function_has_read_win(self):
         def change():
             self.commit(self.timers.cancel, "lost")
@@ -195,6 +204,7 @@ class RepairTests(ReconcileTestCase):
         self.relay()
         self.assertEqual(self.stored(), {"extra": "new", "kept": "new", "waiting": "new"})
 
+    @slow
     def test_placeholder_does_not_make_a_set_replace_a_timer(self):
         self.plain.set("extra", **LATER, data="old")
         options = LATER | {"data": "new", "replace": False}
@@ -202,6 +212,7 @@ class RepairTests(ReconcileTestCase):
         self.database.reconcile(apply=True)
         self.assertEqual(self.stored(), {"extra": "old"})
 
+    @slow
     def test_direct_cancellation_during_the_repair_is_not_undone(self):
         def cancel():
             self.wanted.clear()
@@ -212,12 +223,14 @@ class RepairTests(ReconcileTestCase):
         self.database.reconcile(apply=True)
         self.assertEqual(self.stored(), {})
 
+    @slow
     def test_recreated_timer_that_has_run_is_not_recreated_again(self):
         self.wanted = {"a": LATER}
         self.after_reading[3] = lambda: self.finish("a")
         self.database.reconcile(apply=True)
         self.assertEqual((self.stored(), self.calls), ({}, 3))
 
+    @slow
     def test_outdated_timer_that_finishes_during_the_repair_is_recreated(self):
         self.plain.set("a", **LATER, data="old")
         self.wanted = {"a": LATER | {"data": "new"}}
@@ -225,6 +238,7 @@ class RepairTests(ReconcileTestCase):
         self.assertEqual(names(self.database.reconcile(apply=True).missing), ["a"])
         self.assertEqual(self.stored(), {"a": "new"})
 
+    @slow
     def test_nothing_is_removed_if_any_function_raises(self):
         def fail(session):
             yield "a", LATER
@@ -235,6 +249,7 @@ class RepairTests(ReconcileTestCase):
         self.assertRaises(Killed, self.database.reconcile, apply=True, remove=True)
         self.assertEqual(self.stored(), {"extra": None})
 
+    @slow
     def test_repair_that_was_killed_can_run_again(self):
         self.wanted = {"a": LATER, "b": LATER}
         self.after_reading[2] = mock.Mock(side_effect=KeyboardInterrupt)
@@ -245,6 +260,7 @@ class RepairTests(ReconcileTestCase):
             self.assertEqual(names(self.database.reconcile(apply=True).missing), ["a", "b"])
         self.assert_agree()
 
+    @slow
     def test_copy_with_its_own_prefix_leaves_production_alone(self):
         self.plain.set("a", **LATER)
         staging = Database(self.client, self.sessions, Base.metadata, prefix="staging.")
@@ -292,6 +308,7 @@ class PostgresRepairTests(RepairTests):
 
 
 class AsyncioTests(AsyncTestCase):
+    @slow
     @in_loop
     async def test_async_generator_is_reconciled(self):
         @self.timers.expected

@@ -54,6 +54,7 @@ class WorkerTestCase(ReconcileTestCase):
 
 
 class StateTests(WorkerTestCase):
+    @slow
     def test_each_state_is_reported_and_only_force_disturbs_failed_timers(self):
         self.do_not_wait()
         for state in ("snoozed", "retrying", "failed", "running"):
@@ -83,6 +84,7 @@ class StateTests(WorkerTestCase):
         self.assertEqual(forced, failing | running | given_up)
         self.assertEqual(self.listed(), running)
 
+    @slow
     def test_repair_waits_for_a_running_timer(self):
         self.plain.set("running", after=0)
         self.start_worker()
@@ -107,6 +109,7 @@ class StateTests(WorkerTestCase):
         self.assertEqual(self.listed(apply=True, force=True), {"a": "changed"})
         self.assert_agree()
 
+    @slow
     def test_force_names_a_committed_timer_whose_claim_comes_from_a_backup(self):
         self.do_not_wait()
         self.plain.set("a", after=0)
@@ -123,6 +126,7 @@ class StateTests(WorkerTestCase):
         self.client.delete(KEYS.worker_key(99))
         self.assertEqual(self.listed(apply=True, force=True), {"a": "missing"})
 
+    @slow
     def test_force_leaves_timers_with_an_unfinished_callback_alone(self):
         self.timers.on_give_up(lambda run, error: self.may_finish.wait(WAIT_SECONDS))
         self.wanted = {"failed same": LATER, "failed other": NEW}
@@ -142,6 +146,7 @@ class StateTests(WorkerTestCase):
         self.assertEqual(self.stored(), {})
 
 
+@slow
 class RaceTests(WorkerTestCase):
     def setUp(self):
         super().setUp()
@@ -192,6 +197,7 @@ class RaceTests(WorkerTestCase):
         self.assertEqual(self.listed(apply=True), {"a": "missing"})
 
 
+@slow
 class AlarmTests(DivergenceTestCase):
     def test_skipped_timer_keeps_an_alarm_but_raises_none(self):
         self.timers.expected(lambda session: {"a": NEW})

@@ -4,9 +4,11 @@ from contextlib import nullcontext
 
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase, full_cluster
+from tests.selection import slow
 
 
 class BlockingTests(OutboxTestCase):
+    @slow
     def test_cancel_many_includes_the_timers_in_the_outbox(self):
         self.commit(self.timers.set, "ü%/relayed", after=60)
         self.leave_behind(self.timers.set_many, {"ü%/waiting": {"after": 60}, "b": {"after": 60}})
@@ -25,6 +27,7 @@ class BlockingTests(OutboxTestCase):
         self.relay()
         self.assertEqual(self.stored(), {"b": None})
 
+    @slow
     def test_cancel_many_on_a_full_cluster_selects_by_the_latest_key(self):
         def with_key(key, *names):
             return {name: {"after": 60, "concurrency_key": key} for name in names}
@@ -38,6 +41,7 @@ class BlockingTests(OutboxTestCase):
         self.relay()
         self.assertEqual(self.stored(), {"kept": None, "leaves": None})
 
+    @slow
     def test_state_selects_among_the_timers_in_the_outbox(self):
         for is_full in (False, True):
             waiting = {"due": {"after": 0}, "future": {"after": 60}, "recurring": {"every": 60}}
@@ -54,6 +58,7 @@ class BlockingTests(OutboxTestCase):
             timers.cancel_many(concurrency_key=None)
             self.assertEqual([each["filename"] for each in self.flushWarnings()], [__file__])
 
+    @slow
     def test_trigger_follows_a_set_in_the_outbox(self):
         self.plain.set("replaced", after=3600)
         names = "new", "replaced"

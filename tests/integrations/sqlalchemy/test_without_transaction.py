@@ -8,6 +8,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from tests.client.test_data_types import Hook
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
+from tests.selection import slow
 from tests.support.waiting import wait_until
 from uring.integrations.sql.outbox import Outbox
 
@@ -44,6 +45,7 @@ class BlockingTests(OutboxTestCase):
         job = self.database.schedule(every=60, name="tick", atomic=False)(lambda run: run.name)
         self.assertEqual(self.database.run_job(job), "tick")
 
+    @slow
     def test_cancellation_in_the_outbox_stops_the_handler(self):
         self.patch(Outbox, "start_relay", nothing)
         seen = []
@@ -65,6 +67,7 @@ class AsyncioTests(AsyncTestCase):
 
         return seen
 
+    @slow
     @in_loop
     async def test_cancellation_in_the_outbox_stops_the_handler(self):
         self.patch(Outbox, "start_relay", nothing)

@@ -9,6 +9,7 @@ from queue import SimpleQueue
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.integrations.sqlalchemy.support import Base, Effect
+from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, wait_until
 
 FORKING = """
@@ -37,6 +38,7 @@ with database:
 
 
 class BlockingTests(OutboxTestCase):
+    @slow
     def test_jobs_declared_after_the_start_run_until_the_end_of_the_block(self):
         calls = SimpleQueue()
         self.timers.set(None, "a", after=0)
@@ -48,6 +50,7 @@ class BlockingTests(OutboxTestCase):
             self.assertEqual(run.name, "late")
         self.assertFalse(any(each._is_running for each in self.client._core._context.state.workers))
 
+    @slow
     def test_items_declared_after_the_start_are_relayed_and_served(self):
         served = SimpleQueue()
         self.leave_behind(self.timers.set, "a", after=60)
@@ -95,13 +98,16 @@ class BlockingTests(OutboxTestCase):
         program = [sys.executable, "-W", "ignore", "-c", FORKING, *arguments]
         return subprocess.check_output(program, text=True, timeout=TEST_SECONDS)
 
+    @slow
     def test_forked_child_leaves_the_block_of_its_parent(self):
         self.assertEqual(self.run_forking_program("leave"), "child: 0\n")
 
+    @slow
     def test_forked_child_can_start_a_worker_of_its_own(self):
         self.assertEqual(self.run_forking_program("start"), "child: 0\n")
 
 
+@slow
 class AsyncioTests(AsyncTestCase):
     @in_loop
     async def test_handler_declared_in_another_thread_after_the_start_runs(self):

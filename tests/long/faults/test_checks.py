@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.faults.checks import check_key, contradictions
 from tests.long.sim.linearizable import FOREVER, UNTOLD, Kind, Operation, is_linearizable
+from tests.selection import slow
 
 
 def operation(
@@ -82,6 +83,7 @@ class ContradictionTests(SynchronousTestCase):
         self.found("overwritten", put("a", 0, 1), put("x", 2, 3), late)
         self.found("nobody wrote", put("a", 0, 1), swap, refusal, get("c", 6, 7))
 
+    @slow
     def test_both_checkers_agree(self) -> None:
         """Histories of a true register are never accused; what is accused the search rejects."""
         accused = 0

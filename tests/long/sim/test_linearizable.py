@@ -18,6 +18,7 @@ from tests.long.sim.linearizable import (
     relevant,
     step,
 )
+from tests.selection import slow
 
 
 def operation(
@@ -161,6 +162,7 @@ class LinearizableTests(SynchronousTestCase):
         bad = operation("get", 1, 2, "1", key="bad")
         self.assertEqual(offending_keys([good, bad]), ["bad"])
 
+    @slow
     def test_agrees_with_brute_force(self) -> None:
         """On small random histories it says what trying every order says; both answers occur."""
         random = Random(1)

@@ -30,6 +30,7 @@ ROOT = Path(uring.__file__).parent.parent.parent
 
 
 class RunTests(SynchronousTestCase):
+    @slow
     def test_exception_names_no_seed(self) -> None:
         """An exception out of a node's door fails its seed, and not the whole run of seeds."""
 
@@ -76,6 +77,7 @@ class BugTests(SynchronousTestCase):
         """There are at least 24 bugs to plant."""
         self.assertGreaterEqual(len(LAYER_BUGS["nodes"]), 24)
 
+    @slow
     def test_bugs_fit(self) -> None:
         """Every bug still has its place in the code: each can be planted."""
         for name in BUGS:

@@ -12,6 +12,7 @@ from tests.releases import jobs
 from tests.releases.catalog import BY_NAME
 from tests.releases.fixture import recorded
 from tests.releases.jobs_program import DATA, ONCE, SCHEDULE, STATES, jobs_to_resume
+from tests.selection import slow
 
 
 def ran(job, due, attempt=1, run_id="id", late=0.5):
@@ -61,6 +62,7 @@ class SharedJobTests(SynchronousTestCase):
         self.assertEqual(len(list(job_checks.wrong_remaining_timers(timers, wrong))), 3)
 
 
+@slow
 class ResumedJobTests(SynchronousTestCase):
     def setUp(self):
         self.left = recorded(BY_NAME["0.4.1"].cluster_sample)["jobs"]

@@ -5,6 +5,7 @@ from pathlib import Path
 from tests.raft_node.format1.test_directories import ConversionTestCase, convert, records
 from tests.releases.catalog import FORMAT_1, FORMAT_2
 from tests.releases.fixture import unpack
+from tests.selection import slow
 from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader
 from uring.raft_node.backup.contents import read_contents
 from uring.raft_node.format1 import backups
@@ -20,6 +21,7 @@ class BackupTests(ConversionTestCase):
         with self.backup.open("rb") as file:
             backups.unpack(BackupReader(file), self.target, 5, b"c" * 16, lambda size: None)
 
+    @slow
     def test_the_reader_recognizes_format_1(self):
         for release in (FORMAT_1, FORMAT_2):
             with unpack(release.cluster_sample, "backup", Path(self.mktemp())).open("rb") as file:
@@ -31,6 +33,7 @@ class BackupTests(ConversionTestCase):
         self.assertNotEqual(keys, [])
         self.assertEqual(read_contents(self.backup).keys, len(keys))
 
+    @slow
     def test_same_state_as_the_directory(self):
         directory = self.unpack("stopped")
         convert(directory)

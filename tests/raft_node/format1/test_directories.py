@@ -66,6 +66,7 @@ class ConversionTestCase(SynchronousTestCase):
 
 
 class ConversionTests(ConversionTestCase):
+    @slow
     def test_entries_that_were_not_applied(self):
         for name, fewest in (("stopped", 0), ("killed", 5), ("power-cut", 15)):
             path = self.unpack(name)
@@ -96,6 +97,7 @@ class ConversionTests(ConversionTestCase):
         convert(path)
         self.assertWhole(path)
 
+    @slow
     def test_interrupted_installation_of_a_snapshot(self):
         """Without ``state``, a complete ``state.new`` counts, and otherwise ``state.old``."""
         for name, other in (("state.new", "state.old"), ("state.old", "state.new")):
@@ -120,6 +122,7 @@ class ConversionTests(ConversionTestCase):
             db.put(entry_key(1), seal(1, 1, EntryKind.NORMAL, b"").record)
         self.assertEqual(self.end_of_log(path), (int.from_bytes(installed[:8]), []))
 
+    @slow
     def test_unfinished_tables(self):
         """LevelDB gives their numbers to new files, which must not be the old ones."""
         path = self.unpack("killed")
@@ -155,6 +158,7 @@ class RefusalTests(ConversionTestCase):
             self.assertNotIn("\n", str(error))
             self.assertEqual(files(path), before)
 
+    @slow
     def test_a_member_of_a_larger_cluster_is_told_to_recover(self):
         for node_id in (1, 2, 3):
             path = self.unpack(f"member-{node_id}")
@@ -199,12 +203,14 @@ class RefusalTests(ConversionTestCase):
             self.assertTrue(has_format_1(path))
             self.assertRefused(path, f"{name} is missing")
 
+    @slow
     def test_state_of_another_directory(self):
         path = self.unpack("stopped")
         shutil.rmtree(path / "state")
         (self.unpack("member-1") / "state").rename(path / "state")
         self.assertRefused(path, "different directories")
 
+    @slow
     def test_damaged_files(self):
         """LevelDB itself would take the damaged length for the end of the log."""
         for pattern, offset in (("log/*.log", 5), ("log/*.log", 40), ("state/*.ldb", 100)):
@@ -220,6 +226,7 @@ class RefusalTests(ConversionTestCase):
         (path / "journal").touch()
         self.assertRefused(path, "and of the current format")
 
+    @slow
     def test_files_of_an_earlier_conversion(self):
         path = self.unpack("stopped")
         unpack(FORMAT_1.cluster_sample, "killed", path / "format-1")

@@ -106,6 +106,7 @@ class DamageTests(DirectoryTestCase):
         shutil.rmtree(self.base / "copy", ignore_errors=True)
         return shutil.copytree(self.path, self.base / "copy")
 
+    @slow
     def test_last_block(self):
         """LevelDB finds no key after this block, and plyvel's ordinary iterator just ends."""
         self.install()
@@ -125,6 +126,7 @@ class DamageTests(DirectoryTestCase):
         self.assertIn("is damaged", str(refusal))
         self.assertEqual(sorted(self.path.glob("db/*.values")), before)
 
+    @slow
     def test_merge(self):
         """Releasing space does not drop the keys of a damaged block."""
         self.install()

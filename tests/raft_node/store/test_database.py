@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from twisted.internet.task import Clock
 
 from tests.raft_node.store.base import DirectoryTestCase, commit, gather, merge, run, write
+from tests.selection import slow
 from tests.support.properties import examples
 from uring.raft_node.store import database
 from uring.raft_node.store.failures import StoreDamaged
@@ -50,6 +51,7 @@ class OldValueTests(DirectoryTestCase):
         for read_all in (self.old_values, self.state.get_all):
             self.assertEqual(read_all(KEYS[:10]), dict.fromkeys(KEYS[:3], bytes(100)))
 
+    @slow
     def test_no_merge(self) -> None:
         """Reading old values does not make LevelDB merge its tables."""
         self.patch(database, "SEEK_SECONDS", None)

@@ -76,6 +76,7 @@ class PermissionTests(DirectoryTestCase):
         self.open(self.data)
         self.assertEqual(self.modes(), [0o755, 0o700, 0o600])
 
+    @slow
     def test_older_directory(self) -> None:
         """Its mode is reported, and not changed: a backup program may rely on it."""
         self.open(self.data).close()
@@ -92,6 +93,7 @@ class IdentityTests(DirectoryTestCase):
         self.assertEqual((identity.node_id, identity.incarnation), (1, 1))
         self.assertEqual((identity.cluster_id, len(identity.instance_id)), (b"", 16))
 
+    @slow
     def test_lives(self) -> None:
         """No opening has the name of another one, also when the directory was lost in between."""
         lives = [self.open(self.base / str(lost)).identity.life for lost in range(3)]
@@ -117,6 +119,7 @@ class IdentityTests(DirectoryTestCase):
         self.assertRaises(ValueError, directory.set_cluster_id, b"short")
         self.assertEqual(self.open(self.crash()).identity.cluster_id, b"c" * 16)
 
+    @slow
     def test_crash_while_creating(self) -> None:
         """A creation that ends after any of its steps is begun again, or finished."""
         for step in range(1, 4):
@@ -166,6 +169,7 @@ class RefusalTests(DirectoryTestCase):
         self.assertIn("belongs to node 1, not 2", self.refused(self.path, 2))
         self.assertEqual(self.open().identity.incarnation, 2)
 
+    @slow
     def test_other_format(self) -> None:
         """A newer or older format is refused."""
         self.open().close()
@@ -319,6 +323,7 @@ class DamageTests(DirectoryTestCase):
         self.assertIn("refused", found)
         self.assertLessEqual(found, {"refused", "noticed", "whole"})
 
+    @slow
     def test_shortened_table_was_called_a_bad_disk(self) -> None:
         """A table that was cut, also to nothing, is damage; the line says what to do about that."""
         for file in sorted(self.source.glob("db/*.ldb")):
@@ -330,6 +335,7 @@ class DamageTests(DirectoryTestCase):
                 problem = self.assertRaises(DirectoryError, open_directory, copy, 1)
                 self.assertIn("is damaged", str(problem))
 
+    @slow
     def test_flipped_in_manifest(self) -> None:
         """A flipped bit in a manifest or CURRENT is refused."""
         self.assertEqual(self.flip("db/MANIFEST-*", 7), {"refused"})

@@ -59,6 +59,7 @@ class FullDiskTests(DirectoryTestCase):
                 file.write(bytes(KIB))
         self.assertEqual(self.open().log.last_index(), 0)
 
+    @slow
     def test_every_page_of_a_flush(self) -> None:
         """A flush fails in LevelDB's log, table and MANIFEST, as more and more pages are free."""
         self.mount()

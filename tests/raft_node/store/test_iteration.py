@@ -69,6 +69,7 @@ class ModelTests(DirectoryTestCase):
                 self.assertEqual(list(earlier), before)
         transaction.commit(1, 1)
 
+    @slow
     def test_like_a_dictionary(self):
         """Transactions, the state and old views are right, whichever gaps are remembered."""
         directory = self.open()
@@ -138,6 +139,7 @@ ORDERS = {
 }
 
 
+@slow
 class OverlayWorkTests(SynchronousTestCase):
     """The work is the number of stored items that are read."""
 
@@ -271,6 +273,7 @@ class TombstoneWorkTests(SynchronousTestCase):
             self.assertEqual(self.first(b""), b"z")
             self.assertLess(self.db.work, 5, name)
 
+    @slow
     def test_deleted_before_the_start(self):
         """After a restart, no gap is known."""
         for name, order in ORDERS.items():
@@ -299,6 +302,7 @@ class TombstoneWorkTests(SynchronousTestCase):
             list(iterate_state(self.database.reading, b"", NAMES[20], with_values=False))
         self.assertEqual(self.db.seek.call_count, 2)
 
+    @slow
     def test_queue(self):
         """Keys are added at the end, and deleted at the front."""
         self.fill()

@@ -9,6 +9,7 @@ import hypothesis.strategies as st
 from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.leveldb_logs import PAGE, append_record, lose_pages, read_records
 from tests.support.properties import examples
 from uring.raft_node.store.failures import StoreDamaged
@@ -93,6 +94,7 @@ class TornTests(SynchronousTestCase):
             self.assertIsNone(self.find(bytes(data)))
             list(read_records(bytes(data)))
 
+    @slow
     def test_short_fragment(self) -> None:
         """A later record counts, even if little of it lies in the block of the incomplete one."""
         for left in range(13):

@@ -36,6 +36,7 @@ for index in range(1, 20_001):
 
 
 class StateTests(DirectoryTestCase):
+    @slow
     def test_unsynced(self) -> None:
         """The state is as it was flushed last, whatever is left of LevelDB's write-ahead log."""
         directory = self.open()

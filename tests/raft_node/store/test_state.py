@@ -9,6 +9,7 @@ from pathlib import Path
 from unittest import mock
 
 from tests.raft_node.store.base import DirectoryTestCase, commit, gather, merge, run, sync, write
+from tests.selection import slow
 from uring.raft_node.raft.types import ConfState, HardState, SnapshotMeta
 from uring.raft_node.store import database as database_module
 from uring.raft_node.store import state as state_module
@@ -134,6 +135,7 @@ class RestartTests(DirectoryTestCase):
 
 
 class MergeTests(DirectoryTestCase):
+    @slow
     def test_free_space(self) -> None:
         """LevelDB writes only a part of the state again before it deletes the old tables."""
         directory = self.open()
@@ -291,6 +293,7 @@ class SnapshotTests(DirectoryTestCase):
         self.assertRaises(RuntimeError, reader.read, b"", 100)
         reader.close()
 
+    @slow
     def test_crash_while_receiving(self) -> None:
         """A snapshot that is not complete is dropped at the next opening."""
         reader = self.source.state.snapshot_reader()
@@ -303,6 +306,7 @@ class SnapshotTests(DirectoryTestCase):
         self.assertFalse((crashed / "db.new").exists())
         writer.abort()
 
+    @slow
     def test_crash_before_the_swap(self) -> None:
         """A snapshot is dropped if the process ends before the first rename."""
         self.receive()
@@ -338,6 +342,7 @@ class SnapshotTests(DirectoryTestCase):
         (crashed / "db.new" / "CURRENT").unlink()
         self.assert_old(self.open(crashed))
 
+    @slow
     def test_foreign_state(self) -> None:
         """The state of another directory is refused."""
         crashed = self.crash()

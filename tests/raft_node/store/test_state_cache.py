@@ -7,6 +7,7 @@ import random
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.store.base import DirectoryTestCase
+from tests.selection import slow
 from uring.raft_node.store.state_cache import ABSENT_MAX, RECORD_OVERHEAD, RECORDS_MAX, RecordCache
 
 
@@ -44,6 +45,7 @@ class RecordCacheTests(SynchronousTestCase):
             cache.update({b"%d" % number: b""})
         self.assertEqual(list(cache.records), [b"7", b"8", b"9"])
 
+    @slow
     def test_many_small_records(self) -> None:
         """The number of records is limited, even if they need little memory."""
         cache = RecordCache()
@@ -60,6 +62,7 @@ class RecordCacheTests(SynchronousTestCase):
         cache.update({b"b": bytes(101)})
         self.assertEqual(list(cache.records), [b"b"])
 
+    @slow
     def test_deleted_keys(self) -> None:
         """Keys that were deleted do not fill the cache."""
         cache = RecordCache(2 * ABSENT_MAX * RECORD_OVERHEAD)
@@ -82,6 +85,7 @@ class RecordCacheTests(SynchronousTestCase):
 class StateTests(DirectoryTestCase):
     """The state answers as LevelDB would."""
 
+    @slow
     def test_state_agrees_with_leveldb(self) -> None:
         """Whatever was written, deleted and read before, both say the same."""
         state, chance = self.open().state, random.Random(1)

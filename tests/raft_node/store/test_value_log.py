@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.raft_node.store.base import DirectoryTestCase, run, sync, write
+from tests.selection import slow
 from uring.raft_node.store import state_writer as writer_module
 from uring.raft_node.store import value_log
 from uring.raft_node.store.failures import DirectoryError, StoreDamaged
@@ -54,6 +55,7 @@ class ValueLogTests(DirectoryTestCase):
         self.directory.close()
         self.assertEqual(self.indexes(self.open().state), list(range(1, 15)))
 
+    @slow
     def test_short_log(self) -> None:
         """A log that is shorter than one large file also releases its old values."""
         self.patch(value_log, "FILE_BYTES", 100_000)

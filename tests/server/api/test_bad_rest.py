@@ -6,6 +6,7 @@ from typing import Any
 
 from attrs import evolve
 
+from tests.selection import slow
 from tests.support.http import SiteTestCase, complete, parse
 from uring.request_handlers.client_limits import Limits
 from uring.server.api.site import SWEEP_SECONDS
@@ -48,6 +49,7 @@ class BadBodyTests(SiteTestCase):
         self.assertEqual(self.engine.applied, 0)
         await self.alive()
 
+    @slow
     async def test_sizes(self) -> None:
         """A value of the limit is stored and read; one byte more is refused."""
         value = "v" * (3 << 19)

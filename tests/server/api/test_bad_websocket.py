@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from tests.selection import slow
 from tests.support.http import SiteTestCase, WebSocketClient, masked
 
 
@@ -140,6 +141,7 @@ class BadFrameTests(SiteTestCase):
     async def until_close(self, socket: WebSocketClient) -> None:
         await socket.raw.until(lambda received: socket.close_code is not None)
 
+    @slow
     async def test_protocol_errors(self) -> None:
         """Each violation is closed as a protocol error."""
         head = bytes(4)

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
 from uring.core.engine.callbacks import Done
@@ -152,6 +153,7 @@ class ArrayTests(SynchronousTestCase):
         answers = talk.ask([put(1), {"As": {"protocol": "KV", "cmd": put(2)}}])
         self.assertEqual([each["code"] for each in answers], [400, 201])
 
+    @slow
     def test_how_many(self) -> None:
         """None and too many are refused as a whole, and nothing is run."""
         talk = Conversation()

@@ -9,6 +9,7 @@ from unittest.mock import patch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.selection import slow
 from tests.server.api.test_session import SessionTestCase
 from tests.support.properties import examples
 from uring.core.keyspace.commands import Put
@@ -63,6 +64,7 @@ class FastCommandsTests(SessionTestCase):
         """Each reply has its own rid if the reads are divided into several requests."""
         self.compare([[{"Get": {"rid": rid, "key": "a"}} for rid in range(2 * READS_MAX + 1)]])
 
+    @slow
     def test_unusual(self) -> None:
         """Unusual and invalid commands get the same replies, also after plain ones."""
         get = {"rid": 1, "key": "a"}

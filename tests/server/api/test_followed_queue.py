@@ -4,6 +4,7 @@ from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.server.api.test_multiplexing import Peer
 from tests.support.fake_engine import FakeEngine
 from uring.core.keyspace.commands import DeleteRange, Put, Range, Revoke
@@ -89,6 +90,7 @@ class Run:
 
 
 class RandomClientsTests(SynchronousTestCase):
+    @slow
     def test_told_in_time(self):
         """In the end, each client knows its state, and nothing remains of those that have left."""
         self.patch(lock_queue_cache, "FIRST_PAGE_KEYS", 1)

@@ -1,5 +1,6 @@
 """The routes, findings and metrics of timers that have a concurrency key or a limit."""
 
+from tests.selection import slow
 from tests.server.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
 from tests.support.job_keys import at, timer_keys
 from uring.core.diagnosis.jobs import check_timers
@@ -125,6 +126,7 @@ class CountTests(KeyedTestCase):
         (finding,) = await self.findings()
         self.assertIn("uring timers remove-keys mail", str(finding))
 
+    @slow
     async def test_timers_beyond_the_examined_entries_are_counted(self):
         self.patch(keyed_timer_counts, "PAGE_ENTRIES", 2)
         self.patch(keyed_timer_counts, "SAMPLE_PAGE_ENTRIES", 2)

@@ -4,6 +4,7 @@ import msgspec
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, WebSocketClient, masked
 from tests.support.waiting import until
@@ -195,6 +196,7 @@ class SocketTests(SiteTestCase):
         await until(lambda: self.engine.applied != applied)
         self.assertIsNotNone(protocol.session)
 
+    @slow
     async def test_many_large_reads(self):
         """They exceed the backlog many times, but the client gets them all."""
         socket = await self.multiplexed()

@@ -10,6 +10,7 @@ from jsonschema import Draft202012Validator
 from openapi_spec_validator import validate
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, complete, has_code, has_head, parse
 from tests.support.job_keys import schedule_keys, timer_keys
@@ -61,6 +62,7 @@ def routes() -> set[tuple[str, str]]:
 
 
 class DocumentTests(SynchronousTestCase):
+    @slow
     def test_valid(self) -> None:
         """The description is valid OpenAPI."""
         validate(DOCUMENT)
@@ -359,6 +361,7 @@ class ResponseTests(SiteTestCase):
             errors = [e.message for e in Draft202012Validator(schema).iter_errors(response.json())]
             self.assertEqual(errors, [], about)
 
+    @slow
     async def test_methods(self) -> None:
         """A method that is not described is refused with 405 and the described ones."""
         for path in DOCUMENT["paths"]:

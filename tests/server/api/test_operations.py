@@ -6,6 +6,7 @@ import re
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from uring.core.engine.requests import write
@@ -183,6 +184,7 @@ class DashboardTests(SiteTestCase):
         program = await self.request("GET", "/", Accept="*/*")
         self.assertEqual(program.json()["name"], "uring")
 
+    @slow
     async def test_nothing_from_elsewhere(self) -> None:
         """All that the page names is its own, and the browser is told to load nothing else."""
         page = await self.request("GET", "/dashboard")

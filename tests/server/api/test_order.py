@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.server.api.test_session import SessionTestCase
 from tests.support.fake_engine import FakeEngine
 from tests.support.properties import examples
@@ -86,6 +87,7 @@ class OrderTests(SessionTestCase):
         submitted = [each.args[0] for each in engine.submit.call_args_list]
         self.assertEqual(submitted, [[KeepAlive(1)], [KeepAlive(2)], [Revoke(1)]])
 
+    @slow
     def test_many_tasks_that_end_at_once(self):
         failing = [ring("FinishHandoff", rid, vnode=0, lease=1) for rid in range(2, 1500)]
         self.assertEqual(self.pipeline(put(1), *failing), list(range(1, 1500)))
@@ -249,6 +251,7 @@ class PastedSessionTests(SynchronousTestCase):
         self.engine.run(Random(0))
         self.assertEqual(self.replies[2], (200, "1"))
 
+    @slow
     def test_thousands_of_waiting_commands_can_fail_at_once(self):
         engine = FakeEngine(holding=True)
         connection = Connection(engine)

@@ -140,6 +140,7 @@ class ParserTests(SynchronousTestCase):
 class SameAnswerTests(SiteTestCase):
     """The answer is the same whoever serves a request."""
 
+    @slow
     async def test_same_answers(self) -> None:
         """A header without a meaning changes the way of a request, and nothing of its answer."""
         taken_apart = self._count_requests()
@@ -258,6 +259,7 @@ class ConversationTests(SiteTestCase):
             self.engine.release()
             await client.until(lambda received, count=count: received.count(b"HTTP/1.1") == count)
 
+    @slow
     async def test_in_pieces(self) -> None:
         """Wherever a request is cut, it is answered once."""
         client = await self.connect()
@@ -284,6 +286,7 @@ class ConversationTests(SiteTestCase):
         self.engine.release()
         await client.until(lambda received: received.count(b"HTTP/1.1") == 20_001)
 
+    @slow
     async def test_a_client_that_does_not_read(self) -> None:
         """No more is answered than the transport takes."""
         await self.request("POST", "/kv/k", {"value": "v" * 100_000})

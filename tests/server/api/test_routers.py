@@ -3,6 +3,7 @@
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.core.auth.permissions import ADMIN, READ
+from tests.selection import slow
 from tests.server.api.test_router_secret import TokenTestCase
 from tests.support.commands import put
 from tests.support.router_keys import router_keys, worker_key
@@ -38,6 +39,7 @@ class RouterTests(TokenTestCase):
         (family,) = (each for each in families if each.name == f"uring_{name}")
         return {tuple(each.labels.values()): each.value for each in family.samples}
 
+    @slow
     async def test_each_worker_is_listed_with_its_number_of_keys(self):
         self.start("chats", *"abcdefghijkl", process="web:2", is_stopping=True)
         self.start("chats")

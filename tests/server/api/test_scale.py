@@ -8,6 +8,7 @@ from typing import Any, cast
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
 from uring.request_handlers.client_limits import Limits
@@ -85,6 +86,7 @@ class PublishTests(SiteTestCase):
 class GarbageTests(SiteTestCase):
     """The memory that remains after connections have ended."""
 
+    @slow
     async def test_nothing_is_left_for_the_collector(self) -> None:
         """No connection leaves a cycle, whether it becomes a WebSocket, is used, or is closed."""
         await self._some()

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, masked
 from tests.support.properties import examples
@@ -174,6 +175,7 @@ class FlowTests(SessionTestCase):
 class DecodeTests(SynchronousTestCase):
     """JSON that costs more than it can be worth."""
 
+    @slow
     def test_many_small_values_are_refused_without_being_built(self) -> None:
         """Building them would take several times the text's memory, and block other clients."""
         sent: list[bytes] = []

@@ -4,6 +4,7 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
+from tests.selection import slow
 from tests.server.api.test_jobs import JobsTestCase
 from tests.support.job_keys import at, schedule_keys, timer_keys
 from uring.core.engine.requests import write
@@ -87,6 +88,7 @@ class SearchTests(TimerRoutesTestCase):
                 matching = [each for each in names if each.startswith(part)]
                 self.assertEqual(await self.names(state=state, prefix=part), matching)
 
+    @slow
     async def test_pages_merge_timers_and_history_without_gaps_or_duplicates(self):
         names = [f"n{number:02}" for number in range(30)]
         for number, name in enumerate(names):

@@ -1,5 +1,6 @@
 """The routes that pause a set and cancel many timers, and the statuses of timers."""
 
+from tests.selection import slow
 from tests.server.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
 from tests.support.job_keys import at, timer_keys
 from uring.core.diagnosis.jobs import check_timers
@@ -158,6 +159,7 @@ class CancelManyTests(SteeringTestCase):
         self.assertEqual(await self.cancel(prefix="", concurrency_key="7"), [1, 1])
         self.assertEqual(await self.left(), ["b", "d"])
 
+    @slow
     async def test_list_and_cancellation_select_the_same_timers(self):
         self.patch(timer_store, "SCANNED_MAX", 3)
         claim = await self.claim()

@@ -8,6 +8,7 @@ import msgspec
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import cas, put
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import RawClient, SiteTestCase, parse
@@ -145,6 +146,7 @@ class SocketTests(WatchTestCase):
         self.assertEqual((ended["rid"], ended["code"], ended["from"]), (1, 503, 50))
         self.assertEqual((await socket.ask({"Version": {"rid": 3}}))["code"], 200)
 
+    @slow
     async def test_ended_as_the_original_knows_it(self) -> None:
         """Without a rid there is no such message: the connection is closed with the reason."""
         socket = await self.websocket(None)
@@ -314,6 +316,7 @@ class StreamTests(WatchTestCase):
         _, _, data = Events(client.received).events[-1]
         self.assertEqual((data["from"], data["code"]), (3, 503))
 
+    @slow
     async def test_slow(self) -> None:
         """A stream that is not read is sent no more than fits, and misses nothing."""
         client = await self.stream("channel=kv")

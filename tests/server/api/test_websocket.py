@@ -240,6 +240,7 @@ class BoundTests(SiteTestCase):
 
     limits = evolve(Limits(), in_flight=8, backlog_bytes=100_000)
 
+    @slow
     async def test_commands_in_flight_are_bounded(self) -> None:
         """Beyond the bound a socket is not read from, until answers leave; nothing is lost."""
         self.engine.holding = True

@@ -40,6 +40,7 @@ class JobSeedTests(SynchronousTestCase):
         gc.collect()
         self.flushLoggedErrors()
 
+    @slow
     def test_each_workload_keeps_its_guarantees_under_faults(self):
         operations = Counter()
         faults = Counter()

@@ -60,6 +60,7 @@ class RingSeedTests(SynchronousTestCase):
         for seed in range(2):
             self.assertEqual(simulate(seed, RINGS).problem, "", command(seed, RINGS))
 
+    @slow
     def test_workers_keep_their_guarantees_under_faults(self):
         operations = Counter()
         faults = Counter()
@@ -73,6 +74,7 @@ class RingSeedTests(SynchronousTestCase):
         for kind in ("fault at commit", "lost reply", "join ring", "change weight"):
             self.assertGreater(faults[kind], 0, kind)
 
+    @slow
     def test_workers_keep_their_guarantees_under_each_rare_fault(self):
         wanted = {*WEIGHTS, *STRAINS}
         for seed in range(200):
@@ -84,6 +86,7 @@ class RingSeedTests(SynchronousTestCase):
                 return
         self.fail(f"no seed has {sorted(each.kind for each in wanted)}")
 
+    @slow
     def test_routers_keep_the_guarantees_and_evict_their_keys(self):
         wanted = {"lifespan", "socket", "events", "task"}
         for seed in seeds_with_routers(30):

@@ -30,6 +30,7 @@ class RouterSeedTests(SynchronousTestCase):
         for seed in range(2):
             self.assertEqual(simulate(seed, ROUTERS).problem, "", command(seed, ROUTERS))
 
+    @slow
     def test_workers_keep_their_guarantees_under_faults(self):
         counts = Counter()
         for seed in range(20):

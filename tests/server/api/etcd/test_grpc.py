@@ -61,6 +61,7 @@ class CallTests(EtcdTestCase):
         self.engine.error = OutcomeUnknown()
         self.assertEqual(await client.error("KV/Put", PUT), (14, "etcdserver: request timed out"))
 
+    @slow
     async def test_memory_of_errors(self) -> None:
         """Calls that are refused do not stay in memory."""
         # Earlier tests in this process may have left calls behind.

@@ -6,6 +6,7 @@ import json
 from functools import partial
 from typing import Any
 
+from tests.selection import slow
 from tests.server.api.etcd.base import EtcdTestCase, b64
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
@@ -276,6 +277,7 @@ class WatchTests(EtcdTestCase):
         (event,) = (await self.responses(client, 3))[2]["result"]["events"]
         self.assertEqual(event, {"type": "DELETE", "kv": {"key": b64("a"), "mod_revision": "3"}})
 
+    @slow
     async def test_large_revision(self) -> None:
         """A response that is sent in pieces is complete before the next one begins."""
         client, value = await self.watch(key=b64("a"), range_end=b64("z")), "x" * (1 << 20)

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import delete, put
 from tests.support.fake_engine import FakeEngine
 from uring.core.engine.requests import write
@@ -278,6 +279,7 @@ class StreamTests(WatchTestCase):
         self.watches.received(WatchRequest(progress_request=Empty()))
         self.assertEqual(self.taken(), [])
 
+    @slow
     def test_limit(self) -> None:
         """A stream has a limited number of watches."""
         for _ in range(WATCHES_MAX):
