@@ -4,7 +4,8 @@ The suite uses only uring's public interfaces.
 
 ``bin/test`` checks the guarantees with Django on SQLite.  The slow tests check the other setups,
 and inject each fault at a sample of the SQL statements.  ``tox -e contract`` covers every
-statement.  It needs PostgreSQL, PgBouncer and Redis.  A failure prints the command that reproduces it.
+statement.  It needs PostgreSQL, PgBouncer and Redis.  A failure prints the command that
+reproduces it.
 
 To add a guarantee, write a function in ``guarantees/``, and name the traits from ``setups.py`` that
 it needs.  It receives a *site*, which is a running setup, and sends *steps* to the application,
