@@ -21,7 +21,7 @@ from tests.client.named_rings.folders.support import (
     write_sparse,
 )
 from uring.client.named_rings.errors import FilesInUse
-from uring.client.named_rings.folders import dumping, open_files, snapshot
+from uring.client.named_rings.folders import dumping, snapshot
 from uring.client.named_rings.folders.pieces import BLOCK_BYTES, PIECE_BYTES
 from uring.client.sync import FolderStorage
 from uring.client.workers.channel import REASON_LENGTH
@@ -130,22 +130,22 @@ class OpenFileTests(FolderTestCase):
 
     def test_descriptors_and_pythons_mappings_are_found_without_proc(self):
         fill(self.base, {"fd/0": b"", "fd/1": b"", "fd/2": b""})
-        self.patch(open_files, "DESCRIPTOR_FOLDERS", [self.base / "missing", self.base / "fd"])
-        self.patch(open_files, "MAPS", self.base / "missing")
+        self.patch(snapshot, "DESCRIPTOR_FOLDERS", [self.base / "missing", self.base / "fd"])
+        self.patch(snapshot, "MAPS", self.base / "missing")
         self.move({"a b": b"x"})
         with self.path.open("r+b") as file:
             self.enterContext(mmap.mmap(file.fileno(), 1))
         self.check_refused()
 
     def test_a_listed_descriptor_is_found_however_high_it_is(self):
-        self.patch(open_files, "PROBED_MAX", 0)
+        self.patch(snapshot, "PROBED_MAX", 0)
         with self.path.open("ab"):
             self.check_refused()
 
     def test_a_mapping_without_a_descriptor_counts_if_it_is_shared_and_writable(self):
-        if not os.path.exists(open_files.MAPS):
+        if not os.path.exists(snapshot.MAPS):
             raise SkipTest("this system does not list mappings")
-        self.patch(open_files, "_descriptors", list)
+        self.patch(snapshot, "_descriptors", list)
         self.path.write_bytes(b"x")
         file = self.enterContext(self.path.open("r+b"))
         for access in (mmap.ACCESS_READ, mmap.ACCESS_COPY):

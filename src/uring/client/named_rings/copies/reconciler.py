@@ -15,8 +15,8 @@ from uring.client.named_rings.copies.unusable_copies import UnusableCopies
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.rules import Action, Situation
+from uring.client.named_rings.tasks.claims import WorkerTasks
 from uring.client.named_rings.tasks.retries import Retries
-from uring.client.named_rings.tasks.worker_tasks import WorkerTasks
 from uring.client.named_rings.transfers.handoffs import Handoffs
 from uring.client.workers.errors import StepFailed
 from uring.core.recipes.problems import FAILING_STEP

@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
 import msgspec
+from msgspec.structs import replace
 
-from uring.client.named_rings.directory.join_ids import JoinIds
 from uring.client.workers.errors import StepFailed
-from uring.core.recipes.rings import FORMAT, Mark, Memory, RingState, RunLength, compress, expand
+from uring.core.recipes.rings import (
+    FORMAT,
+    JoinAttempt,
+    Mark,
+    Memory,
+    RingState,
+    RunLength,
+    compress,
+    expand,
+)
 from uring.errors import Conflict
 from uring.utils.runtime.base import Condition, Runtime
 
@@ -27,6 +36,31 @@ _GROWTH_BYTES = 16 << 10
 """The room that is reserved for further members and attempts to join."""
 _INSTANCE_BYTES = 12
 _FORMAT_WITH_FOUND = 3
+
+
+class JoinIds(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The IDs by which a ring tells a worker's directory from an outdated copy of it."""
+
+    count: int = 0
+    """The count of the last answered join, or 0 if the ring has never recorded one."""
+    answered: str = ""
+    attempts: tuple[tuple[str, int], ...] = ()
+    """The ID and the lease of each attempt since.  The cluster may have recorded any of them."""
+
+    @property
+    def current(self) -> JoinAttempt:
+        return JoinAttempt(self.count, (self.answered, *(each for each, _ in self.attempts)))
+
+    def with_attempt(self, attempt: str, lease: int) -> JoinIds:
+        return replace(self, attempts=(*self.attempts, (attempt, lease)))
+
+    def without(self, ended: Collection[int], recorded: str) -> JoinIds:
+        """Forget the attempts that the cluster has not recorded, and whose leases have ended.
+
+        The first one stays, because an operator may accept the directory by that ID.
+        """
+        later = (it for it in self.attempts[1:] if it[1] not in ended or it[0] == recorded)
+        return replace(self, attempts=(*self.attempts[:1], *later))
 
 
 class _Content(msgspec.Struct, frozen=True):

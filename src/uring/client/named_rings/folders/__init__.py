@@ -3,7 +3,7 @@
 Start with ``storage.py``.  ``root.py`` ties the root to its worker, ``tree.py`` lists and deletes
 folders, and ``pieces.py`` has the format in which files travel.
 
-- ``dumping.py`` reads a folder.  ``snapshot.py`` and ``open_files.py`` detect a torn copy.
+- ``dumping.py`` reads a folder.  ``snapshot.py`` detects a torn copy.
 - ``loading.py`` stores pieces.  ``space.py`` refuses what does not fit, ``writing.py`` writes the
   files, and ``staging.py`` hides them until all have arrived.
 """

@@ -8,7 +8,7 @@ from contextlib import suppress
 from uring.client.errors import field
 from uring.client.lease_renewal import HeldLease
 from uring.client.named_rings.copies.data_search import DataSearch
-from uring.client.named_rings.directory.join_ids import JoinIds
+from uring.client.named_rings.directory.directory import JoinIds
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources

@@ -11,7 +11,7 @@ from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.membership.joining import Joining
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.storage.hanging_calls import HangingCalls
+from uring.client.named_rings.storage.storage import HangingCalls
 from uring.client.problems import Problem
 from uring.client.workers.errors import SessionEnded
 from uring.client.workers.joining import JoinLoop

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
 from functools import partial
 from operator import methodcaller
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 from uring.client.errors import InvalidType
 from uring.client.named_rings.errors import FilesInUse, StorageRefused
 from uring.client.named_rings.storage.storage_links import StorageLink
-from uring.client.problems import LOG_SECONDS
+from uring.client.problems import LOG_SECONDS, ProblemGroup
 from uring.client.workers.channel import PIECE_BYTES_MAX, REASON_LENGTH
 from uring.client.workers.errors import StepFailed
 from uring.utils.runtime.base import Runtime, Task
@@ -21,6 +21,8 @@ from uring.utils.runtime.thread_pool import ReusedThreads
 
 T = TypeVar("T")
 Emit: TypeAlias = Callable[[bytes], Awaitable[None]]
+HANGING_SECONDS = 6.0
+"""How long a call may outlast its task before it is reported."""
 
 
 class VnodeStorage(Protocol):
@@ -258,3 +260,28 @@ def _checked(piece: object) -> bytes:
             f"into pieces of at most {PIECE_BYTES_MAX >> 20} MiB"
         )
     return data
+
+
+class HangingCalls:
+    """Reports calls that outlast their task.  They prevent the retry that would reveal them."""
+
+    def __init__(self, problems: ProblemGroup) -> None:
+        self._problems = problems
+        self._report_at: dict[int, float] = {}
+
+    def review(self, calls: Mapping[int, str], now: float) -> float:
+        """Note the method that still runs for each vnode.  Return when the next report is due."""
+        for number in self._report_at.keys() - calls.keys():
+            del self._report_at[number]
+            self._problems.resolve(number)
+        for number, method in calls.items():
+            if self._report_at.setdefault(number, now + HANGING_SECONDS) <= now:
+                self._report_at[number] = math.inf
+                text = f"vnode {number}: {method} has not returned"
+                self._problems.report(number, text)
+        return min(self._report_at.values(), default=math.inf)
+
+    def clear(self) -> None:
+        for number in self._report_at:
+            self._problems.resolve(number)
+        self._report_at.clear()

@@ -1,11 +1,13 @@
-"""Ensures that a vnode has one task at a time: a task must claim it first."""
+"""Starts a worker's tasks.  A vnode has one at a time, because a task must claim it first."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 
 from uring.client.named_rings.tasks.changes import Changes
-from uring.client.workers.errors import SessionEnded
+from uring.client.named_rings.tasks.retries import Retries
+from uring.client.workers.errors import SessionEnded, StepFailed
+from uring.errors import UringError
 from uring.utils.runtime.base import Runtime
 
 
@@ -67,3 +69,34 @@ class Claims:
     def stop_expecting(self, vnodes: Iterable[int]) -> None:
         self._arriving.difference_update(vnodes)
         self._changes.notify()
+
+
+class WorkerTasks:
+    """Runs the tasks that concern the whole worker, each one at a time and with backoff."""
+
+    def __init__(self, claims: Claims, retries: Retries) -> None:
+        self._claims = claims
+        self._retries = retries
+        self._running: set[str] = set()
+
+    def start_if_due(
+        self, title: str, is_needed: bool, work: Callable[[], Awaitable[None]]
+    ) -> None:
+        """Start ``work`` if it is needed and due.  ``title`` names the task in error messages."""
+
+        async def run() -> None:
+            try:
+                await work()
+                self._retries.forget(title)
+            except (StepFailed, UringError) as error:
+                self._retries.fail(title, f"{title} cannot be stored: {error}")
+            finally:
+                self._running.discard(title)
+
+        if title in self._running:
+            return
+        if not is_needed:
+            self._retries.forget(title)
+        elif self._retries.is_due(title):
+            self._running.add(title)
+            self._claims.start((), run)
