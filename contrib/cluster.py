@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -77,6 +78,15 @@ def read_config(path: Path | str) -> list[Node]:
     if sum(node.bootstrap for node in nodes) != 1:
         raise ConfigError(f"{path}: exactly one node must have bootstrap: true")
     return nodes
+
+
+def wipe(server: UringServer) -> None:
+    """Delete the node's data directory.  As a safeguard, it must be named raft-leveldb-*."""
+    if server.running:
+        raise RuntimeError(f"node {server.node_id} is running")
+    if not server.data_dir.name.startswith("raft-leveldb-"):
+        raise ValueError(f"{server.data_dir} is not named raft-leveldb-*: not deleted")
+    shutil.rmtree(server.data_dir, ignore_errors=True)
 
 
 class Cluster(local.Cluster):

@@ -11,7 +11,7 @@ from click import echo as say
 from twisted.internet.defer import Deferred, ensureDeferred, gatherResults
 from twisted.internet.task import react
 
-from contrib.cluster import Cluster, ConfigError, PortTaken, read_config, require_free
+from contrib.cluster import Cluster, ConfigError, PortTaken, read_config, require_free, wipe
 from contrib.keyboard import stop_at_key_press
 from contrib.rest_client import RestClient
 from uring.cli.commands.up import run_cluster
@@ -41,7 +41,8 @@ def test_cluster(config: str) -> None:
     def make(reactor: Any) -> Cluster:
         stop_at_key_press(reactor)
         cluster = Cluster(nodes, reactor=reactor)
-        cluster.reset()
+        for server in cluster.servers:
+            wipe(server)
         return cluster
 
     run_cluster(make, formed=formed)

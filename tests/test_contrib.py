@@ -21,7 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from contrib import Cluster, Node, UringServer, read_config, rotate
 from contrib.acceptance import main
-from contrib.cluster import ConfigError, PortTaken, free_ports, require_free
+from contrib.cluster import ConfigError, PortTaken, free_ports, require_free, wipe
 from contrib.coyote import FileError, Outcome, load, parse, run_entry, seconds
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
@@ -202,9 +202,9 @@ class ConfigTests(SynchronousTestCase):
         place = Path(self.mktemp())
         data = place / "raft-leveldb-1"
         data.mkdir(parents=True)
-        UringServer(1, 1, data_dir=data).reset()
+        wipe(UringServer(1, 1, data_dir=data))
         self.assertFalse(data.exists())
-        self.assertRaises(ValueError, UringServer(1, 1, data_dir=place).reset)
+        self.assertRaises(ValueError, wipe, UringServer(1, 1, data_dir=place))
         self.assertTrue(place.exists())
 
     def test_ports_are_not_repeated(self) -> None:

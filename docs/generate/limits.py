@@ -20,8 +20,8 @@ from uring.core.recipes import assignments, keyed_timers, partitions, rings, tim
 from uring.core.recipes.schedules.history import HISTORY_LENGTH
 from uring.core.watch import timeouts
 from uring.raft_node.monitoring.timeline import EVENTS_MAX
+from uring.request_handlers import lock_admin
 from uring.request_handlers.arguments import PAGE_BYTES, PAGE_MAX
-from uring.request_handlers.locks import lock_holders
 from uring.request_handlers.timers import counts as timer_views
 from uring.request_handlers.timers import search as timer_search
 from uring.request_handlers.websocket.subscriptions import PROGRESS_SECONDS_MAX
@@ -110,7 +110,7 @@ _FIXED = {
         "a token's name": size(tokens.NAME_BYTES_MAX),
         "leases per page of `GET /lease` or `GET /locks`": number(keyspace.LEASES_SHOWN),
         "keys examined per listed lease": number(keyspace.LEASE_KEYS_SHOWN),
-        "bytes shown of each listed lock's value": size(lock_holders.LOCK_VALUE_BYTES),
+        "bytes shown of each listed lock's value": size(lock_admin.LOCK_VALUE_BYTES),
         "timer sets with a chart, and with metrics for attempts": number(CHARTED_SETS_MAX),
         "failed timers examined per set": number(timer_views.EXAMINED_MAX),
         "timers listed or retried per request": number(timer_search.PAGE_TIMERS_MAX),

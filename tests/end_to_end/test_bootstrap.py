@@ -10,7 +10,7 @@ from twisted.internet.defer import DeferredList
 
 from contrib import RaftClient, UringServer
 from contrib.certificates import Authority
-from contrib.cluster import free_ports
+from contrib.cluster import free_ports, wipe
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 
@@ -28,7 +28,7 @@ class BootstrapTests(ProcessTestCase):
         cluster = await self.formed(2)
         founder = cluster.servers[0]
         await founder.stop()
-        founder.reset()
+        wipe(founder)
         founder.start()
         self.assertEqual(await founder.ended(), 1)
         lines = [line for line in founder.output().splitlines() if "will not create" in line]

@@ -11,7 +11,7 @@ from twisted.internet.threads import deferToThread
 
 from contrib import Cluster, UringServer
 from contrib.certificates import Authority
-from contrib.cluster import free_ports
+from contrib.cluster import free_ports, wipe
 from tests.end_to_end.base import START_SECONDS, CommandTestCase
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
@@ -162,7 +162,7 @@ class DoctorTests(CommandTestCase):
         cluster = await self.three()
         wiped = cluster.servers[2]
         await wiped.die()
-        wiped.reset()
+        wipe(wiped)
         wiped.start()
         await cluster.clients[2].wait_until_up()
         everybody = self.endpoints
@@ -180,7 +180,7 @@ class DoctorTests(CommandTestCase):
         cluster = await self.three()
         founder = cluster.servers[0]
         await founder.die()
-        founder.reset()
+        wipe(founder)
         founder.peers = []
         founder.start()
         await cluster.clients[0].wait_until_up()

@@ -8,7 +8,7 @@ from uring.core.keyspace.commands import Once, RevokeWithin
 from uring.errors import NoLeader, OutcomeUnknown
 from uring.raft_node.peers.messages import Forward
 from uring.raft_node.raft.messages import Heartbeat, ReadIndex
-from uring.request_handlers.locks.messages import Unlock
+from uring.request_handlers.websocket.messages import Unlock
 
 
 class CutOffTests(NodeTestCase):

@@ -102,11 +102,8 @@ def probe_jobs(settings: Settings, results: Sequence[ProbeResult]) -> list[Probe
 
 
 async def _with_jobs(settings: Settings, result: ProbeResult) -> ProbeResult:
-    client = probe_client(settings, result.address)
-    try:
+    async with probe_client(settings, result.address) as client:
         summary, error = await _attempt(read_summary(requester_of(client)))
-    finally:
-        await client.close()
     if summary is None:
         return evolve(result, unchecked=(*result.unchecked, (_ALL_JOBS, error)))
     return evolve(

@@ -1,4 +1,4 @@
-"""Reads timer sets, their timers and their workers' activity, for ``uring timers``."""
+"""Reads timer sets, their timers, workers and calls of ``on_give_up``, for ``uring timers``."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from attrs import frozen
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
+from uring.cli.job_history import traceback_text
+from uring.cli.output import local_time, one_line
 from uring.cli.progress import warn
 from uring.client import Timer
 from uring.client.internal import requester_of
@@ -20,7 +22,7 @@ from uring.client.sync import Client
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys, WorkerInfo
-from uring.errors import Forbidden, UringError
+from uring.errors import Forbidden, NotFound, UringError
 from uring.utils.inputs.misspellings import suggestion
 from uring.utils.runtime import threaded
 
@@ -145,3 +147,31 @@ def read_workers(client: Client, set_name: str, prefix: str) -> Workers:
     slots = [item.key for item in client.keys(keys.keyed.slot)]
     is_paused = client.timers(set_name).is_paused()
     return Workers(running, interrupted, PublishedLimits.of(keys, infos, full, slots, is_paused))
+
+
+def read_calls(client: Client, set_name: str, timer: str) -> list[dict[str, Any]]:
+    """Return the calls that have not succeeded yet.  Nodes up to 0.7 report none."""
+    fields = {"name": set_name, "timer": timer}
+    try:
+        found = threaded.run(requester_of(client)("GetTimer", fields))
+    except NotFound:
+        return []
+    except Forbidden as error:
+        warn(f"calls of on_give_up are not shown: {error}")
+        return []
+    if found.get("more_give_up_calls"):
+        warn("the timer may have more calls of on_give_up than are shown")
+    return list(found.get("give_up_calls", ()))
+
+
+def call_text(call: dict[str, Any]) -> str:
+    lines = {
+        "callback": f"on_give_up is {call['status']}",
+        "run id": call["run_id"],
+        "since": local_time(call["since"]),
+        "attempts": call["attempts"],
+        "next": local_time(call["next"]),
+        "error": call["error"],
+    }
+    text = "\n".join(f"{label:9} {one_line(value)}" for label, value in lines.items() if value)
+    return f"{text}\n\n{traceback_text(call['traceback'])}" if call["traceback"] else text

@@ -81,3 +81,21 @@ def with_client(act: Callable[..., None]) -> Callable[..., None]:
             act(client, settings, *args, **kwargs)
 
     return run
+
+
+def group_with_default(
+    subcommand: str, accepts_etcd: bool = False
+) -> Callable[[Callable[[], None]], click.Group]:
+    """Like ``click.group``, for a function without code.  Runs ``subcommand`` if none is named."""
+
+    def decorate(described: Callable[[], None]) -> click.Group:
+        @click.group(described.__name__, help=described.__doc__, invoke_without_command=True)
+        @click.pass_context
+        def group(context: click.Context) -> None:
+            context.obj.accepts_etcd = accepts_etcd
+            if context.invoked_subcommand is None:
+                context.invoke(group.commands[subcommand])
+
+        return group
+
+    return decorate

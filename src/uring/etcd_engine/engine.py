@@ -134,6 +134,8 @@ class EtcdEngine(WithoutMembers):
     """
 
     node_id = 1
+    is_remote = True
+    is_member = True
     follows_all_members = True
     """If True, poll the status of every etcd member.  Otherwise poll only the member in use."""
 
@@ -408,14 +410,6 @@ class EtcdEngine(WithoutMembers):
 
     def require(self, permission: Permission) -> None:
         """Allow every operation, because callers inside this process need no access token."""
-
-    @property
-    def is_remote(self) -> bool:
-        return True
-
-    @property
-    def is_member(self) -> bool:
-        return True
 
     def position(self) -> Position:
         header = self.etcd.header

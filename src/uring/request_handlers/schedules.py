@@ -8,7 +8,7 @@ from typing import Any, Literal
 from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read
-from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.job_actions import update_schedule
@@ -17,6 +17,7 @@ from uring.core.recipes.schedules.keys import LIVE, STATE
 from uring.core.recipes.schedules.state import State, unknown_schedule
 from uring.core.recipes.schedules.views import view_all, view_history
 from uring.request_handlers.arguments import ChangingTask, Outcome, ReadingTask
+from uring.request_handlers.named_sets import read_keys
 from uring.request_handlers.timers.store import EngineStore
 
 _PREFIX = CLIENT + LIVE.encode()
@@ -45,12 +46,12 @@ class GetHistory(ReadingTask, frozen=True):
     name: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        keys = (
-            Range(CLIENT + key.encode()) for key in (STATE + self.name, *history_keys(self.name))
-        )
-        state, *slots = await read(engine, *keys, stale=is_stale)
-        values = [each.items[0].value if each.items else None for each in slots]
-        return 200, view_history(_state(self.name, state), values), None
+        keys = (STATE + self.name, *history_keys(self.name))
+        state, *slots = await read_keys(engine, keys, is_stale)
+        if state is None:
+            raise unknown_schedule(self.name)
+        values = [None if each is None else each.value for each in slots]
+        return 200, view_history(State.decode(state.value), values), None
 
 
 class SteerSchedule(ChangingTask, frozen=True):
@@ -72,9 +73,3 @@ class SteerSchedule(ChangingTask, frozen=True):
         engine.require(Permission("write", ((key, b""),)))
         await update_schedule(EngineStore(engine), self.name, self._change)
         return 200, {"name": self.name}, None
-
-
-def _state(name: str, found: RangeResult) -> State:
-    if not found.items:
-        raise unknown_schedule(name)
-    return State.decode(found.items[0].value)

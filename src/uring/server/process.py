@@ -10,7 +10,6 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from twisted.application.internet import TimerService
 from twisted.application.service import IService
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ReactorNotRunning
@@ -101,9 +100,7 @@ class Process(ApiService):
             drop_caches=self.release_caches,
             allocated=sys.getallocatedblocks,
         )
-        timer = TimerService(memory_release.CHECK_SECONDS, releaser.check)
-        timer.clock = self.reactor
-        self.addService(timer)
+        self._add_timer(memory_release.CHECK_SECONDS, releaser.check)
         self.addService(Watchdog(self.reactor, self._on_hang, progress=self._progress))
         status = f"node {self.settings.node_id} serves at {self._address}"
         self.addService(SystemdNotifier(self.reactor, status))

@@ -12,7 +12,7 @@ import shutil
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from uring.core.keyspace.state_machine import StateMachine
@@ -163,13 +163,9 @@ def opened(path: Path, node_id: int) -> Iterator[DataDirectory]:
     """
     if not (path / JOURNAL).is_file():
         raise ValueError(f"{path} is not the data directory of a node; add --data-dir DIR")
-    with as_owner(path) as place:
-        directory = open_directory(place, node_id)
-        try:
-            require_support(directory.state.cluster_version, VERSION)
-            yield directory
-        finally:
-            directory.close()
+    with as_owner(path) as place, closing(open_directory(place, node_id)) as directory:
+        require_support(directory.state.cluster_version, VERSION)
+        yield directory
 
 
 def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:

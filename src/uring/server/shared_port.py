@@ -14,6 +14,7 @@ from twisted.python.failure import Failure
 from uring.errors import BadRequest, TlsRequired
 from uring.raft_node.peers.framing import PeerLimits
 from uring.raft_node.peers.hello import MAGIC
+from uring.request_handlers.encoding.replies import last_response
 from uring.server.file_descriptors import Reserve
 from uring.utils.reactor.fair_share import FairShare
 
@@ -21,20 +22,8 @@ TLS_HANDSHAKE = b"\x16"
 """The first byte of a TLS connection."""
 
 
-def _response(error: BadRequest) -> bytes:
-    """Return a raw HTTP 400 response for ``error``, in the API's problem+json format."""
-    body = (
-        f'{{"type":"about:blank","title":"Bad Request","status":400,"code":"{error.code}",'
-        f'"detail":"{error}"}}'
-    )
-    return (
-        "HTTP/1.1 400 Bad Request\r\nContent-Type: application/problem+json\r\n"
-        f"Connection: close\r\nContent-Length: {len(body)}\r\n\r\n{body}"
-    ).encode()
-
-
-USE_TLS = _response(TlsRequired("this port requires TLS: use https://"))
-USE_HTTP = _response(BadRequest("this port does not speak TLS: use http://"))
+USE_TLS = last_response(TlsRequired("this port requires TLS: use https://"))
+USE_HTTP = last_response(BadRequest("this port does not speak TLS: use http://"))
 
 
 class ProtocolDetector(Protocol):

@@ -1,11 +1,30 @@
 """Splits a sequence into batches, like ``itertools.batched`` in Python 3.12 and later."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar, cast
 
+T = TypeVar("T")
 S = TypeVar("S", bound=Sequence[Any])
 
 
 def batched(items: S, size: int) -> Iterator[S]:
     """Yield consecutive slices of at most ``size`` items."""
     return (cast("S", items[start : start + size]) for start in range(0, len(items), size))
+
+
+def batched_by_size(
+    items: Iterable[T], size_of: Callable[[T], int], size_max: int, count_max: int | None = None
+) -> Iterator[list[T]]:
+    """Yield batches within both limits.  An item above ``size_max`` gets its own batch."""
+    batch: list[T] = []
+    size = 0
+    for item in items:
+        added = size_of(item)
+        if batch and (size + added > size_max or len(batch) == count_max):
+            yield batch
+            batch = []
+            size = 0
+        batch.append(item)
+        size += added
+    if batch:
+        yield batch

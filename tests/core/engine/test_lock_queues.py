@@ -8,9 +8,9 @@ from uring.core.auth import tokens
 from uring.core.engine.requests import read, update, write
 from uring.core.keyspace.commands import GetLease, Grant, Put
 from uring.errors import Forbidden, NotFound
+from uring.request_handlers import lock_admin
 from uring.request_handlers.auth.authorization import Guard
-from uring.request_handlers.locks import lock_admin
-from uring.request_handlers.locks.lock_admin import break_lock, find_names, read_queues
+from uring.request_handlers.lock_admin import break_lock, find_names, read_queues
 
 
 class QueueContract:

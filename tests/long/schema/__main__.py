@@ -12,7 +12,7 @@ from twisted.internet.task import react
 from tests.long.runner import Parser, Report
 from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
 from tests.support.nodes import running_cluster
-from uring.server.api.rest.resource import openapi
+from uring.server.api.rest.resource import OPENAPI
 
 ALONE = ("postTokens",)
 """The first token would shut out all other requests."""
@@ -21,7 +21,7 @@ ALONE = ("postTokens",)
 async def check(report: Report, directory: Path, asked: argparse.Namespace, seed: int) -> None:
     """Run everything with one seed, against the last node of a new cluster."""
     strict = directory / "tokens.json"
-    strict.write_bytes(with_tokens(openapi()))
+    strict.write_bytes(with_tokens(OPENAPI))
     async with running_cluster(directory, asked.nodes, *PATIENT) as cluster:
         client = cluster.clients[-1]
         port, examples = cluster.servers[-1].port, asked.examples
@@ -31,7 +31,7 @@ async def check(report: Report, directory: Path, asked: argparse.Namespace, seed
         }
         for but in ("IfMatch", "IfNoneMatch"):
             document = directory / f"but-{but}.json"
-            document.write_bytes(with_conditions(openapi(), but))
+            document.write_bytes(with_conditions(OPENAPI, but))
             runs[f"conditions but {but}"] = Run(
                 port,
                 seed,

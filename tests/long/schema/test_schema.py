@@ -7,7 +7,7 @@ from tests.end_to_end.base import ProcessTestCase
 from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS
-from uring.server.api.rest.resource import openapi
+from uring.server.api.rest.resource import OPENAPI
 
 SEED = 20_261_125
 STREAMS = "^/watch$"
@@ -37,7 +37,7 @@ class SchemaTests(ProcessTestCase):
         follower, port = await self.follower()
         made = await follower.rest.add_token("admin", name="schema")
         strict = self.directory / "tokens.json"
-        strict.write_bytes(with_tokens(openapi()))
+        strict.write_bytes(with_tokens(OPENAPI))
         run = Run(port, SEED, 4, token=made["token"], only=OTHERS, document=strict)
         await self.clean("all", run)
 
@@ -52,7 +52,7 @@ class SchemaTests(ProcessTestCase):
         _, port = await self.follower()
         for but in ("IfMatch", "IfNoneMatch"):
             document = self.directory / f"but-{but}.json"
-            document.write_bytes(with_conditions(openapi(), but))
+            document.write_bytes(with_conditions(OPENAPI, but))
             run = Run(
                 port,
                 SEED,

@@ -12,7 +12,7 @@ from uring.core.engine.callbacks import Retryable
 from uring.core.keyspace.commands import Grant, Revoke, RevokeWithin
 from uring.errors import Forbidden
 from uring.request_handlers.auth.authorization import Guard
-from uring.request_handlers.locks.messages import Unlock
+from uring.request_handlers.websocket.messages import Unlock
 
 WRITER = Token("b" * 16, bytes(32), "write", prefixes=("jobs/",))
 ADMIN = Token("a" * 16, bytes(32), "admin")

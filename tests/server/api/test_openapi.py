@@ -20,12 +20,12 @@ from uring.core.mring.plans import NewNode
 from uring.core.mring.rings import Rings
 from uring.core.recipes import assignments
 from uring.server.api.authentication import PUBLIC
-from uring.server.api.rest.resource import Rest, openapi
+from uring.server.api.rest.resource import OPENAPI, Rest
 from uring.server.api.rest.single_key import PREFIXES
 
 IMPLIED = {"HEAD", "OPTIONS"}
 METHODS = {"get", "put", "post", "delete"}
-DOCUMENT: dict[str, Any] = json.loads(openapi())
+DOCUMENT: dict[str, Any] = json.loads(OPENAPI)
 
 
 def resolved(part: Any) -> Any:

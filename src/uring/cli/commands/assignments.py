@@ -14,7 +14,7 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import one_line, show, show_json, show_list, show_table
 from uring.cli.parameter_types import JSON_DATA, KEY_PREFIX
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_client
+from uring.cli.with_client import group_with_default, with_client
 from uring.client import AssignmentInfo
 from uring.client.partitions import operator_actions
 from uring.client.sync import Client
@@ -27,16 +27,12 @@ _set = click.argument("set_name", metavar="SET")
 _name = click.argument("name")
 
 
-@click.group(invoke_without_command=True)
-@click.pass_context
-def assignments(context: click.Context) -> None:
+@group_with_default("list", accepts_etcd=True)
+def assignments() -> None:
     """Manage the items that workers share through `client.assignments(SET)`.
 
     To drain a worker or resize the set, use "uring partitions" with the name assignments:SET.
     """
-    context.obj.accepts_etcd = True
-    if context.invoked_subcommand is None:
-        context.invoke(list_)
 
 
 @assignments.command("list")

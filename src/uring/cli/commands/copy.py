@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import click
 from attrs import define, field
@@ -21,7 +21,7 @@ from uring.core.etcd_protocol.messages import KeyValue
 from uring.core.recipes.ephemeral_keys import is_keeper_key, is_worker_key
 from uring.errors import BadRequest, Forbidden
 from uring.etcd_engine.address import Login
-from uring.utils.batching import batched
+from uring.utils.batching import batched, batched_by_size
 from uring.utils.inputs.files import SECRET_BYTES_MAX, InputError, decode, read_limited, read_secret
 
 FOLLOW_SECONDS = 1.0
@@ -64,7 +64,9 @@ class Copy:
             self.owners += len(lasting) - len(items)
             present |= {each.key: each.mod_revision for each in items}
             changed = [each for each in items if self._known.get(each.key) != each.mod_revision]
-            for batch in _batches(changed):
+            for batch in batched_by_size(
+                changed, lambda it: len(it.key) + len(it.value), PUT_BYTES_MAX
+            ):
                 # Before writing, record the keys with the placeholder revision 0.  If this pass is
                 # interrupted, the next pass then copies them again, or deletes them if they are
                 # gone.
@@ -111,22 +113,6 @@ class Copy:
 
 def _assigns_work(key: bytes) -> bool:
     return is_worker_key(key) or is_keeper_key(key)
-
-
-def _batches(items: list[KeyValue]) -> Iterator[list[KeyValue]]:
-    """Split a page of keys into batches that each fit into one request."""
-    batch = list[KeyValue]()
-    size = 0
-    for item in items:
-        added = len(item.key) + len(item.value)
-        if batch and size + added > PUT_BYTES_MAX:
-            yield batch
-            batch = []
-            size = 0
-        batch.append(item)
-        size += added
-    if batch:
-        yield batch
 
 
 def _login(file: str | None, option: str) -> Login | None:

@@ -12,7 +12,7 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import age, key_text, one_line, show_json, show_list
 from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_client
+from uring.cli.with_client import group_with_default, with_client
 from uring.client.sync import Client
 from uring.client.values import key_bytes, key_from_json
 from uring.core.recipes.locks import is_lock_key
@@ -20,12 +20,9 @@ from uring.core.recipes.locks import is_lock_key
 _HEADS = ("state", "process", "for", "token", "limit")
 
 
-@click.group(invoke_without_command=True)
-@click.pass_context
-def locks(context: click.Context) -> None:
+@group_with_default("list")
+def locks() -> None:
     """Show the holders and waiters of locks and elections, or break a lock."""
-    if context.invoked_subcommand is None:
-        context.invoke(list_)
 
 
 @locks.command("list")

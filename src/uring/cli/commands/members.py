@@ -10,7 +10,7 @@ from uring.cli.node_probe import probe_all
 from uring.cli.output import show, show_json, show_table
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_client, with_settings
+from uring.cli.with_client import group_with_default, with_client, with_settings
 from uring.client.sync import Client
 from uring.core.diagnosis.cluster_view import ClusterView, Outcome
 from uring.core.diagnosis.rejected_nodes import RefusedNodes
@@ -20,12 +20,9 @@ from uring.utils.inputs.addresses import without_scheme
 _node_id = click.argument("node_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
 
 
-@click.group(invoke_without_command=True)
-@click.pass_context
-def members(context: click.Context) -> None:
+@group_with_default("list")
+def members() -> None:
     """Show or change the cluster's members."""
-    if context.invoked_subcommand is None:
-        context.invoke(list_)
 
 
 @members.command("list")

@@ -14,7 +14,7 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import local_time, one_line, show, show_json, show_list, show_table
 from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_client
+from uring.cli.with_client import group_with_default, with_client
 from uring.client.partitions import operator_actions, partition_count
 from uring.client.sync import Client
 from uring.client.wrappers import core_of
@@ -44,12 +44,9 @@ _numbers = click.argument(
 )
 
 
-@click.group(invoke_without_command=True)
-@click.pass_context
-def partitions(context: click.Context) -> None:
+@group_with_default("list")
+def partitions() -> None:
     """Show and control the partition sets created by `client.partitions()`."""
-    if context.invoked_subcommand is None:
-        context.invoke(list_)
 
 
 @partitions.command("list")

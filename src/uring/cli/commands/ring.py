@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -11,12 +12,10 @@ import msgspec
 
 from uring.cli import exit_codes
 from uring.cli.commands import ring_recovery
-from uring.cli.commands.ring_abandon import abandon
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show
 from uring.cli.parameter_types import Duration, Parsed, UserFile, name_of
-from uring.cli.ring_arguments import parse_node, parse_pair, parse_weight
 from uring.cli.ring_output import (
     describe_remaining,
     settled_text,
@@ -27,7 +26,7 @@ from uring.cli.ring_output import (
 from uring.cli.ring_status import explaining_missing_ring, read_summary
 from uring.cli.ring_wait import wait_for_ring
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_client, with_settings
+from uring.cli.with_client import group_with_default, with_client, with_settings
 from uring.cli.with_ring import ring_option, with_named_ring, with_ring
 from uring.client.sync import Client
 from uring.core.recipes.rings import RESERVED_NAME, ring_command
@@ -38,14 +37,14 @@ SIZE_MAX = 1 << 20
 WAIT_SECONDS_MAX = 365 * 86_400
 REQUEST_SECONDS_MIN = 2.0
 """The time that ``wait`` allows for a request, however short its own timeout is."""
+WEIGHT_MAX = 65535
+HTTP_PORT = 80
+UNPRIVILEGED_PORT_MIN = 1024
 
 
-@click.group(invoke_without_command=True)
-@click.pass_context
-def ring(context: click.Context) -> None:
+@group_with_default("show")
+def ring() -> None:
     """Show or change a ring, which assigns vnodes (numbered shards of your data) to nodes."""
-    if context.invoked_subcommand is None:
-        context.invoke(show_)
 
 
 @ring.command("list")
@@ -175,8 +174,54 @@ def owner(client: Client, settings: Settings, name: str, key: str) -> None:
     show(settings, {**result, "worker": found.name, "value": found.value}, text)
 
 
-for _command in (abandon, *ring_recovery.COMMANDS):
+for _command in ring_recovery.COMMANDS:
     ring.add_command(_command)
+
+
+def _weight(text: str) -> int:
+    if not text.isascii() or not text.isdecimal() or not 1 <= int(text) <= WEIGHT_MAX:
+        raise ValueError(f"{text!r} is not a weight; use a number from 1 to {WEIGHT_MAX}")
+    return int(text)
+
+
+def _parse_node(text: str) -> dict[str, Any]:
+    """Parse NAME, NAME:WEIGHT or NAME:WEIGHT:ZONE.  NAME may be enclosed in brackets."""
+    name, *rest = text.split(":", 2)
+    may_be_host = True
+    if enclosed := re.fullmatch(r"\[(.+)\](:.*)?", text):
+        name = enclosed[1]
+        rest = (enclosed[2] or "").split(":", 2)[1:]
+        may_be_host = name.count(":") > 1 and "]" not in name  # an IPv6 address
+    node: dict[str, Any] = {"name": name}
+    if rest:
+        node["weight"] = _weight(rest[0])
+    if len(rest) > 1:
+        node["zone"] = rest[1]
+    if rest and may_be_host and _looks_like_address(name, node["weight"]):
+        host = f"[{name}]" if enclosed else name
+        raise ValueError(
+            f"{rest[0]} could be a port or a weight; enclose the node's name in brackets: "
+            f"'[{host}:{rest[0]}]' or '[{host}]:{rest[0]}'"
+        )
+    return node
+
+
+def _looks_like_address(name: str, number: int) -> bool:
+    is_host = name == "localhost" or "." in name or ":" in name
+    return number >= (HTTP_PORT if is_host else UNPRIVILEGED_PORT_MIN)
+
+
+def _parse_pair(text: str) -> tuple[str, str]:
+    """Parse NAME=ZONE."""
+    name, separator, value = text.partition("=")
+    if not separator or not name:
+        raise ValueError(f"{text!r} has no name; write NAME=VALUE")
+    return name, value
+
+
+def _parse_weight(text: str) -> tuple[str, int]:
+    name, value = _parse_pair(text)
+    return name, _weight(value)
 
 
 def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
@@ -186,7 +231,7 @@ def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
 @ring.command()
 @_repeated(
     "--add",
-    parse=parse_node,
+    parse=_parse_node,
     metavar="NAME[:WEIGHT[:ZONE]]",
     help="Add a node.  Enclose a name that has a colon in brackets, as in '[10.0.0.1:8181]:2'.",
 )
@@ -194,11 +239,11 @@ def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
 @_repeated(
     "--weight",
     "weights",
-    parse=parse_weight,
+    parse=_parse_weight,
     metavar="NAME=WEIGHT",
     help="Change a node's weight.",
 )
-@_repeated("--zone", "zones", parse=parse_pair, metavar="NAME=ZONE", help="Change a node's zone.")
+@_repeated("--zone", "zones", parse=_parse_pair, metavar="NAME=ZONE", help="Change a node's zone.")
 @click.option("--out", type=UserFile("wb"), help='Save the plan for "uring ring commit".')
 @with_ring
 def plan(

@@ -9,7 +9,7 @@ import click
 from uring.cli.output import one_line, show, show_json, show_list, show_table, show_text
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_client
+from uring.cli.with_client import group_with_default, with_client
 from uring.client.internal import context_of
 from uring.client.routers.calls import RouterCalls, list_routers
 from uring.client.sync import Client
@@ -17,13 +17,9 @@ from uring.core.recipes.routers import GUIDE, key_problem, name_problem
 from uring.utils.runtime import threaded
 
 
-@click.group(invoke_without_command=True)
-@click.pass_context
-def routers(context: click.Context) -> None:
+@group_with_default("list", accepts_etcd=True)
+def routers() -> None:
     """Show the workers of each ASGI `Router`, and find the process that owns a key."""
-    context.obj.accepts_etcd = True
-    if context.invoked_subcommand is None:
-        context.invoke(list_)
 
 
 @routers.command("list")

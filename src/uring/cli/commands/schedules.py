@@ -9,19 +9,15 @@ import click
 from uring.cli.job_history import ALL_TRACEBACKS, show_history
 from uring.cli.output import local_time, show, show_list, timetable_text
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_client
+from uring.cli.with_client import group_with_default, with_client
 from uring.client.sync import Client
 
 _name = click.argument("name")
 
 
-@click.group(invoke_without_command=True)
-@click.pass_context
-def schedules(context: click.Context) -> None:
+@group_with_default("list", accepts_etcd=True)
+def schedules() -> None:
     """Show and control the schedules created by `client.schedule()` and "uring cron"."""
-    context.obj.accepts_etcd = True
-    if context.invoked_subcommand is None:
-        context.invoke(list_)
 
 
 @schedules.command("list")

@@ -23,7 +23,6 @@ from uring.cli.commands.timer_steering import (
     state_filter,
 )
 from uring.cli.exit_codes import Stop
-from uring.cli.give_up_calls import call_text, read_calls
 from uring.cli.job_history import ALL_TRACEBACKS, show_history, traceback_text
 from uring.cli.json_input import read_document
 from uring.cli.output import (
@@ -48,14 +47,16 @@ from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.cli.timer_sets import (
     Workers,
+    call_text,
     list_timers,
+    read_calls,
     read_sets,
     read_workers,
     unknown_set,
     warn_if_misspelt,
     warn_if_unknown,
 )
-from uring.cli.with_client import with_client
+from uring.cli.with_client import group_with_default, with_client
 from uring.client import Timer
 from uring.client.internal import context_of
 from uring.client.jobs.backoff import DELAY_SECONDS_MAX
@@ -81,13 +82,9 @@ _replace = click.option(
 )
 
 
-@click.group(invoke_without_command=True)
-@click.pass_context
-def timers(context: click.Context) -> None:
+@group_with_default("list", accepts_etcd=True)
+def timers() -> None:
     """Manage timers.  SET is the name that your program passes to `client.timers()`."""
-    context.obj.accepts_etcd = True
-    if context.invoked_subcommand is None:
-        context.invoke(list_)
 
 
 timers.add_command(pause)

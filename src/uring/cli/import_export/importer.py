@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from attrs import define, field
 
@@ -19,6 +19,7 @@ from uring.core.recipes import divergence, ephemeral_keys, partitions, routers
 from uring.core.recipes.schedules import state as schedule_state
 from uring.core.recipes.schedules.keys import CRASHES
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
+from uring.utils.batching import batched_by_size
 from uring.utils.inputs.files import InputError
 
 BATCH_BYTES_MAX = 256 * 1024
@@ -189,7 +190,7 @@ class Import:
         self._group = {}
         self._size = 0
         new: dict[float, int] = {}
-        for batch in _batches(records):
+        for batch in batched_by_size(records, _size, BATCH_BYTES_MAX, TXN_OPERATIONS_MAX):
             await self._send(batch, new)
 
     async def _send(self, batch: Sequence[KeyRecord], new: dict[float, int]) -> None:
@@ -278,18 +279,3 @@ def _size(record: KeyRecord) -> int:
     The key counts twice, because a transaction may contain it in both a comparison and a put.
     """
     return 2 * len(record.key) + len(record.value)
-
-
-def _batches(records: Iterable[KeyRecord]) -> Iterator[list[KeyRecord]]:
-    """Split records into transaction-sized batches.  An oversized record gets its own batch."""
-    batch: list[KeyRecord] = []
-    size = 0
-    for record in records:
-        if batch and (size + _size(record) > BATCH_BYTES_MAX or len(batch) == TXN_OPERATIONS_MAX):
-            yield batch
-            batch = []
-            size = 0
-        batch.append(record)
-        size += _size(record)
-    if batch:
-        yield batch

@@ -112,11 +112,6 @@ class Cluster:
     def client_of(self, server: UringServer) -> Any:
         return Client(server.address, reactor=self._reactor, retry=False)
 
-    def reset(self) -> None:
-        """Delete each node's data directory, leaving other files alone."""
-        for server in self.servers:
-            server.reset()
-
     async def start(self, timeout: float = START_SECONDS) -> None:
         """Start all nodes, and wait until each one responds to /status.
 

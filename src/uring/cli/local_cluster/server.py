@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -92,14 +91,6 @@ class UringServer(ProcessProtocol):
         if self.bootstrap:
             words.append("-b")
         return [*words, *self.options]
-
-    def reset(self) -> None:
-        """Delete the node's data directory.  As a safeguard, it must be named raft-leveldb-*."""
-        if self.running:
-            raise RuntimeError(f"node {self.node_id} is running")
-        if not self.data_dir.name.startswith("raft-leveldb-"):
-            raise ValueError(f"{self.data_dir} is not named raft-leveldb-*: not deleted")
-        shutil.rmtree(self.data_dir, ignore_errors=True)
 
     def start(self) -> None:
         """Start the process, without waiting for the node to become ready."""

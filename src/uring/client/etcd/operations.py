@@ -11,7 +11,7 @@ from uring.client.transport.requests import Answer
 from uring.client.transport.rest_operations import Operation
 from uring.core.engine.interface import Engine
 from uring.errors import Unavailable, UringError
-from uring.request_handlers import partitions, routers
+from uring.request_handlers import lock_admin, partitions, routers
 from uring.request_handlers.arguments import Outcome, ReadingTask, Task
 from uring.request_handlers.auth import tokens
 from uring.request_handlers.client_limits import Limits
@@ -21,9 +21,7 @@ from uring.request_handlers.encoding.decode import convert, decode
 from uring.request_handlers.encoding.values import dumps
 from uring.request_handlers.job_summary.all_jobs import GetJobs
 from uring.request_handlers.job_summary.passes import JobPasses
-from uring.request_handlers.locks import lock_holders
 from uring.request_handlers.rings import mring as ring
-from uring.request_handlers.rings import mring_transfers as ring_transfers
 from uring.request_handlers.rings import named_rings
 from uring.request_handlers.schedules import GetSchedules
 from uring.request_handlers.timers.counts import GetTimers
@@ -47,11 +45,11 @@ TASKS = (
     | _by_name(
         *(members.TransferLeader, tokens.GetTokens, tokens.AddToken, tokens.RemoveToken),
         *(ring.GetSize, ring.SetSize, ring.GetNodes, ring.AddNode, ring.RemoveNode, ring.Plan),
-        *(ring.Commit, ring.Abandon, ring_transfers.GetVnode, ring_transfers.GetHandoffs),
+        *(ring.Commit, ring.Abandon, ring.GetVnode, ring.GetHandoffs),
         *(
-            lock_holders.ListLocks,
-            lock_holders.BreakLock,
-            lock_holders.ListLeases,
+            lock_admin.ListLocks,
+            lock_admin.BreakLock,
+            lock_admin.ListLeases,
             GetSchedules,
             GetTimer,
             GetTimers,

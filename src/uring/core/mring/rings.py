@@ -30,14 +30,16 @@ DEFAULT = "mring"
 
 @frozen
 class Rings:
-    """Reads and changes the cluster's rings, with the permissions that ``engine`` has."""
+    """Reads and changes the ring "mring", with the permissions that ``engine`` has."""
 
     engine: Engine
 
-    async def read(self, name: str = DEFAULT, stale: bool = False) -> Ring:
-        (found,) = await read(self.engine, ring_range(name), stale=stale)
+    async def read(self, stale: bool = False) -> Ring:
+        (found,) = await read(self.engine, ring_range(DEFAULT), stale=stale)
         is_large = sum(len(each.record) for each in found.items) >= LARGE_BYTES
-        return await compute(self.engine, lambda: load(name, found.revision, found.items), is_large)
+        return await compute(
+            self.engine, lambda: load(DEFAULT, found.revision, found.items), is_large
+        )
 
     async def compute(self, ring: Ring, work: Callable[[Ring], T], is_plan: bool = False) -> T:
         """Return ``work(ring)``, computed in a thread if it may take long."""
@@ -46,16 +48,16 @@ class Rings:
         is_long = may_search or ring.definition.size >= LARGE_VNODES
         return await compute(self.engine, lambda: work(ring), is_long, is_plan)
 
-    async def change(self, work: Callable[[Ring], Txn | None], name: str = DEFAULT) -> None:
+    async def change(self, work: Callable[[Ring], Txn | None]) -> None:
         """Read the ring, pass it to ``work``, and commit the transaction that ``work`` returns.
 
         If ``work`` returns None, commit nothing.  If the ring changes before the commit, read it
-        again and retry.  A lock serializes this node's changes to each ring, because concurrent
+        again and retry.  A lock serializes this node's changes to the ring, because concurrent
         changes would only conflict with each other.
         """
-        async with self.engine.locks.setdefault(f"ring/{name}", DeferredLock()):
+        async with self.engine.locks.setdefault(f"ring/{DEFAULT}", DeferredLock()):
             for _ in range(ATTEMPTS):
-                txn = await self.compute(await self.read(name), work, is_plan=True)
+                txn = await self.compute(await self.read(), work, is_plan=True)
                 if txn is None:
                     return
                 (result,) = await write(self.engine, txn)
@@ -116,7 +118,7 @@ class Rings:
 
         await self.change(work)
 
-    async def abandon(self, name: str, ring: str = DEFAULT) -> int:
+    async def abandon(self, name: str) -> int:
         """Remove a dead worker, and reassign its vnodes without transferring any data.
 
         Return the number of vnodes that changed owner.
@@ -128,12 +130,12 @@ class Rings:
             txn, count = handoffs.abandon(found, name)
             return txn
 
-        await self.change(work, ring)
+        await self.change(work)
         return count
 
-    async def take_over(self, ended: Set[str], name: str = DEFAULT) -> None:
+    async def take_over(self, ended: Set[str]) -> None:
         """Remove the dead workers in ``ended``, and reassign their vnodes without their data."""
-        ring = await self.read(name)
+        ring = await self.read()
         if not ring.nodes.keys() - ring.ended:
             return  # No live node is left to take over.
 
@@ -146,12 +148,12 @@ class Rings:
             txn = plans.commit(plans.plan(ring, RingChange(remove=found)))
             return Txn((*txn.compares, *map(ring.is_worker, found)), txn.then)
 
-        await self.change(work, name)
+        await self.change(work)
         for each in sorted(ended):  # Sorted, so that the order is deterministic.
             # Ignore the errors for a worker that has rejoined (Conflict), or that has already left
             # the ring because it had no vnodes (NotFound).
             with suppress(Conflict, NotFound):
-                await self.abandon(each, name)
+                await self.abandon(each)
 
     # -- workers -----------------------------------------------------------------------------------
 

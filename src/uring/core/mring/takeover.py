@@ -26,7 +26,6 @@ class TakeOver:
 
     _engine: Engine
     _is_leader: Callable[[], bool]
-    _name: str = DEFAULT
     _is_measuring: Callable[[], bool] = lambda: False
     """Returns whether to count the unserved vnodes although this process is not the leader."""
     _log: Logger = field(factory=lambda: Logger(namespace="uring.ring"))
@@ -46,10 +45,10 @@ class TakeOver:
                 ring = await self._read_nodes()
                 if ring.ended:
                     rings = Rings(self._engine)
-                    unserved = (await rings.read(self._name, stale=True)).count_unserved()
+                    unserved = (await rings.read(stale=True)).count_unserved()
                     ended = ring.ended if is_leader and not ring.definition.hold else frozenset()
                     if found := ended & self._ended:
-                        await rings.take_over(found, self._name)
+                        await rings.take_over(found)
             # Catch every exception, because the ring's keys may fail to decode in any way if a
             # client imported them or a newer release wrote them.
             except Exception as error:
@@ -59,9 +58,9 @@ class TakeOver:
 
     async def _read_nodes(self) -> Ring:
         """Read only the ring's definition and workers, which is cheaper than reading its vnodes."""
-        ring = Ring(self._name, 0)
+        ring = Ring(DEFAULT, 0)
         definition = ring.key("definition")
         worker = ring.key("worker", "")
         ranges = Range(definition), Range(worker, after(worker))
         found = await read(self._engine, *ranges, stale=True)
-        return load(self._name, 0, [item for each in found for item in each.items])
+        return load(DEFAULT, 0, [item for each in found for item in each.items])

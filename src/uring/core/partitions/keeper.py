@@ -36,7 +36,7 @@ from uring.core.partitions.model import (
     partitions_range,
 )
 from uring.core.partitions.ownership_changes import Assignment, assign
-from uring.core.watch import Notification, Subscription, Watch
+from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import DiskFull, Unavailable, UringError
 
 SETTLE_SECONDS = 0.5
@@ -74,7 +74,7 @@ class _Rounds:
 
 
 @define(eq=False)
-class Keeper:
+class Keeper(Sink):
     _engine: Engine
     _clock: Any
     _is_leader: Callable[[], bool]
@@ -293,7 +293,3 @@ class Keeper:
         # be missed.  Read again now that the watch is active.
         if self._subscription is not None:
             Deferred.fromCoroutine(self._find_all()).addErrback(self._failed)
-
-    def compacted(self, revision: int, oldest: int) -> None: ...
-    def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None: ...
-    def progress(self, revision: int) -> None: ...

@@ -11,10 +11,11 @@ from attrs import frozen
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
-from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.commands import Range
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.timer_history import Event, History, keep_of
 from uring.core.recipes.timers import ClaimInfo, TimerKeys
+from uring.request_handlers import kv
 from uring.request_handlers.named_sets import prefix_range
 from uring.utils.batching import batched
 
@@ -55,7 +56,7 @@ async def read_timers(
         wanted = [kind + name for name in batch for kind in (keys.timer, keys.run, keys.history)]
         ranges = (Range(CLIENT + key.encode()) for key in (keys.options, *wanted))
         workers, *results = await read(engine, prefix_range(keys.worker), *ranges, stale=is_stale)
-        items = map(_item, results)
+        items = map(kv.found, results)
         keep = keep_of(next(items))
         since = {each.key: each.create_revision for each in workers.items}
         for name in batch:
@@ -66,10 +67,6 @@ async def read_timers(
             is_running = bool(claim and info and is_held(keys, claim, info, since))
             found.append(StoredTimer(name, timer, claim, history, keep, is_running))
     return found
-
-
-def _item(result: RangeResult) -> KeyValue | None:
-    return result.items[0] if result.items else None
 
 
 def is_held(keys: TimerKeys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:

@@ -32,9 +32,9 @@ from uring.core.keyspace.commands import (
 from uring.errors import BadRequest, UringError
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.kv import value_bytes
-from uring.request_handlers.locks.messages import Lock
 from uring.request_handlers.websocket.command_order import CommandOrder
 from uring.request_handlers.websocket.lock_queue_cache import FollowedQueue, first_page, follow
+from uring.request_handlers.websocket.messages import Lock
 
 _log = Logger(namespace="uring.websocket")
 

@@ -13,21 +13,28 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from msgspec import Raw, Struct
 
+from uring.core.engine.callbacks import Retryable
+from uring.core.keyspace.commands import Compare, DeleteRange, Revoke, Txn
+from uring.core.recipes.locks import NAME_RULE, is_valid_name, lock_key
 from uring.errors import BadRequest
 from uring.request_handlers import idempotent_tasks, kv
 from uring.request_handlers.arguments import (
     Arguments,
     ChangingTask,
+    Id,
     IdempotencyKey,
+    Key,
     Prefix,
     Revision,
     Stamp,
+    Ttl,
+    Value,
 )
 from uring.request_handlers.cluster import members
 from uring.request_handlers.encoding.decode import decode
-from uring.request_handlers.locks import messages as locks
+from uring.request_handlers.encoding.values import key_name
+from uring.request_handlers.kv import Base64
 from uring.request_handlers.rings import mring as ring
-from uring.request_handlers.rings import mring_transfers as ring_transfers
 from uring.request_handlers.rings import named_rings
 
 RID_MIN = -(1 << 63)
@@ -83,6 +90,43 @@ class Watch(WatchArguments, frozen=True, kw_only=True):
     rid: int
 
 
+class _LockKey(Arguments, frozen=True):
+    rid: int
+    name: Key
+    lease: Id
+
+    def key(self) -> bytes:
+        """Return the internal name of this client's key in the lock's queue.
+
+        Raises BadRequest if the lock's name is invalid or too long.
+        """
+        if not is_valid_name(self.name):
+            raise BadRequest(f"the name of the lock is not valid: {NAME_RULE}")
+        return key_name(lock_key(self.name, self.lease))
+
+
+class Lock(_LockKey, frozen=True):
+    """Join a lock's queue, or resume with ``token``.  With ``ttl``, also grant the lease."""
+
+    ttl: Ttl | None = None
+    value: Value | Base64 = ""
+    token: Id = 0
+    stamp: Stamp | None = None
+
+
+class Unlock(_LockKey, frozen=True):
+    """Revoke the lease, and report whether its key still had ``token``."""
+
+    token: Id
+
+    def commands(self) -> Retryable:
+        key = self.key()
+        # This transaction exists only to check the token.  Its delete makes it count as a write, so
+        # it goes through the Raft log and is evaluated immediately before the revocation.
+        check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
+        return Retryable([check, Revoke(self.lease)])
+
+
 class Cancel(Arguments, frozen=True):
     """Stop the messages of a Watch or a Lock."""
 
@@ -120,9 +164,9 @@ CONTROL: Commands = {
 _NOT_IN_AS = ("As", "Select", "Auth")
 _MEMBERS = _with_rid(members.COMMANDS)
 PROTOCOLS: dict[Protocol, Commands] = {
-    "KV": {**_with_rid(kv.COMMANDS), "Lock": locks.Lock, "Unlock": locks.Unlock, **CONTROL},
+    "KV": {**_with_rid(kv.COMMANDS), "Lock": Lock, "Unlock": Unlock, **CONTROL},
     "MRing": {
-        **_with_rid((*ring.COMMANDS, *ring_transfers.COMMANDS, *named_rings.COMMANDS)),
+        **_with_rid((*ring.COMMANDS, *named_rings.COMMANDS)),
         **CONTROL,
     },
     "URing": {**_MEMBERS, "Members": _MEMBERS["GetNodes"], **CONTROL},

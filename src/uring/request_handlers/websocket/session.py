@@ -28,12 +28,11 @@ from uring.request_handlers.encoding import replies
 from uring.request_handlers.encoding.decode import decode_list
 from uring.request_handlers.encoding.values import dumps
 from uring.request_handlers.idempotent_tasks import run_once
-from uring.request_handlers.locks.messages import Lock, Unlock
 from uring.request_handlers.websocket import fast_commands
 from uring.request_handlers.websocket import messages as websocket_messages
 from uring.request_handlers.websocket.command_order import RINGS, CommandOrder
 from uring.request_handlers.websocket.locks import Contender
-from uring.request_handlers.websocket.messages import Commands
+from uring.request_handlers.websocket.messages import Commands, Lock, Unlock
 from uring.request_handlers.websocket.read_backpressure import PacedReads
 from uring.request_handlers.websocket.subscriptions import Send, Subscriptions
 

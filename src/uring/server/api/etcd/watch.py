@@ -13,7 +13,7 @@ from uring.core.etcd_protocol import messages as m
 from uring.core.etcd_protocol.messages import Code
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
-from uring.core.watch import Notification, Subscription, Watch
+from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import Forbidden, Unavailable, UringError
 from uring.server.api.etcd.errors import EtcdError, translate
 from uring.server.api.etcd.kv import bounds
@@ -117,8 +117,8 @@ class WatchStream:
 
 
 @define(eq=False)
-class Watcher:
-    """Sends the events of one watch.  Implements :class:`uring.core.watch.Sink`."""
+class Watcher(Sink):
+    """Sends the events of one watch."""
 
     owner: WatchStream
     request: m.WatchCreateRequest
@@ -231,12 +231,6 @@ class Watcher:
             for pieces in large_responses(*about, parts):
                 self.owner.stream.send_pieces(pieces)
         return bool(parts)
-
-    def compacted(self, revision: int, oldest: int) -> None:
-        """Do nothing.  This callback announces a snapshot, which etcd watches never receive."""
-
-    def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None:
-        """Do nothing.  Sink requires this method, but etcd watches never receive snapshots."""
 
     def progress(self, revision: int) -> None:
         if self.is_up_to_date:

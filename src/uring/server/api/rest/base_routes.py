@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import cached_property
 from typing import Any, TypeVar
 
 from attrs import define
@@ -11,7 +13,6 @@ from twisted.web.http import Request
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, write
-from uring.core.keyspace.commands import Query
 from uring.errors import UringError
 from uring.request_handlers.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
 from uring.request_handlers.client_limits import Limits
@@ -25,9 +26,56 @@ from uring.request_handlers.job_summary.summary import JobKind
 from uring.request_handlers.kv import Repeatable
 from uring.server.api.rest.conditional_requests import parse_call
 from uring.server.api.rest.parameters import ReadParameters, parse_query
-from uring.server.api.rest.route_table import RouteTable
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class RouteTable:
+    """Records routes through Klein's decorator API, and builds the Klein app on first use.
+
+    Importing klein installs Twisted's global reactor.  A program that imports the server, for
+    example through :mod:`uring.testing`, may not have chosen its reactor yet.
+
+    This is a descriptor: accessed through an instance, it returns the real app.
+    """
+
+    def __init__(self) -> None:
+        self._routes: list[tuple[str, dict[str, Any], Callable[..., Any]]] = []
+        self._error_handlers: list[tuple[type[Exception], Callable[..., Any]]] = []
+
+    def route(self, path: str, **options: Any) -> Callable[[F], F]:
+        def add(handler: F) -> F:
+            self._routes.append((path, options, handler))
+            return handler
+
+        return add
+
+    def handle_errors(self, kind: type[Exception]) -> Callable[[F], F]:
+        def add(handler: F) -> F:
+            self._error_handlers.append((kind, handler))
+            return handler
+
+        return add
+
+    @property
+    def url_map(self) -> Any:
+        return self._klein.url_map
+
+    @cached_property
+    def _klein(self) -> Any:
+        from klein import Klein
+
+        app: Any = Klein()
+        app.url_map.merge_slashes = False  # Keys may contain consecutive slashes.
+        for path, options, handler in self._routes:
+            app.route(path, **options)(handler)
+        for kind, handler in self._error_handlers:
+            app.handle_errors(kind)(handler)
+        return app
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        return self if instance is None else self._klein.__get__(instance, owner)
 
 
 @define(eq=False, slots=False)
@@ -47,7 +95,8 @@ class Routes:
         if isinstance(arguments, Task):
             outcome = await self.outcome(request, arguments)
         elif isinstance(arguments, Read):
-            outcome = arguments.outcome(await self.query(request, arguments.request()))
+            (result,) = await read(self.engine, arguments.request(), stale=is_stale(request))
+            outcome = arguments.outcome(result)
         else:
             if isinstance(arguments, Repeatable) and (call := parse_call(request.requestHeaders)):
                 arguments = replace(arguments, idempotency_key=call.key, stamp=call.stamp)
@@ -68,11 +117,6 @@ class Routes:
         request.setHeader(b"Uring-Summary-Age", str(summary.age).encode())
         request.setHeader(b"Uring-Left-Out", b"%d" % len(summary.left_out))
         return as_json(request, 200, summary.jobs[kind])
-
-    async def query(self, request: Request, query: Query) -> Any:
-        """Run a query with the consistency that the request asks for."""
-        (result,) = await read(self.engine, query, stale=is_stale(request))
-        return result
 
 
 def is_stale(request: Request) -> bool:

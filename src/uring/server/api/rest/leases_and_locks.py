@@ -6,7 +6,7 @@ from attrs import define
 from twisted.web.http import Request
 
 from uring.request_handlers import kv
-from uring.request_handlers.locks.lock_holders import BreakLock, ListLeases, ListLocks
+from uring.request_handlers.lock_admin import BreakLock, ListLeases, ListLocks
 from uring.server.api.rest.base_routes import Routes, body
 from uring.server.api.rest.parameters import parse_id, parse_query, refuse_query
 

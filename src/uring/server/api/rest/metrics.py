@@ -16,6 +16,7 @@ from uring.core.engine.histogram import Histogram
 from uring.core.engine.interface import Engine
 from uring.core.engine.timer_activity import TimerActivity
 from uring.core.recipes.partitions import PREFIX as PARTITIONS
+from uring.core.recipes.partitions import count_in
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
 from uring.request_handlers.job_summary.all_jobs import token_prefixes
 from uring.request_handlers.job_summary.summary import KINDS, Omission, Summary
@@ -168,7 +169,8 @@ class NodeCollector(Collector):
         for field, (name, text) in _COUNTERS.items():
             yield core.CounterMetricFamily(f"uring_{name}", text, getattr(measures, field))
         for field, (name, text) in _HISTOGRAMS.items():
-            yield _histogram(name, text, getattr(measures, field))
+            found = getattr(measures, field)
+            yield core.HistogramMetricFamily(f"uring_{name}", text, _buckets(found), found.total)
         answers = {
             str(code): measures.answers[code] for code in sorted({*CODES, *measures.answers})
         }
@@ -312,8 +314,8 @@ def _measure_partitions(view: Mapping[str, Any]) -> dict[str, float]:
     values = {
         "partitions": view["count"],
         "partition_workers": len(view["workers"]),
-        "partitions_unserved": sum(last - first + 1 for first, last in view["unserved"]),
-        "partitions_paused": sum(last - first + 1 for first, last in view["paused"]),
+        "partitions_unserved": count_in(view["unserved"]),
+        "partitions_paused": count_in(view["paused"]),
         "partitions_set_aside": len(view["set_aside"]),
         "partition_workers_drained": states["draining"] + states["drained"],
         "partition_workers_on_probation": states["probation"],
@@ -353,12 +355,6 @@ def by_label(
     for value, number in values.items():
         family.add_metric([value], number)
     return family  # type: ignore[no-any-return]
-
-
-def _histogram(name: str, text: str, histogram: Histogram) -> core.Metric:
-    family = core.HistogramMetricFamily(f"uring_{name}", text)
-    family.add_metric([], _buckets(histogram), histogram.total)
-    return family
 
 
 def _buckets(histogram: Histogram) -> list[tuple[str, int]]:

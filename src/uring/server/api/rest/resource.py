@@ -45,11 +45,7 @@ from uring.server.api.rest.server_sent_events import serve_events
 
 _log = Logger(namespace="uring.rest")
 # Read at startup, because an upgrade may replace or delete the file while the node runs.
-_OPENAPI = files("uring.server.api.rest").joinpath("openapi.json").read_bytes()
-
-
-def openapi() -> bytes:
-    return _OPENAPI
+OPENAPI = files("uring.server.api.rest").joinpath("openapi.json").read_bytes()
 
 
 @define(eq=False, slots=False)
@@ -148,7 +144,7 @@ class Rest(
 
     @app.route("/openapi.json", methods=["GET"])
     def openapi(self, request: Request) -> bytes:
-        return sized(request, replies.JSON, openapi())
+        return sized(request, replies.JSON, OPENAPI)
 
     @app.route("/asyncapi.json", methods=["GET"])
     def asyncapi(self, request: Request) -> bytes:

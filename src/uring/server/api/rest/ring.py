@@ -13,7 +13,6 @@ from werkzeug.exceptions import MethodNotAllowed
 from uring.errors import BadRequest, NotFound
 from uring.request_handlers.encoding.decode import convert
 from uring.request_handlers.rings import mring as ring
-from uring.request_handlers.rings import mring_transfers as ring_transfers
 from uring.server.api.rest.base_routes import Routes, as_json, body, refuse
 from uring.server.api.rest.parameters import name_in, parse_id, parse_query, text_after
 
@@ -74,20 +73,20 @@ class RingRoutes(Routes):
     @app.route("/mring/vnode/<vnode>", methods=["GET"])
     @app.route("/rings/<name>/vnode/<vnode>", methods=["GET"])
     async def ring_vnode(self, request: Request, vnode: str, name: str = "") -> bytes:
-        view = convert({"vnode": parse_id(vnode, 0)}, ring_transfers.GetVnode)
+        view = convert({"vnode": parse_id(vnode, 0)}, ring.GetVnode)
         return await self.run(request, _for_ring(request, view))
 
     @app.route("/mring/handoff", methods=["GET"])
     @app.route("/rings/<name>/handoff", methods=["GET"])
     async def ring_handoffs(self, request: Request, name: str = "") -> bytes:
-        view = parse_query(request.uri, ring_transfers.GetHandoffs)
+        view = parse_query(request.uri, ring.GetHandoffs)
         return await self.run(request, _for_ring(request, view))
 
     @app.route("/mring/handoff/limits", methods=["POST"])
     async def limit_handoffs(self, request: Request) -> bytes:
         if parse_query(request.uri, ring.OfAnyRing).is_named:
             raise BadRequest("a named ring has no such limits; pass parallel to its workers' join")
-        return await self.run(request, body(request, ring_transfers.Limit))
+        return await self.run(request, body(request, ring.Limit))
 
     @app.route("/mring/plan", methods=["POST"])
     @app.route("/rings/<name>/plan", methods=["POST"])
