@@ -11,7 +11,7 @@ from twisted.scripts import trial
 
 from tests.integrations.django import cases
 from tests.selection import FEW_EXAMPLES_VARIABLE, all_tests, belongs_to
-from tests.support.properties import configure_hypothesis
+from tests.support.properties import cache_characters, configure_hypothesis
 
 PARTS = ("quick", "slow", "all")
 
@@ -27,6 +27,7 @@ def main() -> None:
     if part in PARTS:
         gc.disable()  # importing the tests creates many objects, but little garbage
         sys.argv += [test.id() for test in all_tests() if belongs_to(part, test)]
+        cache_characters()
         gc.freeze()
         gc.enable()
     trial.run()

@@ -299,6 +299,7 @@ def graph() -> dict[str, set[str]]:
     return found
 
 
+@slow
 class LayeringTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.modules = modules()
@@ -307,7 +308,6 @@ class LayeringTests(SynchronousTestCase):
     def imported(self, module: str) -> set[str]:
         return graph()[module]
 
-    @slow
     def test_packages(self) -> None:
         """Every module imports only from its own package and from lower ones."""
         wrong = [
@@ -318,7 +318,6 @@ class LayeringTests(SynchronousTestCase):
         ]
         self.assertEqual(wrong, [])
 
-    @slow
     def test_order_of_packages(self) -> None:
         """The table has every package, and each may import only those that are below it."""
         order = list(PACKAGES)
@@ -346,7 +345,6 @@ class LayeringTests(SynchronousTestCase):
             found = {it for module in found for it in self.imported(module) & self.known} - reached
         self.assertEqual([module for module in reached if in_client(module, FEATURES)], [])
 
-    @slow
     def test_no_cycles(self) -> None:
         """No module imports itself by way of others, not even within a package."""
         try:
@@ -354,7 +352,6 @@ class LayeringTests(SynchronousTestCase):
         except CycleError as error:
             self.fail(" is imported by ".join(error.args[1]))
 
-    @slow
     def test_every_package_introduces_itself(self) -> None:
         """Every directory with modules says what it is for, and names a file to read first."""
         wrong = []
@@ -365,7 +362,6 @@ class LayeringTests(SynchronousTestCase):
                 wrong.append(str(directory.relative_to(PACKAGE)))
         self.assertEqual(wrong, [])
 
-    @slow
     def test_one_json_library(self) -> None:
         """JSON is the job of msgspec, apart from three modules that say why they cannot use it."""
         found = [module for module in self.modules if self.imported(module) & {"json", "orjson"}]
@@ -376,7 +372,6 @@ class LayeringTests(SynchronousTestCase):
         ]
         self.assertEqual(found, allowed)
 
-    @slow
     def test_private_parts(self) -> None:
         """Only one package uses private names of Twisted and autobahn (mostly in mixed case)."""
         private = re.compile(
@@ -389,7 +384,6 @@ class LayeringTests(SynchronousTestCase):
         }
         self.assertEqual(found, {"uring.utils.reactor"})
 
-    @slow
     def test_pure_packages(self) -> None:
         """Consensus, placement and keyspace import no Twisted, clock, disk or network."""
         wrong = [
@@ -401,7 +395,6 @@ class LayeringTests(SynchronousTestCase):
         ]
         self.assertEqual(wrong, [])
 
-    @slow
     def test_one_import_of_leveldb(self) -> None:
         """Only one module chooses between plyvel and plyvel-next, by the version of Python."""
         found = [
@@ -409,7 +402,6 @@ class LayeringTests(SynchronousTestCase):
         ]
         self.assertEqual(found, ["uring.raft_node.store.leveldb_binding"])
 
-    @slow
     def test_frameworks(self) -> None:
         """Only the integration for a framework imports it, so that nobody else must install it."""
         wrong = [
@@ -421,7 +413,6 @@ class LayeringTests(SynchronousTestCase):
         ]
         self.assertEqual([each for each in wrong if not each.startswith(BRIDGE)], [])
 
-    @slow
     def test_no_random_numbers(self) -> None:
         """Replicated code draws no random numbers: every replica must compute the same."""
         wrong = [
@@ -431,7 +422,6 @@ class LayeringTests(SynchronousTestCase):
         ]
         self.assertEqual(wrong, [])
 
-    @slow
     def test_reactor(self) -> None:
         """No module installs a reactor when it is imported."""
         wrong = [
@@ -441,7 +431,6 @@ class LayeringTests(SynchronousTestCase):
         ]
         self.assertEqual(wrong, [])
 
-    @slow
     def test_plugin(self) -> None:
         """The plugin file imports nothing of the project and names the service as a string."""
         if not PLUGIN.exists():  # the installed package has its plugin among Twisted's own

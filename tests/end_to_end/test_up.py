@@ -118,6 +118,14 @@ class UpTests(TestCase):
         process.terminate()
         self.assertEqual(process.wait(WAIT_SECONDS), 0)
 
+    def test_secure_cluster_starts_and_stops(self) -> None:
+        port = free_ports(3)[0]
+        process, printed = self.up(port, "--secure")
+        self.assertIn(f"https://127.0.0.1:{port}/", printed)
+        process.terminate()
+        self.assertEqual(process.wait(WAIT_SECONDS), 0)
+
+    @slow
     def test_secure(self) -> None:
         """Commands and programs find the authority and the token, also after a restart."""
         port = free_ports(3)[0]

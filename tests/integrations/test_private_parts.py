@@ -159,5 +159,6 @@ class ReportTests(SynchronousTestCase):
 
 
 class LibraryTests(ProjectTestCase):
+    @slow
     def test_installed_libraries_have_every_part_and_a_missing_one_is_reported(self):
         self.manage("tests.integrations.cases_private_parts", module="unittest")

@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.selection import FEW_EXAMPLES_VARIABLE
 
 try:
-    from hypothesis import HealthCheck, settings
+    from hypothesis import HealthCheck, settings, strategies
     from hypothesis.configuration import set_hypothesis_home_dir
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(
@@ -37,6 +37,11 @@ def configure_hypothesis() -> None:
         print_blob=True,
     )
     settings.load_profile("uring")
+
+
+def cache_characters() -> None:
+    """Let Hypothesis store its table of characters, before several workers compute it at once."""
+    strategies.text().validate()
 
 
 def _skip_search_for_constants() -> None:

@@ -15,7 +15,8 @@ from tests.selection import slow
 
 class FirstSeedTests(SynchronousTestCase):
     def test_first_seed_passes(self) -> None:
-        self.assertEqual(simulate(0).problem, "", command(0, Options()))
+        options = Options(nodes=3, seconds=2.0)
+        self.assertEqual(simulate(0, options).problem, "", command(0, options))
 
 
 @slow
