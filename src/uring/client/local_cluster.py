@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from uring.client.transport.json_text import decode, encode
 from uring.utils.inputs.environment import getenv
-from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT
+from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, host_and_port
 
 DIRECTORY = Path(getenv("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
 
@@ -138,9 +138,8 @@ def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
 
 def default_node() -> tuple[str, ...]:
     """Return ``(DEFAULT_ENDPOINT,)`` if a server is listening there, and otherwise ``()``."""
-    host, _, port = DEFAULT_ENDPOINT.rpartition(":")
     try:
-        socket.create_connection((host, int(port)), timeout=1.0).close()
+        socket.create_connection(host_and_port(DEFAULT_ENDPOINT), timeout=1.0).close()
     except OSError:
         return ()
     return (DEFAULT_ENDPOINT,)

@@ -7,22 +7,29 @@ import atexit
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from datetime import timedelta
 from typing import Any
 
 from attrs import frozen
 
 from uring.client.argument_checks import check_seconds
+from uring.client.context_managers import InLoop
 from uring.client.endpoint_override import redirected_to
 from uring.client.jobs import time_travel
+from uring.client.jobs.time_travel import TestNode, Worker
+from uring.client.key_calls import KeyCalls
 from uring.client.locks.holders import holders_of
 from uring.client.locks.queue import queue_of
 from uring.client.sync import Client
 from uring.errors import NotFound
-from uring.testing.advance import advance
+from uring.utils.runtime.base import monotonic
 from uring.utils.runtime.threaded import run
+
+POLL_SECONDS = 0.005
+QUIET_ROUNDS = 2
 
 
 class Host:
@@ -76,7 +83,7 @@ def fresh_node() -> Iterator[UringNode]:
             try:
                 yield UringNode(endpoint, etcd, host)
             finally:
-                time_travel.forget(time_travel.TestNode(endpoint, etcd))
+                time_travel.forget(TestNode(endpoint, etcd))
     finally:
         if host.is_usable:
             host.ask("remove")
@@ -111,15 +118,13 @@ class UringNode:
         seconds = delta.total_seconds() if isinstance(delta, timedelta) else delta
         seconds = check_seconds("the time to advance", seconds + timedelta(**units).total_seconds())
         timeout = check_seconds("timeout", timeout)
+        node = TestNode(self.endpoint, self.etcd)
         try:
             asyncio.get_running_loop()
         except RuntimeError:
-            return self._advance(seconds, timeout)
+            return _advance(node, seconds, timeout)
         # Wait in a thread, because the due jobs need the event loop to run.
-        return asyncio.to_thread(self._advance, seconds, timeout)
-
-    def _advance(self, seconds: float, timeout: float) -> None:
-        advance(time_travel.TestNode(self.endpoint, self.etcd), seconds, timeout)
+        return asyncio.to_thread(_advance, node, seconds, timeout)
 
     def take_away(self, lock_name: str) -> None:
         """Make the current holders of a lock, or the leader of an election, lose it.
@@ -156,3 +161,36 @@ class UringNode:
             yield
         finally:
             self._host.ask("start")
+
+
+def _advance(node: TestNode, seconds: float, timeout: float) -> None:
+    """Move the job clock forward, and wait for the jobs that become due."""
+    deadline = monotonic() + timeout
+
+    def workers() -> dict[Worker, InLoop]:
+        everyone = list(time_travel.workers.items())
+        return {
+            it: loop for it, loop in everyone if node.serves(it._context) and not it.is_stopping
+        }
+
+    def wait_for(is_done: Callable[[Worker, KeyCalls], Awaitable[bool]]) -> None:
+        # A running job can create due work for a worker that this loop has already checked.  All
+        # workers must therefore be idle in several consecutive passes.
+        quiet_rounds = 0
+        while quiet_rounds < QUIET_ROUNDS:
+            busy = [each._title for each in workers() if not run(is_done(each, client._core))]
+            if any(each.is_relaying_to(node) for each in list(time_travel.outboxes)):
+                busy.append("changes in the outbox")
+            quiet_rounds = 0 if busy else quiet_rounds + 1
+            if busy and monotonic() > deadline:
+                raise TimeoutError(f"after {timeout:g} s, these are still due: {', '.join(busy)}")
+            for pause in pauses or [time.sleep]:
+                pause(POLL_SECONDS if busy else 0)
+
+    with Client(node.endpoint) as client, ExitStack() as stack:
+        pauses = [stack.enter_context(each()) for each in time_travel.inline_workers]
+        wait_for(lambda worker, calls: worker._is_stored(calls))
+        time_travel.offsets[node] = time_travel.offsets.get(node, 0) + seconds
+        for worker, in_loop in workers().items():
+            in_loop(worker._wake)
+        wait_for(lambda worker, calls: worker._is_idle(calls))

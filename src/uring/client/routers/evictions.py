@@ -44,7 +44,6 @@ class Eviction:
         self._review()
 
     def _review(self) -> None:
-        self._timer = None
         resources = self._resources
         now = self._seconds()
         if resources.gates.is_draining(self.number):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sized
+from functools import partial
 from operator import attrgetter
 from typing import Literal, Protocol
 
@@ -103,10 +104,6 @@ class FileBudget:
             self._timer = None
 
     def _review(self, count: Callable[[], Usage]) -> None:
-        def review_again() -> None:
-            self._timer = None
-            self._review(count)
-
         usage = count()
         self._baseline = min(self._baseline, usage.used)
         self._forget_opened_keys()
@@ -114,7 +111,7 @@ class FileBudget:
         admitted = list(self._waiting)[:places]
         delay = WAITING_REVIEW_SECONDS if len(self._waiting) > places else REVIEW_SECONDS
         self._cancel_review()
-        self._timer = self._runtime.call_later(delay, review_again)
+        self._timer = self._runtime.call_later(delay, partial(self._review, count))
         for key in admitted:
             self.admit(key)
 

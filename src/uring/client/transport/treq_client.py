@@ -24,12 +24,6 @@ class TreqClient:
         self._reactor = reactor
         self._http = http
 
-    def close_idle(self) -> None:
-        """Do nothing: the connections belong to the caller."""
-
-    async def close(self) -> None:
-        """Do nothing: the connections belong to the caller."""
-
     async def request(
         self,
         endpoint: str,

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from uring.client.named_rings.folders.storage import FolderStorage as BlockingFolderStorage
 from uring.client.named_rings.storage.storage import binder_of
 from uring.utils.runtime.asyncio import AsyncioRuntime
 from uring.utils.runtime.thread_pool import ReusedThreads
-
-T = TypeVar("T")
 
 
 class FolderStorage:
@@ -34,26 +31,23 @@ class FolderStorage:
         """Return the folder of ``vnode``, and create it if necessary."""
         return self._blocking.path(vnode)
 
-    async def _run(self, function: Callable[[], T]) -> T:
-        return await self._to_thread(function)
-
     async def dump(self, vnode: int) -> AsyncIterator[bytes]:
         """Yield the vnode's files, in pieces of about 1 MiB."""
         pieces = self._blocking.dump(vnode)
         try:
-            while piece := await self._run(partial(next, pieces, b"")):
+            while piece := await self._to_thread(partial(next, pieces, b"")):
                 yield piece
         finally:
             pieces.close()
 
     async def load(self, vnode: int, piece: bytes) -> None:
         """Store a piece.  The files appear, and are durable, once the last piece is stored."""
-        await self._run(partial(self._blocking.load, vnode, piece))
+        await self._to_thread(partial(self._blocking.load, vnode, piece))
 
     async def drop(self, vnode: int) -> None:
         """Delete the vnode's folder."""
-        await self._run(partial(self._blocking.drop, vnode))
+        await self._to_thread(partial(self._blocking.drop, vnode))
 
     async def has_data(self, vnode: int) -> bool:
         """Return whether the vnode has any file.  Empty folders do not count."""
-        return await self._run(partial(self._blocking.has_data, vnode))
+        return await self._to_thread(partial(self._blocking.has_data, vnode))

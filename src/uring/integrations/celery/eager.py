@@ -53,15 +53,11 @@ def _inline_worker() -> Iterator[Callable[[float], None]]:
 
 def _run_due_task(app: Celery[Any], run: Run) -> None:
     run_task(app, run.data)
-    _apply_timer_changes()
-
-
-def _node_of(timers: Timers) -> object:
-    return context_of(timers).configuration
-
-
-def _apply_timer_changes() -> None:
     if django_settings() is not None:
         from uring.integrations.django.inline_worker import apply_timer_changes
 
         apply_timer_changes()
+
+
+def _node_of(timers: Timers) -> object:
+    return context_of(timers).configuration

@@ -10,12 +10,11 @@ from celery.beat import ScheduleEntry
 from celery.utils.time import maybe_make_aware
 
 from uring.client.jobs.schedules.claim_order import digest
-from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.due_times import EPOCH, Timetable
 from uring.core.recipes.locks import is_valid_name
 from uring.core.recipes.schedules.state import State
 
 NAME_MAX = 200
-_EPOCH = datetime.fromtimestamp(0, UTC)
 _MILLISECOND = timedelta(milliseconds=1)
 _TASK_IDS = uuid.UUID("3f0c5a52-8d0e-4b6f-9a41-6c1e7d2b9e37")
 
@@ -64,7 +63,7 @@ def last_run_ms(entry: ScheduleEntry) -> int:
     Round up, because rounding down could make the run appear earlier than its due time.
     """
     assert entry.last_run_at is not None
-    return -((_EPOCH - maybe_make_aware(entry.last_run_at)) // _MILLISECOND)
+    return -((EPOCH - maybe_make_aware(entry.last_run_at)) // _MILLISECOND)
 
 
 def follow_state(entry: ScheduleEntry, state: State) -> None:
@@ -100,8 +99,8 @@ def is_past_deadline(entry: ScheduleEntry, due: int, last_due: int) -> bool:
 
 
 def from_ms(time: int) -> datetime:
-    return _EPOCH + time * _MILLISECOND
+    return EPOCH + time * _MILLISECOND
 
 
 def to_ms(time: datetime) -> int:
-    return (time - _EPOCH) // _MILLISECOND
+    return (time - EPOCH) // _MILLISECOND

@@ -20,7 +20,8 @@ _WRITE = update(table(OUTBOX))
 def bind_of(session: Session) -> Engine | Connection:
     """Return the session's bind for writes to uring's tables."""
     try:
-        return _bind_for_writes(session)
+        with _as_in_flush(session):
+            return session.get_bind(clause=_WRITE)
     except UnboundExecutionError:
         binds = cast("Mapping[object, Engine | Connection]", BINDS.get(session))
         if not binds:
@@ -52,11 +53,6 @@ def read_from_primary(session: Session) -> None:
             return get_bind(mapper, **arguments)
 
     SESSION_GET_BIND.set(session, get_bind_for_writes)
-
-
-def _bind_for_writes(session: Session) -> Engine | Connection:
-    with _as_in_flush(session):
-        return session.get_bind(clause=_WRITE)
 
 
 @contextmanager

@@ -91,8 +91,7 @@ class PeriodicBackups:
         self._is_stopped = True
         if self._timer.running:
             self._timer.stop()
-        if self._attempt is not None:
-            self._attempt.cancel()
+        self._abort()
 
     def _publish(self) -> None:
         last = self.last

@@ -122,9 +122,3 @@ class Http(Protocol):
         Raises Unreachable if no connection can be opened, and NoResponse if the response is late or
         incomplete.
         """
-
-    def close_idle(self) -> object:
-        """Start closing the idle keep-alive connections."""
-
-    async def close(self) -> None:
-        """Close the idle connections, and wait until they are closed."""

@@ -57,6 +57,12 @@ class Timer:
             self.function = None
             self._loop._forget_timer()
 
+    def fire(self) -> None:
+        """Call the function, unless an earlier callback has cancelled the timer."""
+        function, self.function = self.function, None
+        if function is not None:
+            function()
+
 
 class SelectorLoop:
     """The event loop.  Other threads must go through :meth:`call` or :meth:`call_from_thread`."""
@@ -326,7 +332,7 @@ class SelectorLoop:
                 self._log.failure("a client connection failed")
         now = monotonic()
         while (due := self._next_timer()) is not None and due <= now:
-            self._ready.append(_Firing(heapq.heappop(self._timers)[2]))
+            self._ready.append(heapq.heappop(self._timers)[2].fire)
 
     def _next_timer(self) -> float | None:
         timers = self._timers
@@ -334,18 +340,6 @@ class SelectorLoop:
             heapq.heappop(timers)
             self._cancelled -= 1
         return timers[0][0] if timers else None
-
-
-class _Firing:
-    """Calls an expired timer's function, unless an earlier callback has cancelled the timer."""
-
-    def __init__(self, timer: Timer) -> None:
-        self._timer = timer
-
-    def __call__(self) -> None:
-        function, self._timer.function = self._timer.function, None
-        if function is not None:
-            function()
 
 
 class SelectorStream:
