@@ -16,7 +16,7 @@ def statements_that_read_jobs():
         text = path.read_text()
         for node in ast.walk(ast.parse(text)):
             is_job = isinstance(node, ast.Attribute) and node.attr in JOBS
-            if is_job and not ast.unparse(node).startswith("Keys("):
+            if is_job and not ast.unparse(node).startswith("AssignmentKeys("):
                 yield text.splitlines()[node.lineno - 1].strip()
 
 
