@@ -34,6 +34,7 @@ jobs:
           - flood
           - fuzz
           - limits
+          - litestream
           - mixed-workers
           - outbox
           - items
