@@ -89,7 +89,7 @@ class Execution:
     """One attempt of a job: calls the function, enforces its time limit, and reports the Result.
 
     ``on_result`` receives the Result.  The owner of this object must record that result in the
-    cluster, and then call :meth:`finish`.  For timers, ``timers/release.py`` does so.  This class
+    cluster, and then call :meth:`finish`.  For timers, ``attempts/release.py`` does so.  This class
     uses callbacks, so an ordinary attempt needs only one task, which calls the job.
     """
 
@@ -117,7 +117,7 @@ class Execution:
         self.spans: Spans | None = None
         """The attempt's tracing spans, or None if the client is not instrumented."""
         self.vacated: Record | None = None
-        """The running timer, while another one may take its space; see ``timers/job_space.py``."""
+        """The running timer, while another one may take its space; see ``job_space.py``."""
         self.has_successor = False
         self._stage = Stage.WAITING
         self._has_lacked_space = False
