@@ -35,7 +35,7 @@ from uring.core.partitions.model import (
     stored,
 )
 from uring.core.recipes import routers
-from uring.core.recipes.ephemeral_keys import claims_of, is_router_key, is_running, is_worker_key
+from uring.core.recipes.ephemeral_keys import claims_of, is_running, is_worker_key
 from uring.core.recipes.locks import is_in_queue, is_lock_key, lock_key
 from uring.core.recipes.partitions import kind_of
 from uring.core.recipes.timers import ClaimInfo, TimerKeys
@@ -52,7 +52,7 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
     items = list[KeyValue]()
     for lease in leases.list_all(state, 0, LEASES_MAX):
         names = leases.keys_of(state, lease.id)
-        if lease.alive and any(_stands_for_holder(name, lease.id) for name in names):
+        if lease.alive and any(_stands_for_holder(state, name, lease.id) for name in names):
             attached = [KeyValue(name, state.get(name) or b"") for name in names]
             replacement.replace_lease(lease, attached)
             items += attached
@@ -67,13 +67,18 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
     return replacement.batch.revision
 
 
-def _stands_for_holder(name: bytes, lease: int) -> bool:
+def _stands_for_holder(state: Readable, name: bytes, lease: int) -> bool:
     """Return whether the key ``name`` represents a running process that renews ``lease``."""
+    key = name[1:]
+    if name[:1] != CLIENT:
+        return False
+    if kind := routers.kind_of(key, is_leased=True):
+        # A router's lease has a worker's key that is named after it, or that an earlier restore has
+        # emptied.  Other leases are an application's.
+        is_emptied = kind == "worker" and not KeyValue(name, state.get(name) or b"").value
+        return is_emptied or is_lock_key(key, lease)
     # A key under stopped/ belongs to a worker that has exited, so nothing renews its lease.
-    is_grace = kind_of(name[1:]) == "stopped"
-    # A router's lease has a worker's key that is named after it.  Others are an application's.
-    is_lookalike = is_router_key(name[1:], True) and not is_lock_key(name[1:], lease)
-    return name[:1] == CLIENT and is_running(name[1:], lease) and not (is_grace or is_lookalike)
+    return is_running(key, lease) and kind_of(key) != "stopped"
 
 
 def _all_partitions(state: Readable) -> Iterator[Partitions]:
