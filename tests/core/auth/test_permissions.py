@@ -13,6 +13,7 @@ from tests.core.auth.permissions import ADMIN, COMMANDS, CONVERSATION, NOBODY, R
 from tests.selection import slow
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, WebSocketClient, complete, has_head, parse
+from tests.support.waiting import TEST_SECONDS
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token, digest
 from uring.core.engine.requests import update
@@ -104,8 +105,6 @@ class AccessTestCase(SiteTestCase):
 
 class RouteTests(AccessTestCase):
     """Over REST."""
-
-    timeout = 120
 
     @slow
     async def test_every_cell(self) -> None:
@@ -232,7 +231,7 @@ class RouteTests(AccessTestCase):
 class CommandTests(AccessTestCase):
     """Over the WebSocket."""
 
-    timeout = 120
+    limits = Limits(ping_seconds=TEST_SECONDS)  # the sockets do not answer pings
 
     @slow
     async def test_every_cell(self) -> None:

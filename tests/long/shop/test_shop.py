@@ -16,7 +16,9 @@ from uring.client.sync import Client
 @slow
 class ShopTests(SynchronousTestCase):
     def setUp(self):
-        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="uring-shop-")))
+        # Celery does not wait for its embedded beat, which can then create the database again.
+        folder = tempfile.TemporaryDirectory(prefix="uring-shop-", ignore_cleanup_errors=True)
+        self.directory = Path(self.enterContext(folder))
 
     def run_python(self, *arguments):
         variables = environment(self.directory)
