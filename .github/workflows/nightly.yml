@@ -34,7 +34,6 @@ jobs:
           - flood
           - fuzz
           - limits
-          - litestream
           - mixed-workers
           - outbox
           - items
