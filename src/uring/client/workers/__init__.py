@@ -1,4 +1,4 @@
-"""What the workers of all features share.  This package imports no feature.
+"""The mechanisms that all kinds of worker share.  This package imports no feature.
 
 Start with ``joining.py``, which retries a worker's join and decides which errors end the worker.
 ``restarts.py`` restarts the user's work on a partition or an item.  ``error_text.py`` describes the

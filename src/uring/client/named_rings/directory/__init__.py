@@ -1,4 +1,4 @@
-"""What a worker stores about itself: its identity, its joins, and a mark for each vnode.
+"""A worker's stored state: its identity, its joins, and a mark for each vnode.
 
 Start with ``directory.py``.
 """
