@@ -97,7 +97,9 @@ PAGES = {
         ],
     },
     "api/routers.md": {
-        "routers": _names("uring.integrations.asgi", "Router RingRouter FolderStorage Owned"),
+        "routers": _names(
+            "uring.integrations.asgi", "Router SessionRouter RingRouter FolderStorage Owned"
+        ),
     },
     "api/django.md": {
         "timers and schedules": _names(DJANGO, "timers TimerSet schedule"),
@@ -247,6 +249,7 @@ MEMBERS = {
     "uring.client.ring.Vnodes": "opened frozen chunk closed begin store complete",
     "uring.integrations.asgi.Router": "claim client app",
     "uring.integrations.asgi.RingRouter": "leave client app",
+    "uring.integrations.asgi.SessionRouter": "client app",
     "uring.integrations.asgi.FolderStorage": "path dump load drop has_data",
     "uring.integrations.asgi.Owned": "key state spawn is_held token vnode",
     f"{SYNC}.FolderStorage": "path dump load drop has_data",
@@ -285,6 +288,7 @@ CONSTRUCTED = {
     "RateLimited",
     "RingMember",
     "RingRouter",
+    "SessionRouter",
     "Router",
     "Snooze",
     "UringError",

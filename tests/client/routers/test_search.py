@@ -44,7 +44,7 @@ class SearchTests(SynchronousTestCase):
         self.asked = []
         """The lease of each attempt, and whether it was allowed to claim the key."""
         self.first, self.second, self.third = sorted(
-            self.workers, key=lambda lease: search._score(b"x", lease), reverse=True
+            self.workers, key=lambda lease: search.rendezvous_score(b"x", lease), reverse=True
         )
 
     async def attempt(self, peer, may_claim):

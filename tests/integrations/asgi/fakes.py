@@ -72,6 +72,7 @@ class FakeChannel:
 
 class FakeKey:
     key = "k"
+    token = 1
     handle = None
     vnode = None
     is_held = True

@@ -3,7 +3,7 @@
 import signal
 
 from tests.integrations.asgi.fakes import LoopTestCase, settle
-from uring.integrations.asgi.servers import on_exit_signal
+from uring.integrations.asgi.signals import on_exit_signal
 
 
 def deliver_sigterm():

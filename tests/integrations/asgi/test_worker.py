@@ -16,6 +16,7 @@ from tests.integrations.asgi.fakes import (
 )
 from tests.integrations.asgi.support import ACCEPT, NEVER, Conversation, eventually
 from uring.client.routers import links
+from uring.client.routers.refusal import UNREACHABLE
 from uring.core.recipes.rings import Parties
 from uring.integrations.asgi import worker
 from uring.utils.runtime.asyncio import AsyncioRuntime
@@ -63,6 +64,7 @@ class FakePools:
     """Also acts as the only pool, whose worker cannot be reached."""
 
     failing_since = math.inf
+    refusal = UNREACHABLE
     attempts = 0
 
     def of(self, peer):

@@ -10,6 +10,9 @@ Start with ``recorded_owners.py``.  docs/reference/router.md has the guarantees.
 - ``recorded_owners.py`` implements it for ``Router``: ``membership.py`` registers the worker,
   ``records.py`` claims and releases keys, and ``search.py`` decides which worker to ask.
 - ``ring_owners.py`` implements it for ``RingRouter``, and ``vnode_keys.py`` ties keys to vnodes.
+- ``session_owners.py`` implements it for ``SessionRouter``, whose ``tags.py`` name the
+  ``known_processes.py``.
+- ``drain.py`` decides how long a worker goes on serving before its stop.
 - ``links.py`` defines connections between workers, and ``pools.py`` has those of an entry.  Only
   these two need asyncio.  The rest runs in any runtime, and thus in the simulator.
 """

@@ -213,7 +213,10 @@ class LiveKey:
 
     @property
     def _idle_seconds(self) -> float:
-        return self._shared.options.idle if self.is_wanted else 0
+        options = self._shared.options
+        if not self.is_wanted:
+            return 0
+        return math.inf if options.keeps_idle_keys else options.idle
 
     # -- the ownership -----------------------------------------------------------------------------
 
@@ -299,6 +302,8 @@ class LiveKey:
             return 0
         if self._is_needed:
             return self._shared.options.idle or math.inf
+        if self._idle_seconds == math.inf:
+            return math.inf
         return self.idle_since + self._idle_seconds - self._seconds()
 
     async def _wait_for_uses(self) -> None:

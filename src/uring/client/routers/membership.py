@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -66,10 +66,13 @@ class Membership(Session):
         self.is_restoring = False
         """Whether a worker from before a restore may still hold keys that the backup lacks.  Its
         key has lost its value, and lasts as long as its lease could."""
+        self.has_read_list = False
+        self.on_change: Callable[[], None] = lambda: None
+        self.record = record
         self.secret = b""
         self.changed = self._changed
         self._name = name
-        self._record = record
+        self._followed = FollowedKeys(context, workers_prefix(name), raises="never")
         self._on_end = on_end
         self.prepared: HeldLease | None = None
         """The lease for which :attr:`secret` was fetched."""
@@ -94,18 +97,42 @@ class Membership(Session):
         """Whether only an outage can keep this worker from holding a lease."""
         return self._has_registered and not self.obstacle
 
-    def start(self) -> None:
-        followed = FollowedKeys(self._context, workers_prefix(self._name), raises="never")
-        self.open(self._follow(followed))
+    @property
+    def successors(self) -> list[Worker]:
+        """The other workers that are neither draining nor stopping."""
+        own = self.record.address  # its own announcement may not have come back yet
+        return [it for it in self.workers.values() if not it.is_stopping and it.address != own]
+
+    @property
+    def defers_to_successors(self) -> bool:
+        """Whether this worker is draining, and another one can take new keys or sessions.
+
+        gunicorn signals its old workers before the new ones have started.
+        """
+        return self.record.is_draining and bool(self.successors)
+
+    def start(self, *tasks: Awaitable[None]) -> None:
+        """Join in the background, and run ``tasks`` until the membership is closed."""
+        self.open(self._follow(self._followed), *tasks)
+
+    def announce_drain(self, seconds: float) -> None:
+        if not self.record.is_stopping:
+            until = self.runtime.wall_time() + seconds
+            self.record = replace(self.record, is_stopping=True, drains_until=until)
+            self.publish_soon()
 
     def announce_stop(self) -> None:
-        self._record = replace(self._record, is_stopping=True)
+        self.record = replace(self.record, is_stopping=True, drains_until=0)
         self.publish_soon()
+
+    async def read_list(self) -> list[Item]:
+        """Return the workers' keys, which can be newer than :attr:`workers`."""
+        return [each async for each in self.calls.keys(workers_prefix(self._name))]
 
     # -- joining -----------------------------------------------------------------------------------
 
     def _value(self) -> str:
-        return self._record.encode()
+        return self.record.encode()
 
     async def publish(self) -> None:
         if self.lease is not None and self.prepared is not self.lease:
@@ -115,21 +142,25 @@ class Membership(Session):
     async def _prepare(self) -> None:
         lease = self.lease
         secret = await RouterCalls(self._context, self._name, self.ttl).secret()
-        if self._advertises_loopback:
-            self._check_hosts([each async for each in self.calls.keys(workers_prefix(self._name))])
+        self._check_others(await self.read_list())
         if self.lease is lease:
             self.secret = secret
             self.prepared = lease
 
     @property
     def _advertises_loopback(self) -> bool:
-        return is_loopback(host_and_port(self._record.address)[0])
+        return is_loopback(host_and_port(self.record.address)[0])
 
-    def _check_hosts(self, others: Iterable[Item]) -> None:
-        for worker in map(Worker.of, others):
-            if worker is not None and worker.host != self._record.host:
+    def _check_others(self, others: Iterable[Item]) -> None:
+        for worker in filter(None, map(Worker.of, others)):
+            if worker.kind != self.record.kind:
                 raise InvalidValue(
-                    f"this worker advertises {self._record.address}, which the worker "
+                    f"this worker is a {self.record.kind}, but the worker {worker.process!r} is a "
+                    f"{worker.kind} with the same name; give each router its own name"
+                )
+            if worker.host != self.record.host and self._advertises_loopback:
+                raise InvalidValue(
+                    f"this worker advertises {self.record.address}, which the worker "
                     f"{worker.process!r} on another host cannot reach; pass this host's address "
                     "as advertise="
                 )
@@ -155,12 +186,16 @@ class Membership(Session):
             found = split_key(key.encode(errors="replace"))
             if found is None or key != self.key_of(found[1]):
                 continue
-            self._update_worker(found[1], Worker.of(self.keys.get(key)))
+            worker = Worker.of(self.keys.get(key))
+            is_peer = worker is not None and worker.kind == self.record.kind
+            self._update_worker(found[1], worker if is_peer else None)
+        self.has_read_list |= self._followed.is_filled
+        self.on_change()
         self.is_restoring = any(it.lease and not it.value for it in self.keys.values())
         own = self.keys.get(self.key)
-        if own is not None and self.registered_at and self._advertises_loopback:
-            try:  # a worker on another host may have joined at the same time
-                self._check_hosts(it for it in self.keys.values() if it.created < own.created)
+        if own is not None and self.registered_at:
+            try:  # a conflicting worker may have joined at the same time
+                self._check_others(it for it in self.keys.values() if it.created < own.created)
             except InvalidValue as error:
                 self.lose_lease(str(error))
 

@@ -10,9 +10,10 @@ from attrs import frozen
 
 from uring.client.argument_checks import TTL_SECONDS_MAX, check_number, check_seconds, check_text
 from uring.client.configuration import Configuration
+from uring.client.errors import InvalidValue
 from uring.client.routers.descriptors import DescriptorCounter, Usage
 from uring.client.workers.port_options import PortOptions, Terms, check_port_options
-from uring.core.recipes.routers import KEYS_MAX
+from uring.core.recipes.routers import KEYS_MAX, name_problem
 
 Lifespan: TypeAlias = Callable[[Any], AbstractAsyncContextManager[Any]]
 """Called with the ``LiveKey``."""
@@ -29,6 +30,14 @@ class KeyOptions:
     max_keys: int
     count_descriptors: Callable[[], Usage] | None = None
     """None in the simulator, whose runs must not depend on the real process."""
+    keeps_idle_keys: bool = False
+    """Whether a key that the application has accepted stays after ``idle``."""
+
+
+def check_router_name(name: str) -> str:
+    if problem := name_problem(check_text("the name of a router", name)):
+        raise InvalidValue(problem)
+    return name
 
 
 def check_key_options(

@@ -15,9 +15,12 @@ from uring.client.workers.channel import Channel
 from uring.core.recipes.rings import Parties
 from uring.utils.runtime.network import Network
 
+CONTACT_SECONDS = 2.0
+"""How long a startup waits for a first response of the cluster."""
+
 
 class Peer(NamedTuple):
-    """Another worker, during one lease."""
+    """Another worker, during one lease.  A ``SessionRouter`` has a tag's number instead."""
 
     name: str
     lease: int
@@ -49,6 +52,12 @@ def explain(refusal: Refusal | None, lease: HeldLease | None) -> Refusal | None:
 
 class Forwarding(Protocol):
     """The connections between workers."""
+
+    sockets: str
+    """Identifies the listening sockets of this worker's server, if they are known."""
+
+    async def probe(self, peer: Peer) -> Refusal | None:
+        """Return UNREACHABLE or EXITED, unless the worker responds."""
 
     def accept(self, channel: Channel, parties: Parties) -> None:
         """Take over an incoming connection, whose handshake has succeeded."""

@@ -11,10 +11,12 @@ from typing import TYPE_CHECKING
 from uring.client.problems import Problem, ProblemGroup
 from uring.client.routers.links import Frame, Goodbye, Link, Ping
 from uring.client.routers.owners import Owners, Peer
+from uring.client.routers.refusal import EXITED, UNREACHABLE, Refusal
 from uring.client.workers.channel import HANDSHAKE_SECONDS, Channel
 from uring.client.workers.errors import StepFailed
 from uring.client.workers.handshake import FORWARDING, connect
 from uring.client.workers.joining import GRACE_SECONDS
+from uring.client.workers.port import WRONG_ADDRESS
 from uring.core.recipes.rings import Parties
 from uring.utils.runtime.base import Cancellable
 
@@ -28,6 +30,12 @@ IDLE_SECONDS = 30.0
 CHECK_SECONDS = 1.0
 
 
+def _shows_exit(error: StepFailed) -> bool:
+    """Return whether the worker's port is closed, or belongs to another worker."""
+    cause = error.__cause__ and error.__cause__.__cause__
+    return isinstance(cause, ConnectionRefusedError) or str(error) == WRONG_ADDRESS
+
+
 class Pool:
     """The connections to one worker."""
 
@@ -36,6 +44,8 @@ class Pool:
     ) -> None:
         self.failing_since = math.inf
         """Since when the worker has not responded."""
+        self.refusal = UNREACHABLE
+        """Why :meth:`open` has last failed."""
         self._runtime = context.runtime
         self._owners = owners
         self._peer = peer
@@ -63,6 +73,7 @@ class Pool:
             async with asyncio.timeout(seconds), self._handshakes:
                 return self.take_idle() or await self._connect()
         self._is_doubted = True
+        self.refusal = UNREACHABLE
         return None
 
     def put_back(self, link: Link, is_reusable: bool) -> None:
@@ -107,7 +118,7 @@ class Pool:
                 return None
             link = Link(channel, owners.patience)
         except StepFailed as error:
-            self._note_failure(str(error))
+            self._note_failure(str(error), EXITED if _shows_exit(error) else UNREACHABLE)
             return None
         finally:
             channel.abort()
@@ -146,15 +157,16 @@ class Pool:
                 link.has_heard = False
             if is_silent or self._is_doubted or self.failing_since < math.inf:
                 self._is_doubted = False
-                await self._ping()
+                await self.ping()
             if seconds() >= self.failing_since + self._owners.patience:
                 for link in list(self._active):
                     link.abort_when_silent()
 
-    async def _ping(self) -> None:
+    async def ping(self) -> Refusal | None:
+        """Return why the worker does not respond, or None if it does."""
         link = self.take_idle() or await self._connect()
         if link is None:
-            return
+            return self.refusal
         reply = None
         try:
             link.send(Ping())
@@ -162,13 +174,16 @@ class Pool:
                 while (reply := link.take()) is None and not link.is_closed:
                     await link.changed()
         except TimeoutError:
-            self._note_failure(f"it has not responded for {HANDSHAKE_SECONDS:g} s")
+            self._note_failure(f"it has not responded for {HANDSHAKE_SECONDS:g} s", UNREACHABLE)
+            return UNREACHABLE
         finally:
             self.put_back(link, type(reply) is Ping)
         if reply is not None:
             self._note_success()
+        return None
 
-    def _note_failure(self, reason: str) -> None:
+    def _note_failure(self, reason: str, refusal: Refusal) -> None:
+        self.refusal = refusal
         now = self._runtime.seconds()
         self.failing_since = min(self.failing_since, now)
         # A request on an open connection would have an unknown outcome.  A new one fails safely.

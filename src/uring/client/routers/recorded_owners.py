@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
+from uring.client.routers.drain import Drain
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership, host_id
@@ -88,7 +89,10 @@ class RecordedOwners:
 
     async def start(self, forwarding: Forwarding) -> None:
         context = self._context
-        record = Worker(await self._port.open(), process_name(), host_id(), self._options.max_keys)
+        address = await self._port.open()
+        record = Worker(
+            address, process_name(), host_id(), self._options.max_keys, sockets=forwarding.sockets
+        )
         self._forwarding = forwarding
         self._membership = Membership(
             context, self._name, record, self._ttl, self._silent_for, self._lease_ended
@@ -149,7 +153,7 @@ class RecordedOwners:
 
         async def operate(live: LiveKey) -> Refusal | None:
             started.append(live)
-            return await self._records.operate(live, may_claim=True)
+            return await self._records.operate(live, may_claim=True, is_explicit=True)
 
         outcome = await self.table.acquire(key, use, operate, deadline)
         if isinstance(outcome, LiveKey):
@@ -166,6 +170,9 @@ class RecordedOwners:
             raise taken
         reason = "this worker is full" if outcome.code == "full" else outcome.text
         raise Unavailable(f"the key {key!r:.100} cannot be claimed: {reason}")
+
+    def drain(self, seconds: float) -> Drain:
+        return Drain(self._membership, self.table, seconds)
 
     def stop(self, deadline: float) -> None:
         self._membership.announce_stop()

@@ -59,13 +59,18 @@ class Records:
     def withdraw_problems(self) -> None:
         self._failing.resolve()
 
-    async def operate(self, live: LiveKey, may_claim: bool) -> Refusal | None:
-        """Claim and serve a key, or find out who owns it; see :data:`Operation`."""
+    async def operate(
+        self, live: LiveKey, may_claim: bool, is_explicit: bool = False
+    ) -> Refusal | None:
+        """Claim and serve a key, or find out who owns it; see :data:`Operation`.
+
+        ``is_explicit`` is true for the application's own ``claim``, which a drain does not refuse.
+        """
         lease = self._membership.held
         if lease is None:
             return NOT_JOINED
         try:
-            refusal = self._objection(may_claim)
+            refusal = self._objection(may_claim, is_explicit)
             if refusal is None:
                 return await self._own(live, lease)
             record = await self._calls.get(record_of(self._name, live.key), detail=True)
@@ -76,11 +81,11 @@ class Records:
             self._note_failure(error)
             return NO_CLUSTER
 
-    def _objection(self, may_claim: bool) -> Refusal | None:
+    def _objection(self, may_claim: bool, is_explicit: bool) -> Refusal | None:
         shared = self._table.shared
         if not may_claim:
             return Refusal("free", "the key has just moved")
-        if shared.is_stopping:
+        if shared.is_stopping or (self._membership.defers_to_successors and not is_explicit):
             return STOPPING
         if self._membership.is_restoring:
             return Refusal("unavailable", "the cluster was restored, and its old leases are ending")

@@ -35,4 +35,5 @@ class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 STOPPING = Refusal("busy", "the worker is stopping")
 UNREACHABLE = Refusal("busy", "the key's owner cannot be reached")
+EXITED = Refusal("busy", "the key's owner cannot be reached, and has probably exited")
 NO_CLUSTER = Refusal("unavailable", "the cluster does not respond")

@@ -21,7 +21,14 @@ from uring.client.routers.evictions import Evictions
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.options import KeyOptions
-from uring.client.routers.owners import Attempt, Forwarding, Identity, Peer, explain
+from uring.client.routers.owners import (
+    CONTACT_SECONDS,
+    Attempt,
+    Forwarding,
+    Identity,
+    Peer,
+    explain,
+)
 from uring.client.routers.refusal import Refusal
 from uring.client.routers.search import PAUSE_SECONDS, PAUSE_SECONDS_MAX
 from uring.client.routers.stopping import Stopping
@@ -40,8 +47,6 @@ from uring.utils.runtime.base import Condition, Task
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-CONTACT_SECONDS = 2.0
-"""How long the startup waits for a first response of the cluster."""
 NOT_JOINED = Refusal("unavailable", "the worker has not joined the ring; see its log")
 CLOSED = Refusal("failed", "the worker is stopping")
 

@@ -27,7 +27,7 @@ _EXTRA_ATTEMPTS = 4
 """How many redirections a round allows, beyond one attempt for each worker."""
 
 
-def _score(key: bytes, lease: int) -> bytes:
+def rendezvous_score(key: bytes, lease: int) -> bytes:
     return hashlib.blake2b(key, digest_size=8, salt=lease.to_bytes(8)).digest()
 
 
@@ -59,7 +59,7 @@ class Search:
 
     def _are_all_stopping(self) -> bool:
         workers = self._membership.workers.values()
-        return bool(workers) and all(worker.is_stopping for worker in workers)
+        return bool(workers) and all(it.is_stopping and not it.is_draining for it in workers)
 
     async def _round(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
         """Ask each worker at most once to claim the key.  Return None if one has accepted."""
@@ -103,7 +103,7 @@ class Search:
         workers = self._membership.workers
         candidates = [lease for lease, worker in workers.items() if not worker.is_stopping]
         remaining = [lease for lease in candidates or workers if lease not in refusals]
-        return max(remaining, key=partial(_score, key.encode()), default=0)
+        return max(remaining, key=partial(rendezvous_score, key.encode()), default=0)
 
     def _remember(self, key: str, lease: int) -> None:
         self._owners[key] = lease

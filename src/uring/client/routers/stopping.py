@@ -18,16 +18,19 @@ class Stopping:
 
     :param is_only_owner: Nobody else can serve the keys, as in a ``RingRouter``.  So they all stay
         open, and new ones start, until the server and every key are ready to end.
+    :param listeners: The kinds of uses that the stop does not wait for.
     """
 
-    def __init__(self, table: KeyTable, *, is_only_owner: bool) -> None:
+    def __init__(
+        self, table: KeyTable, *, is_only_owner: bool, listeners: frozenset[UseKind] | None = None
+    ) -> None:
         self.is_closed = False
         """Whether no key starts now."""
         self._table = table
         self._shared = table.shared
         self._runtime = table.shared.runtime
         self._is_only_owner = is_only_owner
-        self._listeners = endings.LISTENERS if is_only_owner else endings.SOCKETS
+        self._listeners = listeners or (endings.LISTENERS if is_only_owner else endings.SOCKETS)
         self._waits_for_server = is_only_owner
         self._has_lasting_uses = False
         self._interrupted_at = math.inf

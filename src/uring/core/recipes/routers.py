@@ -11,8 +11,10 @@
 from __future__ import annotations
 
 import re
-from typing import Literal
+from typing import Annotated, Literal
 from urllib.parse import quote, unquote
+
+from msgspec import Meta
 
 from uring.core.recipes.stored_json import Stored
 
@@ -22,6 +24,7 @@ KEY_BYTES_MAX = 512
 KEYS_MAX = 9000
 """The most keys that a worker can own.  A lease holds 10,000, and leftover records need room."""
 UPGRADE_NEEDED = "the cluster's nodes do not support routers; upgrade them to 0.11.0 or later"
+TAG_PATTERN = "[0-9a-f]{16}"
 GUIDE = "docs/guides/router.md"
 _KEY = re.compile(f"{PREFIX}[^/]+/(?:(workers)/[0-9a-f]{{16}}|keys/[^/]+)".encode())
 
@@ -34,7 +37,23 @@ class Worker(Stored, frozen=True):
     host: str
     """Equal for all workers that can reach each other over loopback."""
     max_keys: int
+    """0 in a ``SessionRouter``."""
     is_stopping: bool = False
+    """Also true during a drain, so that workers of 0.11.0 offer new keys to others."""
+    drains_until: float = 0
+    """During a drain, its latest end as a Unix time, by the worker's clock."""
+    sockets: str = ""
+    """Equal for the workers of a host whose servers share their listening sockets, if known."""
+    tag: Annotated[str, Meta(pattern=rf"\A({TAG_PATTERN})?\Z")] = ""
+    """Identifies the process in a ``SessionRouter``, and is empty in a ``Router``."""
+
+    @property
+    def is_draining(self) -> bool:
+        return self.drains_until > 0
+
+    @property
+    def kind(self) -> str:
+        return "SessionRouter" if self.tag else "Router"
 
 
 def name_problem(name: str) -> str | None:

@@ -1,10 +1,11 @@
 """ASGI middleware that brings each request to the process that owns its key.
 
-See docs/guides/router.md.  Start with ``router.py`` and ``ring_router.py``, the public classes.
+See docs/guides/router.md.  Start with ``router.py``, ``ring_router.py`` or ``session_router.py``.
 
-- ``middleware.py`` finds a request's key with ``keys.py``, and ``lifespan.py`` starts and stops the
-  ``worker.py`` of this process, which handles or forwards the request.  ``servers.py`` notices a
-  stop earlier than the lifespan does.
+- ``middleware.py`` finds a request's key, with ``keys.py`` or ``session_tags.py``.  ``lifespan.py``
+  starts and stops the ``worker.py`` of this process, which handles or forwards the request.
+- ``servers.py`` and ``signals.py`` notice a stop earlier than the lifespan does, and
+  ``draining.py`` delays it.
 - ``call.py`` calls the application, and ``owned.py`` is what that sees of its key.  ``threads.py``
   and ``claims.py`` follow what a call has started and claimed.
 - ``relay.py`` and ``inbound.py`` are the entry's and the owner's ends of a forwarded request.
@@ -17,5 +18,6 @@ from uring.integrations.asgi.folder_storage import FolderStorage
 from uring.integrations.asgi.owned import Owned
 from uring.integrations.asgi.ring_router import RingRouter
 from uring.integrations.asgi.router import Router
+from uring.integrations.asgi.session_router import SessionRouter
 
-__all__ = ["FolderStorage", "Owned", "RingRouter", "Router"]
+__all__ = ["FolderStorage", "Owned", "RingRouter", "Router", "SessionRouter"]

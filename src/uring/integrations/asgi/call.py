@@ -92,7 +92,9 @@ class AppCall(Exchange, Use):
         self._is_running = True
         try:
             # Some test clients pass the same state to every request.
-            scope["state"] = {**scope.get("state", {}), "owned": owned_of(live)}
+            scope["state"] = {**scope.get("state", {})}
+            if live.token:  # sessions have no ownership
+                scope["state"]["owned"] = owned_of(live)
             if self._check_held():
                 await app(scope, self._receive_for_app, self._send_for_app)
         except GeneratorExit:

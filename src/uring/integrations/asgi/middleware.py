@@ -1,56 +1,36 @@
-"""What all routers do, however their keys get owners."""
+"""The base of all routers, however their keys get owners."""
 
 from __future__ import annotations
 
 import asyncio
 import contextvars
-import inspect
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import timedelta
 from http import HTTPStatus
-from typing import Any, TypeAlias
 
+from uring.client.argument_checks import TTL_SECONDS_MAX, check_seconds
 from uring.client.asyncio import Client
 from uring.client.errors import InvalidType
 from uring.client.internal import context_of
-from uring.client.routers.live_key import LiveKey
 from uring.client.routers.owners import Owners
 from uring.integrations.asgi.claims import Claims
+from uring.integrations.asgi.draining import closing_connection, drained_on_sigterm
 from uring.integrations.asgi.exchange import answer
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import App, Receive, Scope, Send
-from uring.integrations.asgi.keys import InvalidKey, KeyExtractor, KeyFunction, root_paths
+from uring.integrations.asgi.keys import InvalidKey
 from uring.integrations.asgi.lifespan import Lifespan
-from uring.integrations.asgi.owned import Owned, owned_of
-from uring.integrations.asgi.servers import Uvicorn, on_exit_signal
+from uring.integrations.asgi.servers import Uvicorn
+from uring.integrations.asgi.signals import on_exit_signal
 from uring.integrations.asgi.worker import Worker
 
-KeyLifespan: TypeAlias = Callable[[Owned], AbstractAsyncContextManager[Any]]
 NOT_RUNNING = (
     "the router is not running, because it has received no lifespan events; wrap the outermost "
     "application instead of a mounted one, run uvicorn or granian with the lifespan enabled, and "
     "in tests, use `with TestClient(app) as client:`"
 )
-
-
-def for_live_keys(
-    lifespan: KeyLifespan | None,
-) -> Callable[[LiveKey], AbstractAsyncContextManager[Any]] | None:
-    """Check the ``lifespan`` option, and adapt it to the client's representation of a key."""
-    if lifespan is None:
-        return None
-    is_bare = (
-        inspect.isasyncgenfunction(lifespan)
-        or inspect.isgeneratorfunction(lifespan)
-        or inspect.iscoroutinefunction(lifespan)
-    )
-    if is_bare or not callable(lifespan):
-        raise InvalidType(
-            "lifespan must return an async context manager; write an `async def` function that "
-            "yields, and decorate it with @contextlib.asynccontextmanager"
-        )
-    return lambda live: lifespan(owned_of(live))
 
 
 class Middleware(ABC):
@@ -59,7 +39,7 @@ class Middleware(ABC):
     client: Client
     """The client through which the router reaches the cluster."""
 
-    def __init__(self, app: App, key: str | KeyFunction, client: Client | None) -> None:
+    def __init__(self, app: App, client: Client | None, drain: float | timedelta) -> None:
         if not callable(app):
             raise InvalidType(f"the first argument must be an ASGI application, not {app!r}")
         if client is not None and not isinstance(client, Client):
@@ -68,12 +48,19 @@ class Middleware(ABC):
         self.client = Client() if client is None else client
         self._closes_client = client is None
         self._context = context_of(self.client)
-        self._keys = KeyExtractor(key)
-        self._keys.roots = root_paths(app, {})
+        self._drain = check_seconds("drain", drain, 0, TTL_SECONDS_MAX)
         self._workers: dict[asyncio.AbstractEventLoop, Worker] = {}
 
     @abstractmethod
     def _create_owners(self) -> Owners: ...
+
+    @abstractmethod
+    def _prepare_app(self, owners: Owners, lifespan: Scope) -> App:
+        """Return the application that a starting worker calls for its own keys."""
+
+    @abstractmethod
+    def _key_of(self, scope: Scope) -> str | None:
+        """Return the request's key, if it has one.  Raises InvalidKey."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         kind = scope["type"]
@@ -82,8 +69,15 @@ class Middleware(ABC):
             running = self._run(scope, contextvars.copy_context())
             await Lifespan(running, receive, send).run(self.app, scope)
             return
+        worker = self._workers.get(asyncio.get_running_loop()) if self._workers else None
+        if worker is not None:
+            # A request that the program sends to its own router has not come through the server.
+            for name, value in worker.host.scope["state"].items():
+                scope.setdefault("state", {}).setdefault(name, value)
+            if worker.is_draining:
+                send = closing_connection(scope, send)
         try:
-            key = self._keys.of(scope) if kind in ("http", "websocket") else None
+            key = self._key_of(scope) if kind in ("http", "websocket") else None
         except InvalidKey as error:
             await answer(scope, send, HTTPStatus.BAD_REQUEST, str(error))
             return
@@ -91,7 +85,7 @@ class Middleware(ABC):
             with Claims():
                 await self.app(scope, receive, send)
         else:
-            await self._worker().handle(key, scope, receive, send)
+            await (worker or self._worker()).handle(key, scope, receive, send)
 
     def _worker(self) -> Worker:
         worker = self._workers.get(asyncio.get_running_loop())
@@ -106,21 +100,24 @@ class Middleware(ABC):
             raise RuntimeError("it is already running in this event loop")
         own = {name: scope[name] for name in ("state", "app") if name in scope}
         own["state"] = dict(own["state"])  # granian clears it while requests can still arrive
-        self._keys.roots = root_paths(self.app, scope)
         server = Uvicorn.starting(scope)
-        host = Host(self.app, loop, self._context.runtime.seconds, own, variables, server)
         async with AsyncExitStack() as stack:
             if self._closes_client:
                 stack.push_async_callback(self.client.close)
-            worker = Worker(self._context, host, self._create_owners())
+            owners = self._create_owners()
+            app = self._prepare_app(owners, scope)
+            host = Host(app, loop, self._context.runtime.seconds, own, variables, server)
+            worker = Worker(self._context, host, owners)
             if server is not None:
                 watching = self._context.runtime.spawn(self._watch(server, worker))
                 stack.callback(watching.cancel)
-            await worker.owners.start(worker)
+            await owners.start(worker)
             self._workers[loop] = worker
             stack.callback(self._workers.pop, loop)
             if server is None:
                 stack.enter_context(on_exit_signal(worker.stop))
+            if self._drain:
+                stack.enter_context(drained_on_sigterm(worker, self._drain))
             stack.push_async_callback(worker.close)
             yield
 

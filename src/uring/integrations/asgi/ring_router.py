@@ -14,11 +14,11 @@ from uring.client.named_rings.storage.storage import check_storage
 from uring.client.routers.options import check_forwarding_port, check_key_options
 from uring.client.routers.ring_owners import RingOwners
 from uring.integrations.asgi.interface import App
+from uring.integrations.asgi.keyed_middleware import KeyedMiddleware, KeyLifespan, for_live_keys
 from uring.integrations.asgi.keys import KeyFunction
-from uring.integrations.asgi.middleware import KeyLifespan, Middleware, for_live_keys
 
 
-class RingRouter(Middleware):
+class RingRouter(KeyedMiddleware):
     """ASGI middleware that joins a ring, and runs each request on the worker that has its key.
 
     The ring must exist.  The startup fails if the ring refuses the worker, but not if the cluster

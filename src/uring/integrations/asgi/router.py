@@ -6,20 +6,18 @@ from datetime import timedelta
 from os import PathLike
 from typing import cast
 
-from uring.client.argument_checks import check_text, check_timeout, check_ttl
+from uring.client.argument_checks import check_timeout, check_ttl
 from uring.client.asyncio import Client
-from uring.client.errors import InvalidValue
-from uring.client.routers.options import check_forwarding_port, check_key_options
+from uring.client.routers.options import check_forwarding_port, check_key_options, check_router_name
 from uring.client.routers.recorded_owners import RecordedOwners
-from uring.core.recipes.routers import name_problem
 from uring.integrations.asgi.claims import keep_for_caller
 from uring.integrations.asgi.interface import App
+from uring.integrations.asgi.keyed_middleware import KeyedMiddleware, KeyLifespan, for_live_keys
 from uring.integrations.asgi.keys import KeyFunction
-from uring.integrations.asgi.middleware import KeyLifespan, Middleware, for_live_keys
 from uring.integrations.asgi.owned import Owned, owned_of
 
 
-class Router(Middleware):
+class Router(KeyedMiddleware):
     """ASGI middleware that runs all requests for one key in one process.
 
     Raises ValueError or TypeError for an invalid argument.  Times are seconds or timedeltas.
@@ -33,6 +31,8 @@ class Router(Middleware):
         returns an async context manager, which stays entered until the key leaves, and whose value
         is ``owned.state``.
     :param client: An asyncio client.  By default, the router creates one from the environment.
+    :param drain: After SIGTERM, how long this worker goes on serving its keys while they are in
+        use.  Other workers take the new ones.
     :param idle: How long a key stays after its last request, socket or task has ended.
     :param ttl: If this worker is cut off from the cluster, it loses its keys within this time.
     :param silent_for: How long the keys stay while this worker's event loop is blocked or paused.
@@ -57,6 +57,7 @@ class Router(Middleware):
         key: str | KeyFunction,
         lifespan: KeyLifespan | None = None,
         client: Client | None = None,
+        drain: float | timedelta = 0,
         idle: float | timedelta = 300,
         ttl: float | timedelta = 30,
         silent_for: float | timedelta | None = 60,
@@ -69,10 +70,8 @@ class Router(Middleware):
         cert_key: str | PathLike[str] | None = None,
         plaintext: bool = False,
     ) -> None:
-        if problem := name_problem(check_text("the name of a router", name)):
-            raise InvalidValue(problem)
-        super().__init__(app, key, client)
-        self._name = name
+        self._name = check_router_name(name)
+        super().__init__(app, key, client, drain)
         self._ttl = check_ttl(ttl)
         self._silent_for = check_timeout("silent_for", silent_for)
         self._options = check_key_options(

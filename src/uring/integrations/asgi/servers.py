@@ -2,19 +2,17 @@
 
 ASGI says so only by the lifespan's shutdown, which uvicorn sends after its streams have ended.  By
 then, its supervisor may have killed it.  uvicorn also stops without a signal, after its limit of
-requests, so this module finds its server object.  For other servers, it watches the signals.
+requests, so this module finds its server object.  Other servers need ``signals.py``.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
-import signal
 import sys
-import threading
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
-from types import FrameType, MethodType
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from socket import socket
+from types import FrameType
 from typing import Any
 
 from uring.client.routers.endings import POLL_SECONDS
@@ -24,10 +22,31 @@ from uring.integrations.private_parts import UVICORN_REQUEST, UVICORN_SERVER
 _STARTUP = ("uvicorn.server", "startup")
 
 
-class Uvicorn:
-    """Wraps uvicorn's ``Server``, whose signal handlers remain unchanged."""
+class _ClosedListener:
+    """Takes the place of listeners that were closed early, to show when uvicorn would have."""
 
-    def __init__(self, server: Any) -> None:
+    sockets = ()
+    _is_serving = True
+
+    def is_serving(self) -> bool:
+        return self._is_serving
+
+    def close(self) -> None:
+        self._is_serving = False
+
+    async def wait_closed(self) -> None:
+        pass
+
+
+class Uvicorn:
+    """Wraps uvicorn's ``Server``.
+
+    :param sockets: The listening sockets that it has inherited from its supervisor.
+    """
+
+    def __init__(self, server: Any, sockets: Iterable[socket] = ()) -> None:
+        inodes = (os.fstat(each.fileno()).st_ino for each in sockets)
+        self.sockets = " ".join(str(each) for each in inodes if each)  # some systems have none
         self._server = server
 
     @classmethod
@@ -36,18 +55,37 @@ class Uvicorn:
         if "uvicorn.server" not in sys.modules or not all(it.check() for it in UVICORN_SERVER):
             return None
         servers = [
-            frame.f_locals["self"]
+            cls(frame.f_locals["self"], frame.f_locals.get("sockets") or ())
             for task in asyncio.all_tasks()
             for frame in _awaiting_frames(task)
             if (frame.f_globals.get("__name__"), frame.f_code.co_name) == _STARTUP
         ]
         # Two servers can start in one loop.
-        own = [each for each in servers if each.lifespan.state is scope["state"]]
-        return next(map(cls, own or servers), None)
+        own = [each for each in servers if each._server.lifespan.state is scope["state"]]
+        return next(iter(own or servers), None)
 
     def is_accepting(self) -> bool:
         server = self._server
         return not server.started or any(each.is_serving() for each in server.servers)
+
+    @property
+    def lame_duck_seconds(self) -> float:
+        return getattr(self._server.config, "timeout_lame_duck", 0)
+
+    async def close_listeners(self) -> None:
+        """Stop accepting connections, without stopping the server."""
+        while not self._server.started:
+            await asyncio.sleep(POLL_SECONDS)
+        listeners = self._server.servers
+        if self.is_accepting():
+            self._server.servers = [_ClosedListener()]
+        for listener in listeners:
+            if isinstance(listener, asyncio.Server):
+                # asyncio would drop the connections that it has accepted in the last turn.
+                for each in listener.sockets:
+                    listener.get_loop().remove_reader(each.fileno())
+                await asyncio.sleep(0)
+            listener.close()
 
     def drop_connection(self, scope: Scope) -> bool:
         """Close the connection of a request.  Return False if it has none of its own."""
@@ -96,40 +134,3 @@ def break_quietly(uvicorn: Uvicorn | None, scope: Scope, send: Send) -> bool:
     if uvicorn is not None:
         return uvicorn.drop_connection(scope)
     return type(getattr(send, "__self__", None)).__module__.startswith("granian.")
-
-
-@contextmanager
-def on_exit_signal(stop: Callable[[], None]) -> Iterator[None]:
-    """Call ``stop`` in the loop whenever the server's own handler of SIGTERM or SIGINT runs."""
-    loop = asyncio.get_running_loop()
-    process = os.getpid()
-    previous: dict[int, Any] = {}
-    installed: dict[int, Any] = {}
-    is_active = True
-
-    def handle(number: int, frame: Any) -> None:
-        if is_active and os.getpid() == process and not loop.is_closed():
-            loop.call_soon_threadsafe(stop)
-        previous[number](number, frame)
-
-    if threading.current_thread() is threading.main_thread():
-        for number in (signal.SIGTERM, signal.SIGINT):
-            if callable(handler := signal.getsignal(number)):
-                previous[number] = handler
-                installed[number] = _bound_like(handler, handle)
-                signal.signal(number, installed[number])
-    try:
-        yield
-    finally:
-        is_active = False
-        for each, handler in previous.items():
-            if signal.getsignal(each) is installed[each]:
-                signal.signal(each, handler)
-
-
-def _bound_like(model: object, handle: Callable[[int, Any], None]) -> Callable[..., None]:
-    """Libraries such as sse-starlette find the server as its handler's ``__self__``."""
-    server = getattr(model, "__self__", None)
-    if server is None:
-        return handle
-    return MethodType(lambda _, number, frame: handle(number, frame), server)

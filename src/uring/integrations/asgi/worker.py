@@ -10,7 +10,7 @@ from http import HTTPStatus
 
 from uring.client.context import Context
 from uring.client.routers import links
-from uring.client.routers.endings import POLL_SECONDS
+from uring.client.routers.endings import LASTING_SECONDS, LISTENERS, POLL_SECONDS
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.owners import Owners, Peer
 from uring.client.routers.pools import Pools
@@ -29,7 +29,9 @@ from uring.utils.runtime.base import Condition, resolve
 class Worker:
     def __init__(self, context: Context, host: Host, owners: Owners) -> None:
         self.owners = owners
-        self._host = host
+        self.host = host
+        self.sockets = "" if host.uvicorn is None else host.uvicorn.sockets
+        self.is_draining = False
         self._table = owners.table
         self._options = owners.table.shared.options
         self._pools = Pools(context, owners)
@@ -44,7 +46,7 @@ class Worker:
 
     async def handle(self, key: str, scope: Scope, receive: Receive, send: Send) -> None:
         call = AppCall(scope, receive, send)
-        began = self._host.seconds()
+        began = self.host.seconds()
         live = self._table.admit(key, call)
         if live is not None:
             await self._call_here(call, live, began)
@@ -61,15 +63,15 @@ class Worker:
             pool = self._pools.of(peer)
             if may_claim and pool.failing_since < math.inf:
                 return UNREACHABLE
-            link = pool.take_idle() or await pool.open(deadline - self._host.seconds())
+            link = pool.take_idle() or await pool.open(deadline - self.host.seconds())
             if link is None:
-                return UNREACHABLE
-            seconds = deadline - self._host.seconds()
+                return pool.refusal
+            seconds = deadline - self.host.seconds()
             relay = Relay(scope, receive, send, pool, link)
             self._clients[relay] = began
             try:
                 request = links.Request(key, may_claim, seconds, forwarded_scope(scope))
-                return await relay.run(request, self._host.uvicorn)
+                return await relay.run(request, self.host.uvicorn)
             finally:
                 del self._clients[relay]
 
@@ -80,25 +82,28 @@ class Worker:
 
     async def _call_here(self, call: AppCall, live: LiveKey, began: float) -> None:
         """Run the call in its own task, so that the server's cancellation cannot reach it."""
-        loop = self._host.loop
+        loop = self.host.loop
         ended: asyncio.Future[BaseException | None] = loop.create_future()
         call.on_end = partial(resolve, ended)
-        call.task = loop.create_task(call.run(self._host.app, live))
+        call.task = loop.create_task(call.run(self.host.app, live))
         self._clients[call] = began
         try:
             if (error := await ended) is not None:
                 raise error
             if not call.is_finished:
-                await call.break_off(self._host.uvicorn)
+                await call.break_off(self.host.uvicorn)
         finally:
             del self._clients[call]
             call.interrupt()
 
     # -- connections -------------------------------------------------------------------------------
 
+    async def probe(self, peer: Peer) -> Refusal | None:
+        return await self._pools.of(peer).ping()
+
     def accept(self, channel: Channel, parties: Parties) -> None:
         link = links.Link(channel, self.owners.patience)
-        inbound = Inbound(link, self._host, self.owners)
+        inbound = Inbound(link, self.host, self.owners)
         self._inbound[inbound] = parties
         link.on_close = partial(self._forget, inbound)
         if self._is_closing:
@@ -120,17 +125,26 @@ class Worker:
 
     # -- stopping ----------------------------------------------------------------------------------
 
+    def has_lasting_relays(self) -> bool:
+        """Return whether a stop could cut a socket or a long request of another worker."""
+        lasting_since = self.host.seconds() - LASTING_SECONDS
+        return any(
+            began <= lasting_since or exchange.kind in LISTENERS
+            for exchange, began in self._clients.items()
+            if isinstance(exchange, Relay)
+        )
+
     def stop(self, is_accepting: Callable[[], bool] = lambda: False) -> None:
         """Begin to end the keys.  The worker remains an entry while its server ``is_accepting``."""
         if self._ending_clients is None:
-            self.owners.stop(self._host.seconds() + self._options.shutdown_timeout)
-            self._ending_clients = self._host.loop.create_task(self._end_clients(is_accepting))
+            self.owners.stop(self.host.seconds() + self._options.shutdown_timeout)
+            self._ending_clients = self.host.loop.create_task(self._end_clients(is_accepting))
 
     async def _end_clients(self, is_accepting: Callable[[], bool]) -> None:
         # The server can still pass on requests, and sockets can still be accepted.
         holds_up_server = self.owners.stopping.holds_up_server
         while True:
-            now = self._host.seconds()
+            now = self.host.seconds()
             stop = self._table.shared.stop
             is_waiting = not is_accepting()
             for exchange, began in list(self._clients.items()):
@@ -150,7 +164,7 @@ class Worker:
             for inbound in list(self._inbound):
                 inbound.retire()
             # An entry closes a connection once it has read the goodbye, and so all before it.
-            left = self._table.shared.stop.interrupt_at - self._host.seconds()
+            left = self._table.shared.stop.interrupt_at - self.host.seconds()
             seconds = max(CLOSING_SECONDS, left)
             await self._changed.until(lambda: not self._inbound, seconds)
             await self._ending_clients

@@ -19,6 +19,8 @@ LATE_SECONDS = (0.05, 1.5)
 class SimForwarding:
     """See ``owners.Forwarding``.  A killed peer stays silent, so only ``cut`` ends the wait."""
 
+    sockets = ""
+
     def __init__(self, process):
         self.isolated_until = 0.0
         self._process = process

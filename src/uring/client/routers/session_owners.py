@@ -1,0 +1,209 @@
+"""The owners of ``SessionRouter``: a session belongs to the process that its tag names.
+
+Nothing is stored for a session, in the cluster or here.  All calls of this process's sessions are
+uses of one live key, which needs no lease, so that a stop ends them by the rules for any key.
+"""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+from typing import TYPE_CHECKING
+
+from uring.client.context import process_name
+from uring.client.routers import endings
+from uring.client.routers.drain import Drain
+from uring.client.routers.key_table import KeyTable
+from uring.client.routers.known_processes import KnownProcesses
+from uring.client.routers.live_key import LiveKey, Stage
+from uring.client.routers.membership import Membership, host_id
+from uring.client.routers.options import KeyOptions
+from uring.client.routers.owners import CONTACT_SECONDS, Attempt, Forwarding, Identity, Peer
+from uring.client.routers.refusal import EXITED, NO_CLUSTER, STOPPING, Refusal
+from uring.client.routers.search import PAUSE_SECONDS, PAUSE_SECONDS_MAX, rendezvous_score
+from uring.client.routers.stopping import Stopping
+from uring.client.routers.tags import create_tag, number_of, tag_of
+from uring.client.routers.uses import Use
+from uring.client.workers.channel import Channel, Hello
+from uring.client.workers.errors import SessionEnded, StepFailed
+from uring.client.workers.handshake import FORWARDING
+from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler, Port
+from uring.client.workers.port_options import PortOptions
+from uring.core.recipes.routers import Worker, worker_subject
+from uring.utils.backoff import backoff_delay
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+HERE = ""
+"""The key of a new session that starts where its request has arrived, if possible."""
+SILENT_SECONDS = 60.0
+"""How long a worker stays listed while its event loop is blocked."""
+NOT_REACHED = Refusal("unavailable", "the session's worker cannot be reached")
+
+
+class _NoLease:
+    seconds_left = math.inf
+
+
+class SessionOwners:
+    """One worker of a router; see :class:`uring.client.routers.owners.Owners`."""
+
+    kind = "router"
+    _forwarding: Forwarding
+    _membership: Membership
+    _processes: KnownProcesses
+
+    def __init__(
+        self, context: Context, name: str, options: KeyOptions, port: PortOptions, ttl: float
+    ) -> None:
+        configuration = context.configuration
+        self.tag = create_tag(context.runtime)
+        self.subject = worker_subject(name)
+        self.table = KeyTable(context, self.subject, options, STOPPING)
+        self.stopping = Stopping(self.table, is_only_owner=True, listeners=endings.SOCKETS)
+        self.network = context.runtime.network(configuration.ca, configuration.certificate)
+        self.patience = ttl + SILENT_SECONDS
+        self._context = context
+        self._runtime = context.runtime
+        self._name = name
+        self._ttl = ttl
+        self._sessions = LiveKey(self.table.shared, self.tag)
+        self._port = Port(context.runtime, self.network, port, self.subject, self.kind)
+        self._port.services[FORWARDING] = self._handler_for
+
+    @property
+    def identity(self) -> Identity | None:
+        secret = self._membership.secret
+        return Identity(self._name, process_name(), number_of(self.tag), secret) if secret else None
+
+    def knows(self, tag: str) -> bool:
+        return tag == self.tag or tag in self._processes.by_tag
+
+    # -- joining -----------------------------------------------------------------------------------
+
+    async def start(self, forwarding: Forwarding) -> None:
+        context = self._context
+        address = await self._port.open()
+        record = Worker(
+            address, process_name(), host_id(), 0, sockets=forwarding.sockets, tag=self.tag
+        )
+        self._forwarding = forwarding
+        self._membership = Membership(
+            context, self._name, record, self._ttl, SILENT_SECONDS, self._lease_ended
+        )
+        self._processes = KnownProcesses(context, self._membership, forwarding)
+        self._membership.on_change = self._processes.update
+        self._membership.start(self._processes.keep_probing(), self._processes.keep_reading())
+        await self._open_sessions()
+        await self._wait_until_listed()
+
+    async def _open_sessions(self) -> None:
+        sessions = self._sessions
+        sessions.is_wanted = True
+        self.table.start(sessions, lambda live: live.serve(_NoLease(), 0))
+        await sessions.changed.until(lambda: sessions.stage is Stage.LIVE)
+        sessions.idle_since = -math.inf
+
+    async def _wait_until_listed(self) -> None:
+        """Delay the first session, whose tag the other workers would otherwise take for gone."""
+        membership = self._membership
+        wait = partial(membership.changed.until, lambda: membership.held or membership.obstacle)
+        await wait(CONTACT_SECONDS)
+        if self._context.transport.has_reached_cluster:
+            await wait(self.table.shared.options.timeout)
+
+    def _lease_ended(self, lease: int, is_own: bool) -> None:
+        if is_own:
+            self._processes.note_outage()
+
+    async def _handler_for(self, hello: Hello) -> ConnectionHandler:
+        async def serve(channel: Channel) -> None:
+            self._forwarding.accept(channel, hello.parties)
+
+        if (hello.ring, hello.parties.receiver_lease) != (self._name, number_of(self.tag)):
+            raise StepFailed(WRONG_ADDRESS)
+        if not self._membership.secret:
+            raise SessionEnded
+        return ConnectionHandler(self._membership.secret, serve)
+
+    # -- requests ----------------------------------------------------------------------------------
+
+    async def route(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
+        tag = tag_of(key)
+        if tag:
+            refusal = await self._continue_session(tag, attempt, deadline)
+            if refusal != EXITED:
+                return refusal
+        return await self._start_session(key, attempt)
+
+    async def _continue_session(
+        self, tag: str, attempt: Attempt, deadline: float
+    ) -> Refusal | None:
+        """Offer a request to the process with ``tag``.  Return EXITED if that is gone."""
+        processes = self._processes
+        if tag == self.tag:
+            return await attempt(None, False)
+        if tag not in processes.by_tag:
+            await processes.refresh()
+        retries = 0
+        while (process := processes.by_tag.get(tag)) is not None:
+            refusal = await attempt(process.peer, False)
+            if refusal is None:
+                return None
+            if processes.is_gone(tag, refusal):
+                return EXITED
+            pause = backoff_delay(retries, PAUSE_SECONDS, PAUSE_SECONDS_MAX)
+            if self._runtime.seconds() + pause >= deadline:
+                return NOT_REACHED
+            await self._runtime.sleep(pause)
+            retries += 1
+        return EXITED if processes.has_read_list else NO_CLUSTER
+
+    async def _start_session(self, key: str, attempt: Attempt) -> Refusal | None:
+        for peer in self._rank_workers(key):
+            if await attempt(peer, True) is None:
+                return None
+        # During an outage, each draining worker can take another one for its successor.
+        return await attempt(None, False) and STOPPING
+
+    def _rank_workers(self, key: str) -> list[Peer | None]:
+        """Return the workers that may start a session, in an order on which all entries agree."""
+        own = number_of(self.tag)
+        peers: dict[int, Peer | None] = {own: None}
+        for process in self._processes.by_tag.values():
+            if process.is_draining or not process.is_stopping:
+                peers[process.peer.lease] = process.peer
+        seed = key.encode() or self._runtime.random_bytes(8)
+        ranked = sorted(peers, key=partial(rendezvous_score, seed))
+        if key == HERE:
+            ranked.sort(key=lambda number: number != own)
+        return [peers[number] for number in ranked]
+
+    async def acquire(
+        self, key: str, use: Use, may_claim: bool, deadline: float
+    ) -> LiveKey | Refusal:
+        """Add a request to the sessions.  ``may_claim`` means that it would start one."""
+        sessions = self._sessions
+        if may_claim and (self.table.shared.is_stopping or self._membership.defers_to_successors):
+            return STOPPING
+        while not sessions.admit(use):
+            if sessions.stage is not Stage.LIVE or self.stopping.is_closed_for_good:
+                return EXITED
+            if self._runtime.seconds() >= deadline:
+                return STOPPING
+            await sessions.changed.wait(endings.POLL_SECONDS)  # a stop can reopen the key
+        return sessions
+
+    # -- stopping ----------------------------------------------------------------------------------
+
+    def drain(self, seconds: float) -> Drain:
+        return Drain(self._membership, self.table, seconds)
+
+    def stop(self, deadline: float) -> None:
+        self._membership.announce_stop()
+        self.stopping.begin(deadline)
+
+    async def close(self) -> None:
+        self._port.close()
+        await self._membership.close()

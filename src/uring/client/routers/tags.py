@@ -1,0 +1,28 @@
+"""The tags by which a client names the process that has its session.
+
+A session's *key* is a tag, a dot, and any text that tells the sessions of a process apart.
+"""
+
+from __future__ import annotations
+
+import re
+
+from uring.core.recipes.routers import TAG_PATTERN
+from uring.utils.runtime.base import Runtime
+
+_match_tag = re.compile(rf"({TAG_PATTERN})\.").match
+
+
+def create_tag(runtime: Runtime) -> str:
+    return runtime.random_bytes(8).hex()
+
+
+def tag_of(key: str) -> str:
+    """Return the tag of a session's key, or "" if it has none."""
+    found = _match_tag(key)
+    return "" if found is None else found[1]
+
+
+def number_of(tag: str) -> int:
+    """Return the number that takes the place of a lease's ID in connections between workers."""
+    return int(tag, 16)

@@ -1,0 +1,55 @@
+"""The base of the routers whose requests name a key."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from datetime import timedelta
+from typing import Any, TypeAlias
+
+from uring.client.asyncio import Client
+from uring.client.errors import InvalidType
+from uring.client.routers.live_key import LiveKey
+from uring.client.routers.owners import Owners
+from uring.integrations.asgi.interface import App, Scope
+from uring.integrations.asgi.keys import KeyExtractor, KeyFunction, root_paths
+from uring.integrations.asgi.middleware import Middleware
+from uring.integrations.asgi.owned import Owned, owned_of
+
+KeyLifespan: TypeAlias = Callable[[Owned], AbstractAsyncContextManager[Any]]
+
+
+def for_live_keys(
+    lifespan: KeyLifespan | None,
+) -> Callable[[LiveKey], AbstractAsyncContextManager[Any]] | None:
+    """Check the ``lifespan`` option, and adapt it to the client's representation of a key."""
+    if lifespan is None:
+        return None
+    is_bare = (
+        inspect.isasyncgenfunction(lifespan)
+        or inspect.isgeneratorfunction(lifespan)
+        or inspect.iscoroutinefunction(lifespan)
+    )
+    if is_bare or not callable(lifespan):
+        raise InvalidType(
+            "lifespan must return an async context manager; write an `async def` function that "
+            "yields, and decorate it with @contextlib.asynccontextmanager"
+        )
+    return lambda live: lifespan(owned_of(live))
+
+
+class KeyedMiddleware(Middleware):
+    def __init__(
+        self, app: App, key: str | KeyFunction, client: Client | None, drain: float | timedelta = 0
+    ) -> None:
+        super().__init__(app, client, drain)
+        self._keys = KeyExtractor(key)
+        self._keys.roots = root_paths(app, {})
+
+    def _prepare_app(self, owners: Owners, lifespan: Scope) -> App:
+        self._keys.roots = root_paths(self.app, lifespan)
+        return self.app
+
+    def _key_of(self, scope: Scope) -> str | None:
+        return self._keys.of(scope)

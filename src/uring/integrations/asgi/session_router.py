@@ -1,0 +1,111 @@
+"""The router for sessions that a library keeps."""
+
+from __future__ import annotations
+
+import os
+from datetime import timedelta
+from functools import partial
+from os import PathLike
+from typing import cast
+
+from attrs import evolve
+
+from uring.client.argument_checks import check_ttl
+from uring.client.asyncio import Client
+from uring.client.errors import InvalidType
+from uring.client.routers.options import check_forwarding_port, check_key_options, check_router_name
+from uring.client.routers.owners import Owners
+from uring.client.routers.session_owners import HERE, SessionOwners
+from uring.client.routers.tags import tag_of
+from uring.integrations.asgi.headers import header_values
+from uring.integrations.asgi.interface import App, Scope
+from uring.integrations.asgi.middleware import Middleware
+from uring.integrations.asgi.session_tags import Carrier, CookieCarrier, HeaderCarrier
+
+
+class SessionRouter(Middleware):
+    """ASGI middleware that runs all requests of a session in the process that has started it.
+
+    Pass either ``cookie`` or ``header``.  The options that are not listed here are those of
+    :class:`Router`.
+
+    :param cookie: The name of a cookie for the router's own use, for browsers and other clients
+        that keep cookies.
+    :param header: The header in which the application returns a session's ID, and in which clients
+        send it back.
+    :param idle: A draining worker stops once its sessions have been unused for this long.
+    :param ttl: If this worker's machine is lost, its sessions start again after this time.
+    :param timeout: How long a request waits for a worker that cannot be reached.
+    """
+
+    def __init__(
+        self,
+        app: App,
+        name: str,
+        *,
+        cookie: str | None = None,
+        header: str | None = None,
+        client: Client | None = None,
+        drain: float | timedelta = 0,
+        idle: float | timedelta = 60,
+        ttl: float | timedelta = 30,
+        timeout: float | timedelta = 15,
+        shutdown_timeout: float | timedelta = 25,
+        listen: str | None = None,
+        advertise: str | None = None,
+        cert: str | PathLike[str] | None = None,
+        cert_key: str | PathLike[str] | None = None,
+        plaintext: bool = False,
+    ) -> None:
+        self._name = check_router_name(name)
+        self._carrier = _choose_carrier(cookie, header)
+        super().__init__(app, client, drain)
+        self._ttl = check_ttl(ttl)
+        options = check_key_options(
+            None, idle=idle, timeout=timeout, shutdown_timeout=shutdown_timeout, max_keys=1
+        )
+        self._options = evolve(options, keeps_idle_keys=True)
+        self._port = check_forwarding_port(
+            self._context.configuration,
+            listen=listen,
+            advertise=advertise,
+            cert=cert,
+            cert_key=cert_key,
+            plaintext=plaintext,
+        )
+
+    def _create_owners(self) -> SessionOwners:
+        return SessionOwners(self._context, self._name, self._options, self._port, self._ttl)
+
+    def _prepare_app(self, owners: Owners, lifespan: Scope) -> App:
+        prefix = f"{cast(SessionOwners, owners).tag}.".encode()
+        return partial(self._carrier.call, self.app, prefix)
+
+    def _key_of(self, scope: Scope) -> str:
+        owners = cast(SessionOwners, self._worker().owners)
+        key = self._carrier.read(scope, owners.knows)
+        tag = tag_of(key)
+        if tag == owners.tag and not owners.table.shared.is_stopping:
+            return tag  # the live key of all own sessions, which needs no routing
+        if tag:
+            return key
+        if _may_be_probe(scope):
+            return HERE
+        return f".{key or os.urandom(8).hex()}"
+
+
+def _choose_carrier(cookie: str | None, header: str | None) -> Carrier:
+    if header is None and cookie is not None:
+        return CookieCarrier(cookie)
+    if cookie is None and header is not None:
+        return HeaderCarrier(header)
+    raise InvalidType(
+        'pass either cookie=, as in cookie="worker" for browsers, or header=, as in '
+        'header="mcp-session-id" for an ID that the application returns in a header'
+    )
+
+
+def _may_be_probe(scope: Scope) -> bool:
+    """A health check or a scrape must describe the process that it was sent to."""
+    wants_page = any(b"text/html" in each.lower() for each in header_values(scope, b"accept"))
+    return scope.get("method") in ("GET", "HEAD") and not wants_page
