@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from copy import copy
 
@@ -48,6 +49,10 @@ class AppCall(Exchange, Use):
     _is_running = False
     _may_hide_threads = False
     _refused = 0
+    _receivers = 0
+    _asked_at = math.inf
+    """When the application has first asked for its request, until all of it has arrived."""
+    _has_request = False
 
     @property
     def kind(self) -> UseKind:
@@ -55,6 +60,11 @@ class AppCall(Exchange, Use):
             return "background"
         kind = (self._unsent or self.progress).kind(self.scope)
         return "upload" if self._is_uploading and kind == "request" else kind
+
+    @property
+    def waiting_since(self) -> float:
+        """Since when the application has been reading its request, if it is waiting for more."""
+        return self._asked_at if self._receivers else math.inf
 
     def is_in_thread(self) -> bool:
         return self._is_running and self._threads.is_awaited()
@@ -143,7 +153,13 @@ class AppCall(Exchange, Use):
             self._note_threads()
 
     async def _receive_for_app(self) -> Message:
-        message = None if self.is_cut else await self._unless_cut(self._receive())
+        if not (self._has_request or self._is_uploading):
+            self._asked_at = _runtime.seconds()
+        self._receivers += 1
+        try:
+            message = None if self.is_cut else await self._unless_cut(self._receive())
+        finally:
+            self._receivers -= 1
         if message is None or not self._check_held():
             message = disconnect_message(self.scope, SERVICE_RESTART)
         elif message.get("code") == SERVICE_RESTART:  # the server or the entry is stopping
@@ -151,6 +167,9 @@ class AppCall(Exchange, Use):
         if message["type"].endswith(".disconnect"):
             self._note_disconnect()
         self._is_uploading = message.get("more_body", False)
+        if not self._is_uploading:
+            self._has_request = True
+            self._asked_at = math.inf
         return message
 
     async def _send_for_app(self, message: Message) -> None:
