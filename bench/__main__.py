@@ -175,6 +175,8 @@ def find_valkey(name: str) -> str:
 def check_web_servers() -> None:
     if not (find_nginx() and find_spec("uvicorn")):
         parser().error("routing needs uvicorn (the extra bench), and Debian's package nginx")
+    if not find_spec("httptools"):
+        print("without httptools, uvicorn's slow parser hides a router's cost", file=sys.stderr)
 
 
 def check_installed(options: argparse.Namespace) -> None:

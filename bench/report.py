@@ -98,9 +98,11 @@ METRICS = {
     "files_growth": "Time to move files, compared with tar through a socket and sync",
     "alone_us": "CPU time for each request with uvicorn alone, in microseconds",
     "own_us": "CPU time for each request for a router's own key, in microseconds",
+    "session_us": "CPU time for each request of a router's own session, in microseconds",
     "nginx_us": "CPU time for each request through nginx, in microseconds",
     "forwarded_us": "CPU time for each request that a router forwards, in microseconds",
     "own_growth": "CPU time for an own key, compared with uvicorn alone",
+    "session_growth": "CPU time for an own session, compared with uvicorn alone",
     "forwarded_growth": "CPU time for a forwarded request, compared with one through nginx",
     "cluster_requests": "Requests to the cluster, such as lease renewals, for 1,000 routed ones",
 }

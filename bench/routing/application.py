@@ -1,9 +1,9 @@
-"""The smallest ASGI application, with and without a router, so that little hides the router."""
+"""Minimal applications, with and without a router, so that little hides the router's cost."""
 
 import os
 from pathlib import Path
 
-from uring.integrations.asgi import FolderStorage, RingRouter, Router
+from uring.integrations.asgi import FolderStorage, RingRouter, Router, SessionRouter
 
 BODY = b"x" * 1000
 HEADERS = [(b"content-length", b"1000"), (b"x-process", b"%d" % os.getpid())]
@@ -20,8 +20,29 @@ async def plain(scope, receive, send):
             await send({"type": "websocket.send", "text": message["text"]})
 
 
+def with_fastapi():
+    from fastapi import FastAPI, Response
+
+    api = FastAPI()
+    headers = {"x-process": str(os.getpid())}
+
+    @api.get("/keys/{key}")
+    async def read(key: str):
+        return Response(BODY, headers=headers)
+
+    return api
+
+
+def alone():
+    return with_fastapi() if os.environ["FRAMEWORK"] == "fastapi" else plain
+
+
 def routed():
-    return Router(plain, "bench", key="/keys/{key}")
+    return Router(alone(), "bench", key="/keys/{key}")
+
+
+def with_sessions():
+    return SessionRouter(alone(), "bench-sessions", cookie="worker")
 
 
 def sharded():

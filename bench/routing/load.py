@@ -13,13 +13,13 @@ from bench.cluster import ClusterFailed
 from bench.routing.application import BODY
 
 CONNECTIONS = 8
-Conversation: TypeAlias = Callable[[int, str, float], Awaitable[int]]
-"""Talks to a port about a path until a deadline, at least once, and counts the replies."""
+Conversation: TypeAlias = Callable[[int, str, str, float], Awaitable[int]]
+"""Talks to a port about a path, with a cookie, until a deadline, and counts the replies."""
 
 
-async def get(port: int, path: str, deadline: float) -> int:
+async def get(port: int, path: str, cookie: str, deadline: float) -> int:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
-    request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\n\r\n".encode()
+    request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\nCookie: {cookie}\r\n\r\n".encode()
     count = 0
     try:
         while not count or time.monotonic() < deadline:
@@ -34,9 +34,10 @@ async def get(port: int, path: str, deadline: float) -> int:
     return count
 
 
-async def echo(port: int, path: str, deadline: float) -> int:
+async def echo(port: int, path: str, cookie: str, deadline: float) -> int:
     count = 0
-    async with connect(f"ws://127.0.0.1:{port}{path}", compression=None) as socket:
+    url = f"ws://127.0.0.1:{port}{path}"
+    async with connect(url, compression=None, additional_headers={"Cookie": cookie}) as socket:
         while not count or time.monotonic() < deadline:
             await socket.send("x" * 100)
             await socket.recv()
@@ -44,10 +45,12 @@ async def echo(port: int, path: str, deadline: float) -> int:
     return count
 
 
-def run_load(conversation: Conversation, port: int, path: str, seconds: float) -> int:
+def run_load(
+    conversation: Conversation, port: int, path: str, seconds: float, cookie: str = ""
+) -> int:
     async def run() -> int:
         deadline = time.monotonic() + seconds
-        talks = [conversation(port, path, deadline) for _ in range(CONNECTIONS)]
+        talks = [conversation(port, path, cookie, deadline) for _ in range(CONNECTIONS)]
         return sum(await asyncio.gather(*talks))
 
     return asyncio.run(run())

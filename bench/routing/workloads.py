@@ -11,7 +11,11 @@ from bench.routing.servers import Server, Servers
 from bench.uring import Uring
 from bench.workloads import Figures
 
-ROUTING_WORKLOADS: dict[str, Conversation] = {"routing-http": get, "routing-websocket": echo}
+ROUTING_WORKLOADS: dict[str, tuple[str, Conversation]] = {
+    "routing-http": ("bare", get),
+    "routing-fastapi": ("fastapi", get),
+    "routing-websocket": ("bare", echo),
+}
 TURNS = 4
 """The paths take turns, so that a change in the machine's speed affects all alike."""
 _MODULE = "bench.routing.application"
@@ -27,17 +31,20 @@ def _cluster_requests(cluster: Uring) -> float:
 
 
 def measure_routing(workload: str, cluster: Uring, seconds: float) -> Figures:
-    conversation = ROUTING_WORKLOADS[workload]
+    framework, conversation = ROUTING_WORKLOADS[workload]
     with Servers(cluster) as servers:
-        alone = servers.uvicorn(f"{_MODULE}:plain")
+        alone, owner, entry, sessions = (
+            servers.uvicorn("--factory", f"{_MODULE}:{factory}", FRAMEWORK=framework)
+            for factory in ("alone", "routed", "routed", "with_sessions")
+        )
         proxy = servers.nginx(alone)
-        owner = servers.uvicorn("--factory", f"{_MODULE}:routed")
-        entry = servers.uvicorn("--factory", f"{_MODULE}:routed")
         path = _path_owned_by(owner)
         entry.header(path, "x-process")
+        cookie = sessions.header(path, "set-cookie").partition(";")[0]
         routes = {
             "alone": [alone],
             "own": [owner],
+            "session": [sessions],
             "nginx": [proxy, alone],
             "forwarded": [entry, owner],
         }
@@ -47,13 +54,17 @@ def measure_routing(workload: str, cluster: Uring, seconds: float) -> Figures:
         for _ in range(TURNS):
             for name, route in routes.items():
                 cpu_seconds[name] -= sum(cpu_seconds_of(each.pid) for each in route)
-                replies[name] += run_load(conversation, route[0].port, path, seconds / TURNS)
+                replies[name] += run_load(
+                    conversation, route[0].port, path, seconds / TURNS, cookie
+                )
                 cpu_seconds[name] += sum(cpu_seconds_of(each.pid) for each in route)
         requests = _cluster_requests(cluster) - requests_before
     # The CPU time has a resolution of 10 ms, so a very short run can measure none.
     cost = {name: max(cpu_seconds[name], 0.01) / replies[name] for name in routes}
+    routed = replies["own"] + replies["session"] + replies["forwarded"]
     return {f"{name}_us": value * 1e6 for name, value in cost.items()} | {
         "own_growth": cost["own"] / cost["alone"],
+        "session_growth": cost["session"] / cost["alone"],
         "forwarded_growth": cost["forwarded"] / cost["nginx"],
-        "cluster_requests": 1000 * requests / (replies["own"] + replies["forwarded"]),
+        "cluster_requests": 1000 * requests / routed,
     }
