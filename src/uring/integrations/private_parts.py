@@ -273,7 +273,15 @@ HANDLED_BY_SENTRY = Marker(
 
 UVICORN_SERVER = tuple(
     Marker("uvicorn", "Server", name, "notice a stop without a signal", module="uvicorn.server")
-    for name in ("startup", "started", "should_exit", "servers", "server_state", "connections")
+    for name in (
+        "startup",
+        "started",
+        "should_exit",
+        "servers",
+        "server_state",
+        "connections",
+        "tasks",
+    )
 )
 UVICORN_REQUEST = tuple(
     Marker(
@@ -284,6 +292,16 @@ UVICORN_REQUEST = tuple(
         module="uvicorn.protocols.http.h11_impl",
     )
     for name in ("cycle", "disconnected", "transport")
+)
+UVICORN_CYCLE = tuple(
+    Marker(
+        "uvicorn",
+        "RequestResponseCycle",
+        name,
+        "run a session's request without a further task",
+        module="uvicorn.protocols.http.h11_impl",
+    )
+    for name in ("response_started", "response_complete", "disconnected", "flow", "write_paused")
 )
 
 _THREADS = "wait for a request's threads"

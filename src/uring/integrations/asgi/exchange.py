@@ -22,6 +22,7 @@ BURST_MESSAGES = 64
 """After this many messages, the loop gets a turn.  Sending to a client that has gone never blocks,
 so a stream that waits for nothing else would otherwise stop the whole worker.  A turn for each
 message would let Starlette cancel a stream outside its generator, whose cleanup is then late."""
+INTERRUPTED = "the key or its owner went away; the request may have been executed"
 STARTS = frozenset(("http.response.start", "websocket.accept", "websocket.http.response.start"))
 _BODIES = ("http.response.body", "websocket.http.response.body", "http.response.zerocopysend")
 _ENDS = ("websocket.close", "http.response.pathsend")
@@ -167,5 +168,4 @@ class Exchange:
                 if self.is_open_socket:
                     await self._send({"type": "websocket.close", "code": SERVICE_RESTART})
                 else:
-                    text = "the key or its owner went away; the request may have been executed"
-                    await answer(self.scope, self._send, HTTPStatus.BAD_GATEWAY, text)
+                    await answer(self.scope, self._send, HTTPStatus.BAD_GATEWAY, INTERRUPTED)

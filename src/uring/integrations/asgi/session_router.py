@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import math
 import os
 from datetime import timedelta
 from functools import partial
@@ -17,10 +19,13 @@ from uring.client.routers.options import check_forwarding_port, check_key_option
 from uring.client.routers.owners import Owners
 from uring.client.routers.session_owners import HERE, SessionOwners
 from uring.client.routers.tags import tag_of
+from uring.integrations.asgi.call import log_unless_disconnected
+from uring.integrations.asgi.direct_call import DirectPath
 from uring.integrations.asgi.headers import header_values
-from uring.integrations.asgi.interface import App, Scope
+from uring.integrations.asgi.interface import App, Receive, Scope, Send
 from uring.integrations.asgi.middleware import Middleware
 from uring.integrations.asgi.session_tags import Carrier, CookieCarrier, HeaderCarrier
+from uring.integrations.asgi.worker import Worker
 
 
 class SessionRouter(Middleware):
@@ -60,6 +65,7 @@ class SessionRouter(Middleware):
         self._name = check_router_name(name)
         self._carrier = _choose_carrier(cookie, header)
         super().__init__(app, client, drain)
+        self._direct_path: DirectPath | None = None
         self._ttl = check_ttl(ttl)
         options = check_key_options(
             None, idle=idle, timeout=timeout, shutdown_timeout=shutdown_timeout, max_keys=1
@@ -79,7 +85,29 @@ class SessionRouter(Middleware):
 
     def _prepare_app(self, owners: Owners, lifespan: Scope) -> App:
         prefix = f"{cast(SessionOwners, owners).tag}.".encode()
-        return partial(self._carrier.call, self.app, prefix)
+        enter = partial(self._carrier.enter, prefix)
+        return lambda scope, receive, send: self.app(scope, receive, enter(scope, send))
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Run a request of an own session directly, or else route it."""
+        path = self._direct_path
+        call = None if path is None else path.admit(scope, send)
+        if call is None:
+            await super().__call__(scope, receive, send)
+            return
+        try:
+            await self.app(scope, receive, call.send)
+        except (Exception, asyncio.CancelledError) as error:
+            if call.interrupted_at == math.inf:
+                raise
+            log_unless_disconnected(error, call.sessions.key)
+        finally:
+            call.sessions.leave(call)
+
+    def _on_started(self, worker: Worker) -> None:
+        # Telling several event loops apart would cost a system call for each request.
+        server = worker.host.uvicorn if len(self._workers) == 1 else None
+        self._direct_path = None if server is None else DirectPath(worker, server, self._carrier)
 
     def _key_of(self, scope: Scope) -> str:
         owners = cast(SessionOwners, self._worker().owners)

@@ -17,7 +17,7 @@ from uring.client.errors import InvalidValue
 from uring.client.routers.tags import tag_of
 from uring.integrations.asgi.exchange import STARTS
 from uring.integrations.asgi.headers import NAME, cookie_values, header_values
-from uring.integrations.asgi.interface import App, Message, Receive, Scope, Send
+from uring.integrations.asgi.interface import Message, Scope, Send
 from uring.integrations.asgi.keys import InvalidKey
 
 Header: TypeAlias = tuple[bytes, bytes]
@@ -31,15 +31,25 @@ class Carrier(ABC):
         """Return the key of the request's session, or "".  Raises InvalidKey."""
 
     @abstractmethod
-    def call(
-        self, app: App, prefix: bytes, scope: Scope, receive: Receive, send: Send
-    ) -> Awaitable[None]:
-        """Call ``app``, and give its client ``prefix``, which is this process's tag and a dot."""
+    def has_prefix(self, prefix: bytes, scope: Scope) -> bool:
+        """Return whether the key begins with ``prefix``.  This is quick, and False if in doubt."""
+
+    @abstractmethod
+    def enter(self, prefix: bytes, scope: Scope, send: Send) -> Send:
+        """Prepare ``scope`` for the application, and return the application's ``send``.
+
+        That gives the client ``prefix``, which is this process's tag and a dot.
+        """
+
+    def enter_own(self, prefix: bytes, scope: Scope, send: Send) -> Send:
+        """Like :meth:`enter`, for a request that has the prefix."""
+        return self.enter(prefix, scope, send)
 
 
 class CookieCarrier(Carrier):
     def __init__(self, name: str) -> None:
         self._name = _check_name("cookie", name, "worker")
+        self._start = self._name + b"="
 
     def read(self, scope: Scope, is_known: Callable[[str], bool]) -> str:
         # Another site of the domain can add a cookie of this name, which the router cannot replace.
@@ -51,18 +61,25 @@ class CookieCarrier(Carrier):
             key = value.decode("latin-1")
         return key
 
-    def call(
-        self, app: App, prefix: bytes, scope: Scope, receive: Receive, send: Send
-    ) -> Awaitable[None]:
-        for value in cookie_values(scope, self._name):
-            if value.startswith(prefix):
-                return app(scope, receive, send)
+    def has_prefix(self, prefix: bytes, scope: Scope) -> bool:
+        value: bytes
+        for name, value in scope["headers"]:
+            if name == b"cookie":
+                return value.partition(self._start)[2].startswith(prefix)
+        return False
+
+    def enter_own(self, prefix: bytes, scope: Scope, send: Send) -> Send:
+        return send
+
+    def enter(self, prefix: bytes, scope: Scope, send: Send) -> Send:
+        if any(value.startswith(prefix) for value in cookie_values(scope, self._name)):
+            return send
         # The random part spreads this process's sessions over the others, once it is gone.
         value = prefix + os.urandom(4).hex().encode()
         cookie = b"%s=%s; Path=/; HttpOnly; SameSite=Lax" % (self._name, value)
         if scope.get("scheme") in ("https", "wss"):
             cookie += b"; Secure"
-        return app(scope, receive, _editing_headers(send, partial(_set_cookie, cookie)))
+        return _editing_headers(send, partial(_set_cookie, cookie))
 
 
 class HeaderCarrier(Carrier):
@@ -77,14 +94,16 @@ class HeaderCarrier(Carrier):
             raise InvalidKey(f"the header {self._name.decode()} has several different values")
         return values[0].decode("latin-1") if values else ""
 
-    def call(
-        self, app: App, prefix: bytes, scope: Scope, receive: Receive, send: Send
-    ) -> Awaitable[None]:
+    def has_prefix(self, prefix: bytes, scope: Scope) -> bool:
+        values = header_values(scope, self._name)
+        return len(values) == 1 and values[0].startswith(prefix)
+
+    def enter(self, prefix: bytes, scope: Scope, send: Send) -> Send:
         scope["headers"] = [
             (name, _without_tag(value) if name == self._name else value)
             for name, value in scope["headers"]
         ]
-        return app(scope, receive, _editing_headers(send, partial(self._add_tag, prefix)))
+        return _editing_headers(send, partial(self._add_tag, prefix))
 
     def _add_tag(self, prefix: bytes, headers: Iterable[Header]) -> list[Header]:
         return [

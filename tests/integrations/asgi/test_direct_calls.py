@@ -1,0 +1,94 @@
+"""Own sessions on uvicorn, whose requests run in the server's own tasks."""
+
+import asyncio
+import logging
+import signal
+
+import httpx
+
+from tests.integrations.asgi.fakes import hang
+from tests.integrations.asgi.session_support import SessionTestCase
+from tests.integrations.asgi.support import NEVER, body, eventually, start
+from tests.integrations.asgi.uvicorn_support import serving
+from uring.client.routers import endings
+from uring.integrations.asgi import draining
+
+
+class DirectCallTests(SessionTestCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(endings, "GRACE_SECONDS", 0.01)
+        self.patch(endings, "CANCELLED_SECONDS", 0.15)
+        logging.getLogger("uvicorn").addHandler(self._log)
+        self.addCleanup(logging.getLogger("uvicorn").removeHandler, self._log)
+
+    async def test_a_request_runs_in_the_servers_task_and_passes_its_exception_on(self):
+        @self.view
+        async def show(scope, receive, send):
+            self.events.append(asyncio.current_task() in server.server_state.tasks)
+            await send({**start(), "headers": [(b"id", dict(scope["headers"])[b"id"])]})
+            await send(body())
+
+        @self.view
+        async def fail(scope, receive, send):
+            raise ValueError("on purpose")
+
+        router = self.router(self.application("a"), header="id")
+        async with serving(router) as server:
+            session = {"id": (await server.http.get("/show", headers={"id": "7"})).headers["id"]}
+            response = await server.http.get("/show", headers=session)
+            self.assertEqual((response.headers["id"], self.events), (session["id"], [False, True]))
+            await server.http.get("/fail", headers=session)
+            self.assertRegex(self.log, "(?s)Exception in ASGI application.*on purpose")
+            self.assertEqual(router._worker().owners._sessions.uses, {})
+
+    async def test_a_stop_ends_every_response_and_does_not_wait_for_a_call_that_goes_on(self):
+        @self.view
+        async def stubborn(scope, receive, send):
+            try:
+                await hang()
+            except asyncio.CancelledError:
+                await send(start())
+                self.events.append("cancelled")
+                await hang()
+
+        @self.view
+        async def stream(scope, receive, send):
+            await send(start())
+            try:
+                await hang()
+            finally:
+                raise ValueError("in the cleanup")
+
+        async with serving(self.router(self.application("a"), shutdown_timeout=0)) as server:
+            await server.http.get("/")
+            unanswered = asyncio.create_task(server.http.post("/stubborn"))
+            begun = asyncio.create_task(server.http.get("/stream"))
+            await eventually(lambda: len(self.calls) == 3)
+            server.should_exit = True
+            self.assertEqual((await unanswered).status_code, 502)
+            with self.assertRaises(httpx.TransportError):
+                await begun
+            await server.task
+        await eventually(lambda: self.events == ["cancelled"] and "in the cleanup" in self.log)
+        self.assertNotIn("ASGI", self.log)
+
+    async def test_a_drain_serves_a_session_and_stops_the_server_once_that_is_idle(self):
+        self.patch(draining, "SETTLE_SECONDS", 0)
+        signal.signal(signal.SIGTERM, lambda *_: None)  # uvicorn raises it again at its end
+        router = self.router(self.application("a"), drain=NEVER, idle=NEVER)
+        async with serving(router) as server:
+            self.assertNotIn("connection", (await server.http.get("/")).headers)
+            self.assertIs(signal.getsignal(signal.SIGTERM).__self__, server)
+            self.assertRegex(router._worker().owners._membership.record.sockets, r"^\d+$")
+            signal.raise_signal(signal.SIGTERM)
+            await eventually(lambda: "is draining" in self.log)
+            self.assertEqual((await server.http.get("/")).headers["connection"], "close")
+            uvicorn = router._worker().host.uvicorn
+            await uvicorn.close_listeners()
+            with self.assertRaises(httpx.ConnectError):
+                await server.http.get("/")
+            self.assertEqual((uvicorn.is_accepting(), server.should_exit), (True, False))
+            router._worker().owners._sessions.idle_since -= NEVER
+            await server.task
+            self.assertFalse(uvicorn.is_accepting())

@@ -1,0 +1,160 @@
+"""When a drain closes the server's listeners, and when it passes SIGTERM on."""
+
+import asyncio
+import signal
+from contextlib import ExitStack
+from types import SimpleNamespace
+
+from attrs import evolve
+
+from tests.integrations.asgi.fakes import LoopTestCase, host_of, http_scope, settle
+from tests.integrations.asgi.session_support import SessionTestCase
+from tests.integrations.asgi.support import NEVER, RouterTestCase, body, eventually, start
+from uring.integrations.asgi import draining
+from uring.integrations.asgi.draining import SETTLE_SECONDS, closing_connection, drained_on_sigterm
+
+
+class FakeWorker:
+    """Also acts as its owners, and as their drain."""
+
+    subject = "the worker"
+    table = SimpleNamespace(shared=SimpleNamespace(options=SimpleNamespace(shutdown_timeout=25)))
+    is_idle = False
+    is_replaced = False
+    is_relaying = False
+    is_due = False
+    drains = 0
+
+    def __init__(self, host):
+        self.host = host
+        self.owners = self
+
+    def drain(self, seconds):
+        self.drains += 1
+        return self
+
+    def must_end(self):
+        return self.is_due
+
+    def has_lasting_relays(self):
+        return self.is_relaying
+
+
+class DrainTests(LoopTestCase):
+    lame_duck_seconds = 0
+
+    def setUp(self):
+        super().setUp()
+        self.now = 0
+        self.events = []
+        self.patch(draining, "POLL_SECONDS", 0)
+        for number in (signal.SIGTERM, signal.SIGINT):
+            self.addCleanup(signal.signal, number, signal.getsignal(number))
+        signal.signal(signal.SIGTERM, lambda *_: self.events.append("signal"))
+        self.stack = ExitStack()
+        self.addCleanup(self.stack.close)
+
+    async def close_listeners(self):
+        self.events.append("closed")
+
+    def add_worker(self, is_uvicorn=True):
+        host = evolve(host_of(None, lambda: self.now), uvicorn=self if is_uvicorn else None)
+        worker = FakeWorker(host)
+        self.stack.enter_context(drained_on_sigterm(worker, 100))
+        return worker
+
+    async def assertEvents(self, *expected, after=0):
+        """Repeat the signal, as gunicorn does."""
+        self.now += after
+        signal.raise_signal(signal.SIGTERM)
+        await settle()
+        self.assertEqual(self.events, list(expected))
+
+    async def test_the_signal_is_withheld_until_the_drain_must_end(self):
+        worker = self.add_worker()
+        self.assertIn("must allow 135 seconds", self.log)
+        await self.assertEvents()
+        worker.is_due = True
+        await self.assertEvents("signal")
+        self.assertEqual(worker.drains, 1)
+        self.stack.close()
+        await self.assertEvents("signal", "signal")
+
+    async def test_an_idle_worker_lets_accepted_connections_send_their_requests(self):
+        self.add_worker().is_idle = True
+        await self.assertEvents("closed")
+        await self.assertEvents("closed", "signal", after=SETTLE_SECONDS)
+
+    async def test_an_idle_worker_waits_for_the_streams_that_it_relays(self):
+        worker = self.add_worker(is_uvicorn=False)
+        worker.is_idle = True
+        worker.is_relaying = True
+        await self.assertEvents()
+        worker.is_relaying = False
+        await self.assertEvents("signal")
+
+    async def test_a_worker_leaves_a_shared_socket_to_its_successor_but_goes_on_draining(self):
+        self.add_worker().is_replaced = True
+        await self.assertEvents("closed")
+        await self.assertEvents("closed", after=SETTLE_SECONDS)
+
+    async def test_an_idle_worker_accepts_connections_for_its_lame_duck_period(self):
+        self.lame_duck_seconds = 5
+        self.add_worker().is_idle = True
+        await self.assertEvents()
+        await self.assertEvents("closed", after=5)
+
+    async def test_two_routers_of_a_server_drain_together(self):
+        first = self.add_worker(is_uvicorn=False)
+        second = self.add_worker(is_uvicorn=False)
+        first.is_idle = True
+        await self.assertEvents()
+        self.assertEqual((first.drains, second.drains), (1, 1))
+        second.is_due = True
+        await self.assertEvents("signal")
+
+    async def test_a_server_that_handles_signals_in_its_loop_gets_sigint_after_the_drain(self):
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, self.events.append, number)
+        worker = self.add_worker(is_uvicorn=False)
+        await self.assertEvents()
+        worker.is_idle = True
+        await self.assertEvents(signal.SIGINT)
+        self.stack.close()
+        await self.assertEvents(signal.SIGINT, signal.SIGINT)
+
+    async def test_a_server_without_a_handler_causes_a_warning(self):
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        self.add_worker()
+        self.assertIn("drain has no effect", self.log)
+
+    def test_only_a_response_over_http_1_closes_its_connection(self):
+        message = {**start(), "headers": [(b"Connection", b"keep-alive"), (b"a", b"b")]}
+        send = closing_connection(http_scope(), dict)
+        self.assertEqual(send(message)["headers"], [(b"a", b"b"), (b"connection", b"close")])
+        self.assertEqual(send(body()), body())
+        self.assertEqual(closing_connection(http_scope(http_version="2"), dict)(message), message)
+
+
+class DrainingRouterTests(RouterTestCase):
+    async def test_a_draining_worker_takes_new_keys_only_while_it_has_no_successor(self):
+        old = await self.worker("a")
+        old.app._worker().owners.drain(NEVER)
+        self.assertEqual((await old.request("/rooms/early")).text, "a")
+        new = await self.worker("b")
+        await old.app.claim("claimed")
+        for key, owner in {"early": "a", "claimed": "a", **dict.fromkeys("1234", "b")}.items():
+            for entry in (old, new):
+                self.assertEqual((await entry.request(f"/rooms/{key}")).text, owner)
+
+
+class RelayTests(SessionTestCase):
+    async def test_only_the_entry_of_a_forwarded_socket_counts_as_relaying(self):
+        owner, entry = await self.pair()
+        await owner.socket("/", headers=self.session).message(0)
+        socket = entry.socket("/", headers=self.session)
+        await socket.message(0)
+        self.assertFalse(owner.app._worker().has_lasting_relays())
+        self.assertTrue(entry.app._worker().has_lasting_relays())
+        socket.say({"type": "websocket.disconnect", "code": 1000})
+        await eventually(lambda: not entry.app._worker().has_lasting_relays())
