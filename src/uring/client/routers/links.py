@@ -71,6 +71,8 @@ class Request(_Frame):
     seconds: float
     """How long the owner may wait for the key."""
     scope: ForwardedScope
+    may_evict: bool = False
+    """See :attr:`Use.may_evict`.  Workers of 0.11.0 neither send nor read it."""
 
 
 class Event(_Frame):

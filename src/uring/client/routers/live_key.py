@@ -81,6 +81,8 @@ class LiveKey:
         """The object that represents this ownership to the application."""
         self.is_wanted = False
         """Whether the application has accepted the key, so that it stays while it is idle."""
+        self.has_redirected = False
+        """Whether it has sent a redirect, which can follow a change as well as a failed login."""
         self.refusal: Refusal | None = None
         """Why the key has never become live."""
         self.lost_at = math.inf
@@ -214,9 +216,9 @@ class LiveKey:
     @property
     def _idle_seconds(self) -> float:
         options = self._shared.options
-        if not self.is_wanted:
-            return 0
-        return math.inf if options.keeps_idle_keys else options.idle
+        if options.keeps_idle_keys and (self.is_wanted or self.has_redirected):
+            return math.inf
+        return options.idle if self.is_wanted else 0
 
     # -- the ownership -----------------------------------------------------------------------------
 

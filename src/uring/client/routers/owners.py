@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import NamedTuple, Protocol, TypeAlias
+from collections.abc import Awaitable
+from typing import NamedTuple, Protocol
 
 from uring.client.lease_renewal import HeldLease
 from uring.client.routers.key_table import KeyTable
@@ -37,9 +37,14 @@ class Identity(NamedTuple):
     secret: bytes
 
 
-Attempt: TypeAlias = Callable[[Peer | None, bool], Awaitable[Refusal | None]]
-"""Offers a request to a peer, or to this worker, with whether it may claim the key.  Returns None
-once the application has seen the request."""
+class Attempt(Protocol):
+    def __call__(
+        self, peer: Peer | None, may_claim: bool, may_evict: bool = False, /
+    ) -> Awaitable[Refusal | None]:
+        """Offer a request to a peer, or to this worker.  Return None once the application has it.
+
+        The worker may claim the key if ``may_claim``, and end another one for it if ``may_evict``.
+        """
 
 
 def explain(refusal: Refusal | None, lease: HeldLease | None) -> Refusal | None:

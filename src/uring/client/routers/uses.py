@@ -36,11 +36,18 @@ class Use(ABC):
     interrupted_at = math.inf
     has_noticed_disconnect = False
     """Whether the application knows that its client is gone, and so is probably cleaning up."""
+    may_evict = False
+    """Whether another key may end for this call's key, because every worker is full."""
 
     @property
     @abstractmethod
     def kind(self) -> UseKind:
         """The kind changes as the call proceeds, without any notification."""
+
+    @property
+    def waiting_since(self) -> float:
+        """Since when a call has been waiting for the rest of its request, or else infinity."""
+        return math.inf
 
     @abstractmethod
     def is_in_thread(self) -> bool:

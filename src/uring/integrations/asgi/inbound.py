@@ -100,6 +100,7 @@ class Forwarded:
         outcome: LiveKey | Refusal | None = owners.table.admit(request.key, call)
         if outcome is None:
             deadline = self._host.seconds() + request.seconds
+            call.may_evict = request.may_evict
             outcome = await owners.acquire(request.key, call, request.may_claim, deadline)
         if isinstance(outcome, Refusal):
             self._link.send(outcome)

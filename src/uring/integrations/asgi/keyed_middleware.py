@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
 from typing import Any, TypeAlias
@@ -41,7 +41,11 @@ def for_live_keys(
 
 class KeyedMiddleware(Middleware):
     def __init__(
-        self, app: App, key: str | KeyFunction, client: Client | None, drain: float | timedelta = 0
+        self,
+        app: App,
+        key: str | Sequence[str] | KeyFunction,
+        client: Client | None,
+        drain: float | timedelta = 0,
     ) -> None:
         super().__init__(app, client, drain)
         self._keys = KeyExtractor(key)

@@ -5,26 +5,34 @@ from __future__ import annotations
 import inspect
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TypeAlias
 from uuid import UUID
 
 from uring.client.errors import InvalidType, InvalidValue
 from uring.core.recipes.routers import key_problem
+from uring.integrations.asgi.headers import NAME
 from uring.integrations.asgi.interface import Scope
+from uring.integrations.asgi.key_sources import InvalidKey as InvalidKey
+from uring.integrations.asgi.key_sources import read_cookie, read_header, read_parameter
 
 KeyFunction: TypeAlias = Callable[[Scope], str | None]
 
-_PATTERN = re.compile(r"((?:/[^/{}]+)*/)\{key(?::(str|int|uuid))?\}((?:/[^/{}]+)*)/?")
+_KEY = r"\{key(?::(?P<converter>str|int|uuid|slug))?\}"
+_PATH = re.compile(rf"(?P<before>(?:/[^/{{}}]+)*/){_KEY}(?P<after>(?:/[^/{{}}]+)*)/?")
+_SOURCES = (
+    (re.compile(rf"\?(?P<name>[\w.~:@$\[\]-]+)={_KEY}", re.ASCII), read_parameter),
+    (re.compile(rf"(?i:cookie): *(?P<name>{NAME.pattern})={_KEY}"), read_cookie),
+    (re.compile(rf"(?!(?i:cookie):)(?P<name>{NAME.pattern}): *{_KEY}"), read_header),
+)
+_EXAMPLES = '"/chats/{key}", "?room={key}", "X-Tenant: {key}" or "Cookie: cart={key}"'
+_SLUG = re.compile(r"[a-z0-9_-]{1,100}")
 _INTEGER = re.compile(r"\s*([+-]?[0-9]+)(?:\.0+)?\s*")
 _INNER = ("app", "application", "inner", "other_asgi_app")
 """The attributes in which middleware keeps the application that it wraps."""
 _DEPTH_MAX = 50
 """A proxy or a mock can have an endless chain of them."""
-
-
-class InvalidKey(InvalidValue):
-    """The router answers 400."""
 
 
 def _as_int(text: str) -> str:
@@ -41,7 +49,13 @@ def _as_uuid(text: str) -> str:
         raise InvalidKey("the key must be a UUID") from None
 
 
-_NORMALIZERS = {"int": _as_int, "uuid": _as_uuid}
+def _as_slug(text: str) -> str:
+    if not _SLUG.fullmatch(text):
+        raise InvalidKey("the key must have 1 to 100 lowercase ASCII letters, digits, '-' or '_'")
+    return text
+
+
+_NORMALIZERS = {"int": _as_int, "uuid": _as_uuid, "slug": _as_slug}
 
 
 def route_path(scope: Scope, own_roots: tuple[str, ...] = ()) -> str:
@@ -53,39 +67,63 @@ def route_path(scope: Scope, own_roots: tuple[str, ...] = ()) -> str:
     return path
 
 
+def _find_first(finders: Sequence[KeyFunction], scope: Scope) -> str | None:
+    for find in finders:
+        if (key := find(scope)) is not None:
+            return key
+    return None
+
+
 class KeyExtractor:
     """The ``key`` option of a router."""
 
-    def __init__(self, key: str | KeyFunction) -> None:
+    def __init__(self, key: str | Sequence[str] | KeyFunction) -> None:
         self.roots: tuple[str, ...] = ()
         """The application's own settings, which replace the server's ``root_path``."""
         self._normalize: Callable[[str], str] | None = None
-        if isinstance(key, str):
-            self._find = self._parse(key)
-        elif not callable(key):
-            raise InvalidType(
-                f'key must be a path such as "/chats/{{key}}", or a function: {key!r}'
-            )
-        elif inspect.iscoroutinefunction(key):
+        patterns = key if isinstance(key, list | tuple) else [key]
+        if inspect.iscoroutinefunction(key):
             raise InvalidType("key must be an ordinary function, not `async def`")
-        else:
-            self._find = key
+        self._find: KeyFunction = key if callable(key) else self._parse_all(patterns)
 
-    def _parse(self, pattern: str) -> KeyFunction:
-        found = _PATTERN.fullmatch(pattern)
-        if found is None:
+    def _parse_all(self, patterns: Sequence[object]) -> KeyFunction:
+        if not patterns:
+            raise InvalidValue(f"key needs at least one pattern, such as {_EXAMPLES}")
+        parsed = [self._parse(each) for each in patterns]
+        normalizers = {_NORMALIZERS.get(converter) for _, converter in parsed}
+        if len(normalizers) > 1:
             raise InvalidValue(
-                f"{pattern!r} is not a valid key; it must be a path with exactly one whole segment "
-                '{key}, {key:int} or {key:uuid}, such as "/chats/{key}", or a function'
+                f"all patterns of key must use the same converter, such as {{key:int}}: {patterns}"
             )
-        self._normalize = _NORMALIZERS.get(found[2])
+        self._normalize = normalizers.pop()
+        finders = [find for find, _ in parsed]
+        return finders[0] if len(finders) == 1 else partial(_find_first, finders)
+
+    def _parse(self, pattern: object) -> tuple[KeyFunction, str]:
+        """Return the function that finds a pattern's key, and the name of its converter."""
+        if not isinstance(pattern, str):
+            raise InvalidType(
+                'key must be a pattern such as "/chats/{key}", a list of patterns, or a single '
+                f"function: {pattern!r}"
+            )
+        if found := _PATH.fullmatch(pattern):
+            return self._path_finder(found["before"], found["after"]), found["converter"]
+        for syntax, read in _SOURCES:
+            if found := syntax.fullmatch(pattern):
+                return partial(read, found["name"]), found["converter"]
+        raise InvalidValue(
+            f"{pattern!r} is not a valid key; exactly one whole path segment or value must be "
+            f"{{key}}, {{key:int}}, {{key:uuid}} or {{key:slug}}, as in {_EXAMPLES}; for anything "
+            "else, pass a function"
+        )
+
+    def _path_finder(self, before: str, after: str) -> KeyFunction:
         # The path of the collection itself, such as "/chats/", has no key.
-        before = re.escape(found[1])
-        after = re.escape(found[3])
-        match = re.compile(rf"{before}(?!\Z)([^/]*){after}(?:/|$)").match
+        match = re.compile(rf"{re.escape(before)}(?!\Z)([^/]*){re.escape(after)}(?:/|$)").match
 
         def find(scope: Scope) -> str | None:
-            found = match(route_path(scope, self.roots))
+            has_root = self.roots or scope.get("root_path")
+            found = match(route_path(scope, self.roots) if has_root else scope["path"])
             return None if found is None else found[1]
 
         return find

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import timedelta
 from os import PathLike
 from typing import cast
@@ -37,7 +38,7 @@ class RingRouter(KeyedMiddleware):
         app: App,
         name: str,
         *,
-        key: str | KeyFunction,
+        key: str | Sequence[str] | KeyFunction,
         storage: VnodeStorage,
         worker: str,
         directory: str | PathLike[str] | None,

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import timedelta
 from os import PathLike
 from typing import cast
+
+from attrs import evolve
 
 from uring.client.argument_checks import check_timeout, check_ttl
 from uring.client.asyncio import Client
@@ -16,6 +19,8 @@ from uring.integrations.asgi.keyed_middleware import KeyedMiddleware, KeyLifespa
 from uring.integrations.asgi.keys import KeyFunction
 from uring.integrations.asgi.owned import Owned, owned_of
 
+IDLE_SECONDS = 300
+
 
 class Router(KeyedMiddleware):
     """ASGI middleware that runs all requests for one key in one process.
@@ -24,16 +29,17 @@ class Router(KeyedMiddleware):
 
     :param app: The ASGI application.
     :param name: The name that all workers of this service share.
-    :param key: A path prefix with one segment ``{key}``, ``{key:int}`` or ``{key:uuid}``, or a
-        function that returns the key for an ASGI scope.  Requests without a key run where they
-        arrive.
+    :param key: A pattern such as ``/chats/{key}``, ``?room={key}``, ``X-Tenant: {key}`` or
+        ``Cookie: cart={key}``, a list of patterns, or a function that returns the key for an ASGI
+        scope.  Requests without a key run where they arrive.
     :param lifespan: Called with an :class:`Owned` when this process becomes a key's owner.  It
         returns an async context manager, which stays entered until the key leaves, and whose value
         is ``owned.state``.
     :param client: An asyncio client.  By default, the router creates one from the environment.
     :param drain: After SIGTERM, how long this worker goes on serving its keys while they are in
         use.  Other workers take the new ones.
-    :param idle: How long a key stays after its last request, socket or task has ended.
+    :param idle: How long a key stays after its last request, socket or task has ended.  The default
+        is five minutes with a ``lifespan``.  Without one, keys stay while the process runs.
     :param ttl: If this worker is cut off from the cluster, it loses its keys within this time.
     :param silent_for: How long the keys stay while this worker's event loop is blocked or paused.
     :param timeout: How long a request waits for its key, and a lifespan may take to start.
@@ -54,11 +60,11 @@ class Router(KeyedMiddleware):
         app: App,
         name: str,
         *,
-        key: str | KeyFunction,
+        key: str | Sequence[str] | KeyFunction,
         lifespan: KeyLifespan | None = None,
         client: Client | None = None,
         drain: float | timedelta = 0,
-        idle: float | timedelta = 300,
+        idle: float | timedelta | None = None,
         ttl: float | timedelta = 30,
         silent_for: float | timedelta | None = 60,
         timeout: float | timedelta = 15,
@@ -74,13 +80,15 @@ class Router(KeyedMiddleware):
         super().__init__(app, key, client, drain)
         self._ttl = check_ttl(ttl)
         self._silent_for = check_timeout("silent_for", silent_for)
-        self._options = check_key_options(
+        options = check_key_options(
             for_live_keys(lifespan),
-            idle=idle,
+            idle=IDLE_SECONDS if idle is None else idle,
             timeout=timeout,
             shutdown_timeout=shutdown_timeout,
             max_keys=max_keys,
         )
+        # Without a lifespan, nothing ends a key's state, so releasing the key would strand it.
+        self._options = evolve(options, keeps_idle_keys=lifespan is None and idle is None)
         self._port = check_forwarding_port(
             self._context.configuration,
             listen=listen,

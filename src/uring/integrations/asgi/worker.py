@@ -53,8 +53,11 @@ class Worker:
             return
         deadline = min(began + self._options.timeout, self._table.shared.stop.deadline_of(began))
 
-        async def attempt(peer: Peer | None, may_claim: bool) -> Refusal | None:
+        async def attempt(
+            peer: Peer | None, may_claim: bool, may_evict: bool = False
+        ) -> Refusal | None:
             if peer is None:
+                call.may_evict = may_evict
                 outcome = await self.owners.acquire(key, call, may_claim, deadline)
                 if isinstance(outcome, Refusal):
                     return outcome
@@ -70,7 +73,7 @@ class Worker:
             relay = Relay(scope, receive, send, pool, link)
             self._clients[relay] = began
             try:
-                request = links.Request(key, may_claim, seconds, forwarded_scope(scope))
+                request = links.Request(key, may_claim, seconds, forwarded_scope(scope), may_evict)
                 return await relay.run(request, self.host.uvicorn)
             finally:
                 del self._clients[relay]
