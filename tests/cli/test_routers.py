@@ -7,8 +7,9 @@ from pathlib import Path
 from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
-from tests.support.router_keys import router_keys
+from tests.support.router_keys import DRAINING, SESSIONS, TAG, router_keys
 from tests.support.waiting import wait_until
+from uring.cli.commands import routers
 from uring.client.internal import context_of
 from uring.client.problems import Problem
 from uring.client.routers.calls import RouterCalls
@@ -47,6 +48,16 @@ class CommandTests(RouterTestCase):
         owner = json.loads(self.uring("--json", "routers", "owner", "chats", "a"))
         self.assertEqual(owner["worker"]["process"], "web:1")
 
+    def test_session_workers_are_shown_with_their_drains_and_without_keys(self):
+        self.start(**SESSIONS, **DRAINING)
+        self.start(process="web:2", max_keys=0, tag=TAG[::-1])
+        self.assertRegex(self.routers(), r"\nchats +2 +- +0\n$")
+        self.assertRegex(
+            self.routers("show", "chats"),
+            r"state\nweb:1 +\S+ +draining for up to 45 s\nweb:2 +\S+ +running\n$",
+        )
+        self.assertIn(":7000, draining for", self.routers("owner", "chats", f"{TAG}.7"))
+
     def test_errors_say_what_is_missing_or_invalid(self):
         self.assertIn("no running worker", self.routers("show", "chats", code=1))
         self.assertIn("owns the key 'a'", self.routers("owner", "chats", "a", code=1))
@@ -72,6 +83,13 @@ class OtherCommandTests(RouterTestCase):
     def test_doctor_shows_a_report_with_advice_for_routers(self):
         self.report("is full")
         self.assertRegex(self.uring("--text", "doctor", code=8), r"(?s)is full.*routers show chats")
+
+    def test_a_drain_is_read_from_the_record_if_an_older_node_leaves_it_out(self):
+        lease = self.start(**DRAINING)
+        for each, state in ((lease, "draining for up to 45 s"), (lease + 1, "stopping")):
+            worker = {"lease": each, "stopping": True}
+            routers._add_drain(self.client, "chats", worker)
+            self.assertEqual(routers._state_of(worker), state)
 
     def test_only_keys_without_a_lease_are_exported(self):
         self.start("a")

@@ -3,6 +3,11 @@
 from uring.core.recipes.locks import lock_key
 from uring.core.recipes.routers import Worker, record_of, workers_prefix
 
+TAG = "0123456789abcdef"
+SESSIONS = {"tag": TAG, "max_keys": 0}
+DRAINING = {"is_stopping": True, "drain": 45, "drains_until": 1e12}
+"""The fields of a worker whose clock is so far ahead that it always has 45 seconds left."""
+
 
 def worker_key(name, lease):
     return lock_key(workers_prefix(name).removesuffix("/"), lease)

@@ -6,10 +6,16 @@ from tests.core.auth.permissions import ADMIN, READ
 from tests.selection import slow
 from tests.server.api.test_router_secret import TokenTestCase
 from tests.support.commands import put
-from tests.support.router_keys import router_keys, worker_key
+from tests.support.router_keys import DRAINING, SESSIONS, TAG, router_keys, worker_key
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.problems import ProblemReport, ProcessProblems
-from uring.core.recipes.routers import KEYS_MAX, router_of, worker_subject
+from uring.core.recipes.routers import (
+    DRAIN_SECONDS_MAX,
+    KEYS_MAX,
+    Worker,
+    router_of,
+    worker_subject,
+)
 from uring.core.routers import summary
 
 
@@ -55,6 +61,35 @@ class RouterTests(TokenTestCase):
         self.start("chats", "a")
         self.start("chats", "b")
         self.assertEqual(await self.gauge("router_keys"), {("chats", "web:1"): 2})
+
+    async def test_session_workers_and_drains_are_counted_but_have_no_series_for_keys(self):
+        self.start("ui", **SESSIONS, **DRAINING)
+        self.start("ui", **SESSIONS, process="web:2", is_stopping=True)
+        workers = (await self.get("/routers/ui"))["workers"]
+        self.assertEqual([each["drain_left"] for each in workers], [45, None])
+        self.assertEqual(await self.gauge("router_workers_draining"), {("ui",): 1})
+        self.assertEqual(await self.gauge("router_keys_max"), {})
+
+    def test_time_left_of_a_drain_is_in_range_whatever_is_stored(self):
+        for drain, until, left in (
+            (60, 1009.5, 10),
+            (60, 1, 0),
+            (60, 1e308, 60),
+            (-1e308, 2000, 0),
+            (1e308, 1e308, DRAIN_SECONDS_MAX),
+            (60, -1, None),
+        ):
+            worker = Worker("", "", "", 0, drain=drain, drains_until=until)
+            self.assertEqual(worker.drain_left(1000), left)
+
+    async def test_owner_of_a_session_is_the_worker_with_its_tag(self):
+        self.start("ui")
+        self.start("ui", **SESSIONS, process="web:2")
+        for key in (TAG, f"{TAG}.7"):
+            found = await self.get(f"/routers/ui/owner?key={key}")
+            self.assertEqual((found["process"], found["token"]), ("web:2", 0))
+        for key in (".7", TAG[::-1]):
+            await self.get(f"/routers/ui/owner?key={key}", code=404)
 
     async def test_unusable_keys_are_not_workers_and_harm_nothing(self):
         lease = self.start("chats", "a", max_keys=2**63 - 1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 import click
@@ -13,13 +14,14 @@ from uring.cli.with_client import group_with_default, with_client
 from uring.client.internal import context_of
 from uring.client.routers.calls import RouterCalls, list_routers
 from uring.client.sync import Client
-from uring.core.recipes.routers import GUIDE, key_problem, name_problem
+from uring.core.recipes.locks import lock_key
+from uring.core.recipes.routers import GUIDE, Worker, key_problem, name_problem, workers_prefix
 from uring.utils.runtime import threaded
 
 
 @group_with_default("list", accepts_etcd=True)
 def routers() -> None:
-    """Show the workers of each ASGI `Router`, and find the process that owns a key."""
+    """Show the workers of each `Router` and `SessionRouter`, and find a key's owner."""
 
 
 @routers.command("list")
@@ -40,11 +42,12 @@ def list_(client: Client, settings: Settings) -> None:
 def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the workers of the router NAME, with their key counts and problems."""
     router = threaded.run(_calls(client, name).summary())
+    for worker in router["workers"]:
+        _add_drain(client, name, worker)
     if settings.json:
         show_json(router)
     else:
-        rows = map(_worker_row, router["workers"])
-        show_table(rows, "process", "address", "state", "keys", "max_keys")
+        _show_workers(router["workers"])
         for each in router["problems"]:
             show_text(one_line(f"the worker {each['process']} {each['text']}"))
         if router["problems"]:
@@ -61,13 +64,19 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 def owner(client: Client, settings: Settings, name: str, key: str) -> None:
     """Show which process owns KEY in the router NAME.  Exit with 1 if none does.
 
-    Write KEY as the application sees it in `owned.key`, without percent-encoding.
+    Write KEY as the application sees it in `owned.key`, without percent-encoding.  For a
+    `SessionRouter`, pass the value of its cookie or header.
     """
     if problem := key_problem(key):
         raise click.BadParameter(problem, param_hint="KEY")
     found = threaded.run(_calls(client, name).owner(key))
     if worker := found["worker"]:
-        text = f"{worker['process']} at {worker['address']}, token {found['token']}"
+        _add_drain(client, name, worker)
+        text = f"{worker['process']} at {worker['address']}"
+        if _has_keys(worker):
+            text += f", token {found['token']}"
+        if worker["drain_left"] is not None:
+            text += f", {_state_of(worker)}"
     else:
         text = f"reserved for {found['process']}, which is not a running worker"
     show(settings, found, one_line(text))
@@ -79,16 +88,41 @@ def _calls(client: Client, name: str) -> RouterCalls:
     return RouterCalls(context_of(client), name)
 
 
+def _add_drain(client: Client, name: str, worker: dict[str, Any]) -> None:
+    """Nodes of 0.11.0 describe a draining worker only as stopping."""
+    if worker["stopping"] and "drain_left" not in worker:
+        key = lock_key(workers_prefix(name).removesuffix("/"), worker["lease"])
+        if record := Worker.of(client.get(key, detail=True)):
+            worker["drain_left"] = record.drain_left(time.time())
+    worker.setdefault("drain_left", None)
+
+
+def _has_keys(worker: dict[str, Any]) -> bool:
+    """Return False for the worker of a ``SessionRouter``, whose tag older nodes leave out."""
+    return bool(worker["max_keys"])
+
+
 def _router_row(router: dict[str, Any]) -> tuple[Any, ...]:
-    counts = [each["keys"] for each in router["workers"]]
+    counts = [each["keys"] if _has_keys(each) else None for each in router["workers"]]
     problems = len(router["problems"]) or (None if router["unchecked"] else 0)
     return router["name"], len(counts), None if None in counts else sum(counts), problems
 
 
-def _worker_row(worker: dict[str, Any]) -> tuple[Any, ...]:
-    is_full = (worker["keys"] or 0) >= worker["max_keys"]
-    state = "stopping" if worker["stopping"] else "full" if is_full else "running"
-    return worker["process"], worker["address"], state, worker["keys"], worker["max_keys"]
+def _show_workers(workers: list[dict[str, Any]]) -> None:
+    heads = ["process", "address", "state"]
+    if any(map(_has_keys, workers)):
+        heads += ["keys", "max_keys"]
+    described = ({**each, "state": _state_of(each)} for each in workers)
+    show_table(([each[head] for head in heads] for each in described), *heads)
+
+
+def _state_of(worker: dict[str, Any]) -> str:
+    if worker["drain_left"] is not None:
+        return f"draining for up to {worker['drain_left']} s"
+    if worker["stopping"]:
+        return "stopping"
+    is_full = _has_keys(worker) and (worker["keys"] or 0) >= worker["max_keys"]
+    return "full" if is_full else "running"
 
 
 def _warn_if_unchecked(listed: list[dict[str, Any]]) -> None:

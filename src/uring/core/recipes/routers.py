@@ -10,6 +10,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from typing import Annotated, Literal
 from urllib.parse import quote, unquote
@@ -24,6 +25,7 @@ KEY_BYTES_MAX = 512
 KEYS_MAX = 9000
 """The most keys that a worker can own.  A lease holds 10,000, and leftover records need room."""
 UPGRADE_NEEDED = "the cluster's nodes do not support routers; upgrade them to 0.11.0 or later"
+DRAIN_SECONDS_MAX = 30 * 24 * 3600
 TAG_PATTERN = "[0-9a-f]{16}"
 GUIDE = "docs/guides/router.md"
 _KEY = re.compile(f"{PREFIX}[^/]+/(?:(workers)/[0-9a-f]{{16}}|keys/[^/]+)".encode())
@@ -40,6 +42,8 @@ class Worker(Stored, frozen=True):
     """0 in a ``SessionRouter``."""
     is_stopping: bool = False
     """Also true during a drain, so that workers of 0.11.0 offer new keys to others."""
+    drain: float = 0
+    """The length of a drain that has begun.  It limits the effect of a wrong clock."""
     drains_until: float = 0
     """During a drain, its latest end as a Unix time, by the worker's clock."""
     sockets: str = ""
@@ -50,6 +54,12 @@ class Worker(Stored, frozen=True):
     @property
     def is_draining(self) -> bool:
         return self.drains_until > 0
+
+    def drain_left(self, now: float) -> int | None:
+        """Return the most seconds that the drain lasts after the Unix time ``now``, or None."""
+        if not self.is_draining:
+            return None
+        return math.ceil(max(0, min(self.drains_until - now, self.drain, DRAIN_SECONDS_MAX)))
 
     @property
     def kind(self) -> str:

@@ -5,6 +5,8 @@ Summaries never read the records of keys, of which each worker can have thousand
 
 from __future__ import annotations
 
+import re
+import time
 from collections.abc import Sequence
 from typing import TypedDict
 
@@ -35,6 +37,9 @@ class WorkerView(TypedDict):
     lease: int
     max_keys: int
     stopping: bool
+    """Also true during a drain."""
+    drain_left: int | None
+    tag: str
 
 
 class CountedWorker(WorkerView):
@@ -52,6 +57,7 @@ class Summary(TypedDict):
 class Owner(TypedDict):
     key: str
     token: int
+    """0 for a session, which has no record."""
     process: str
     worker: WorkerView | None
     """None if no running worker has the record's lease, as after a restore."""
@@ -86,16 +92,26 @@ async def read_one(engine: Engine, name: str, stale: bool) -> Summary:
 async def read_owner(engine: Engine, name: str, key: str, stale: bool) -> Owner:
     (found,) = await read(engine, _single(routers.record_of(name, key)), stale=stale)
     if not found.items:
-        raise NotFound(
-            f"no worker of the router {name!r} owns the key {key!r}; for a RingRouter, use: "
-            "uring ring owner"
-        )
+        return await _read_session_owner(engine, name, key, stale)
     (record,) = found.items
     worker_key = lock_key(routers.workers_prefix(name).removesuffix("/"), record.lease)
     (found,) = await read(engine, _single(worker_key), stale=stale)
     worker = _view(found.items[0]) if found.items else None
     process = worker["process"] if worker else record.value[:_TEXT_LENGTH].decode(errors="replace")
     return {"key": key, "token": record.mod_revision, "process": process, "worker": worker}
+
+
+async def _read_session_owner(engine: Engine, name: str, key: str, stale: bool) -> Owner:
+    tag = key.partition(".")[0]
+    if re.fullmatch(routers.TAG_PATTERN, tag):
+        (page,) = await read(engine, _workers_range(name), stale=stale)
+        for worker in filter(None, map(_view, page.items)):
+            if worker["tag"] == tag:
+                return {"key": key, "token": 0, "process": worker["process"], "worker": worker}
+    raise NotFound(
+        f"no worker of the router {name!r} owns the key {key!r}; for a SessionRouter, pass the "
+        "value of its cookie or header; for a RingRouter, use: uring ring owner"
+    )
 
 
 def _single(key: str) -> Range:
@@ -149,6 +165,8 @@ def _view(item: KeyValue) -> WorkerView | None:
         "lease": item.lease,
         "max_keys": max(0, min(worker.max_keys, routers.KEYS_MAX)),
         "stopping": worker.is_stopping,
+        "drain_left": worker.drain_left(time.time()),
+        "tag": worker.tag,
     }
 
 

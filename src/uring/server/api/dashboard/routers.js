@@ -1,6 +1,6 @@
 // The routers panel: each router's workers, and how many keys they own. Their problems are among the findings.
 
-import { counted, shortened, whole } from "./formats.js";
+import { counted, duration, shortened, whole } from "./formats.js";
 import { stateTag, table } from "./job_parts.js";
 import { $, clipped, element, empty, having, icon, update } from "./page.js";
 import { Panel } from "./panels.js";
@@ -9,18 +9,29 @@ import { read } from "./requests.js";
 const EVERY_MS = 5000;
 const WORKERS_MAX = 50;
 
-const stateOf = (worker) => worker.stopping ? "stopping" : worker.keys >= worker.max_keys ? "full" : "running";
+// The workers of a SessionRouter have no keys, and do not count their sessions.
+const hasKeys = (worker) => worker.max_keys > 0;
+
+function stateOf(worker) {
+  if (Number.isFinite(worker.drain_left)) return `draining for up to ${duration(worker.drain_left)}`;
+  if (worker.stopping) return "stopping";
+  return hasKeys(worker) && worker.keys >= worker.max_keys ? "full" : "running";
+}
+
+function keysOf(worker) {
+  if (!hasKeys(worker)) return "sessions";
+  return `${worker.keys === null ? "?" : whole(worker.keys)} of ${whole(worker.max_keys)}`;
+}
 
 function workerRow(worker) {
-  const keys = `${worker.keys === null ? "?" : whole(worker.keys)} of ${whole(worker.max_keys)}`;
-  return [`${worker.process} ${worker.lease}`, shortened(worker.process), shortened(worker.address), stateTag(stateOf(worker)), keys];
+  return [`${worker.process} ${worker.lease}`, shortened(worker.process), shortened(worker.address), stateTag(stateOf(worker)), keysOf(worker)];
 }
 
 function row({ name, workers, problems }) {
   const keys = workers.reduce((sum, worker) => sum + worker.keys, 0);
   const made = element("li", null,
     problems.length ? icon("warn", "warn") : icon("ok"),
-    element("div", "title", clipped("strong", name), element("span", "muted number", counted(keys, "key"))),
+    element("div", "title", clipped("strong", name), element("span", "muted number", workers.some(hasKeys) ? counted(keys, "key") : "SessionRouter")),
     clipped("muted", counted(workers.length, "worker")),
     problems.length > 0 && element("p", "warn", `${counted(problems.length, "problem")}: uring routers show ${name}`),
     table(`Workers of ${name}`, ["Worker", "Address", "State", "Keys"], workers.slice(0, WORKERS_MAX).map(workerRow)),

@@ -29,16 +29,23 @@ class RouterCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         workers = {each["name"]: len(each["workers"]) for each in self.routers}
         yield by_label("router_workers", "Running workers of a router", "name", workers)
+        draining = {
+            each["name"]: sum(worker["drain_left"] is not None for worker in each["workers"])
+            for each in self.routers
+        }
+        yield by_label("router_workers_draining", "Draining workers of a router", "name", draining)
         # Two workers can have the same process name, and a series must not occur twice.
         keys = Counter[tuple[str, str]]()
         limits = Counter[tuple[str, str]]()
         for router in self.routers:
             for worker in router["workers"]:
+                if not worker["max_keys"]:  # an alert would take a SessionRouter for full
+                    continue
                 labels = router["name"], worker["process"]
                 limits[labels] += worker["max_keys"]
                 if worker["keys"] is not None:
                     keys[labels] += worker["keys"]
-        yield _by_worker("router_keys", "Keys that a worker owns", keys)
+        yield _by_worker("router_keys", "Keys that a Router's worker owns", keys)
         yield _by_worker("router_keys_max", "A worker's max_keys", limits)
         text = "1 if some routers or workers could not be read"
         yield GaugeMetricFamily("uring_routers_left_out", text, self.left_out)
