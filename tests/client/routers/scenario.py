@@ -43,12 +43,13 @@ class Use(uses.Use):
 
 
 class Scenario(SynchronousTestCase):
+    world_class = RouterWorld
     has_lifespans = False
     """Whether keys have the simulator's lifespans, whose checks expect the simulator's uses."""
 
     def setUp(self):
         self.addCleanup(self._discard_world)
-        self.world = world = RouterWorld(0, Options(layer="routers", nodes=1))
+        self.world = world = self.world_class(0, Options(layer="routers", nodes=1))
         world.plot = Plot(world)
         world.has_lifespans = self.has_lifespans
         self.enterContext(world.simulated())

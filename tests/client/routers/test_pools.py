@@ -3,6 +3,7 @@
 import asyncio
 import math
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 from tests.client.routers.fake_stream import (
     SimulatedClockTestCase,
@@ -15,9 +16,12 @@ from uring.client.routers import pools
 from uring.client.routers.links import SILENCE_SECONDS, Goodbye, Ping, Wanted
 from uring.client.routers.owners import Identity, Peer
 from uring.client.routers.pools import CHECK_SECONDS, Pools
+from uring.client.routers.refusal import EXITED, UNREACHABLE
 from uring.client.workers.channel import HANDSHAKE_SECONDS
 from uring.client.workers.errors import StepFailed
 from uring.client.workers.joining import GRACE_SECONDS
+from uring.client.workers.port import WRONG_ADDRESS
+from uring.utils.runtime.errors import unreachable
 
 PEER = Peer("b", 2, "worker:1")
 PATIENCE = 20.0
@@ -140,6 +144,38 @@ class ConnectionTests(PoolTestCase):
         self.assertEqual((idle.is_closed, active.is_closed), (True, False))
         await pass_time(SILENCE_SECONDS)
         self.assertTrue(active.is_closed)
+
+
+class ExitTests(PoolTestCase):
+    async def ping(self, error):
+        patch = self.patch(pools, "connect", AsyncMock(side_effect=error))
+        refusal = await self.pool.ping()
+        patch.restore()
+        return refusal
+
+    async def test_a_refused_connection_shows_an_exit_but_a_timeout_does_not(self):
+        for cause, refusal in ((ConnectionRefusedError(), EXITED), (TimeoutError(), UNREACHABLE)):
+            error = StepFailed()
+            error.__cause__ = unreachable(PEER.address, cause)
+            error.__cause__.__cause__ = cause
+            self.assertEqual(await self.ping(error), refusal)
+
+    async def test_another_worker_at_the_address_shows_an_exit_but_a_wrong_secret_does_not(self):
+        self.assertEqual(await self.ping(StepFailed(WRONG_ADDRESS)), EXITED)
+        self.assertEqual(await self.ping(StepFailed("it does not know the secret")), UNREACHABLE)
+
+    async def test_a_request_that_gives_up_does_not_inherit_an_earlier_exit(self):
+        await self.ping(StepFailed(WRONG_ADDRESS))
+        self.may_connect.clear()
+        opening = self.opening()
+        await pass_time(CHECK_SECONDS / 2)
+        self.assertEqual((opening.result(), self.pool.refusal), (None, UNREACHABLE))
+
+    async def test_a_ping_says_whether_it_was_answered(self):
+        for self.answers_pings, refusal in ((True, None), (False, UNREACHABLE)):
+            pinging = asyncio.create_task(self.pool.ping())
+            await pass_time(HANDSHAKE_SECONDS)
+            self.assertEqual(pinging.result(), refusal)
 
 
 class MonitoringTests(PoolTestCase):

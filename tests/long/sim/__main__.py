@@ -26,11 +26,13 @@ from tests.long.sim.routers.faults import RATES as ROUTER_RATES
 from tests.long.sim.routers.plots import OUTAGE
 from tests.long.sim.runs import LAYERS, simulate
 from tests.long.sim.scripts import SCRIPTS
+from tests.long.sim.sessions.faults import RATES as SESSION_RATES
 from tests.long.sim.sockets import KIND as LATE_COPY
 from tests.long.sim.world import Options, Outcome
 
 KINDS = (*SCRIPTS, *RATES, *(JOB_RATES | RING_RATES), LATE_COPY, MIGRATION, REPLACEMENT, REWIND)
 KINDS += tuple(kind for kind in (*RING_PLOTS, *ROUTER_RATES, OUTAGE) if kind not in KINDS)
+KINDS += tuple(kind for kind in SESSION_RATES if kind not in KINDS)
 """The kinds of faults that can be switched off."""
 
 

@@ -79,6 +79,7 @@ LAYER_BUGS = {
     "jobs": read_all(_PLANTED / "jobs"),
     "rings": read_all(_PLANTED / "rings"),
     "routers": read_all(_PLANTED / "routers"),
+    "sessions": read_all(_PLANTED / "sessions"),
 }
 BUGS = {name: edits for bugs in LAYER_BUGS.values() for name, edits in bugs.items()}
 """Every planted bug by its name."""

@@ -7,9 +7,16 @@ import gc
 from tests.long.sim.jobs.world import JobWorld
 from tests.long.sim.rings.world import RingWorld
 from tests.long.sim.routers.world import RouterWorld
+from tests.long.sim.sessions.world import SessionWorld
 from tests.long.sim.world import Options, Outcome, World
 
-LAYERS = {"nodes": World, "jobs": JobWorld, "rings": RingWorld, "routers": RouterWorld}
+LAYERS = {
+    "nodes": World,
+    "jobs": JobWorld,
+    "rings": RingWorld,
+    "routers": RouterWorld,
+    "sessions": SessionWorld,
+}
 
 
 def simulate(seed: int, options: Options | None = None) -> Outcome:

@@ -66,7 +66,7 @@ class Options:
     """The options of a run, beside its seed."""
 
     layer: str = "nodes"
-    """What the run examines: the "nodes", or the "jobs", "rings" or "routers" on top of them."""
+    """The subject of the run: the "nodes", or a layer on top of them; see ``runs.LAYERS``."""
     nodes: int = 0
     """Voters at the start; 0 lets the seed choose 3 or 5."""
     seconds: float = 12.0

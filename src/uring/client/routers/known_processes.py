@@ -6,12 +6,14 @@ The cluster's list of workers is only a hint.  A process without a lease still h
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from attrs import define
 
-from uring.client.routers.membership import Membership
-from uring.client.routers.owners import Forwarding, Peer
+from uring.client.results import Item
+from uring.client.routers.membership import Membership, has_placeholders
+from uring.client.routers.owners import CONTACT_SECONDS, Forwarding, Peer
 from uring.client.routers.refusal import EXITED, UNREACHABLE, Refusal
 from uring.client.routers.tags import number_of
 from uring.core.recipes.routers import Worker
@@ -25,6 +27,8 @@ READ_SECONDS = 1.0
 """How long a request with an unknown tag waits for a cluster that does not respond."""
 READ_PAUSE_SECONDS = 0.1
 """The pause between two reads of the list, which limits what forged tags cost the cluster."""
+REJOIN_SECONDS = 5.0
+"""How long a worker that has started in an outage waits for the others to register again."""
 REVIEW_SECONDS = 0.25
 
 
@@ -32,41 +36,41 @@ REVIEW_SECONDS = 0.25
 class Process:
     peer: Peer
     is_stopping: bool = False
-    is_draining: bool = False
-    read_at: int = 0
-    """The revision of its record, if a read has found that before the watch did."""
+    """Also true during a drain."""
+    read_at: float = -math.inf
+    """When a read has found it, unless the watch has caught up since."""
     probe: Task[None] | None = None
 
 
 class KnownProcesses:
     def __init__(self, context: Context, membership: Membership, forwarding: Forwarding) -> None:
         self.by_tag: dict[str, Process] = {}
-        self.has_read_list = False
         self._runtime = context.runtime
         self._membership = membership
         self._forwarding = forwarding
         self._listed: set[str] = set()
         self._outage_at = -math.inf
+        self._started_at = context.runtime.seconds()
+        self._complete_at = math.inf
+        """From when on an unknown tag counts as gone.  It is infinite until the list is read."""
         self._wanted_reads = 0
         self._begun_reads = 0
         self._finished_reads = 0
         self._read_wanted = Condition(context.runtime)
-        self._read_finished = Condition(context.runtime)
 
     def update(self) -> None:
         """Take note of the workers that the cluster lists now."""
         workers = self._membership.workers.values()
         self._listed = {worker.tag for worker in workers}
-        self.has_read_list |= self._membership.has_read_list
         for worker in workers:
-            self._add(worker, 0)
+            self._add(worker, -math.inf)
+        self._note_list(self._membership.keys.values())
 
-    def _add(self, worker: Worker, read_at: int) -> None:
+    def _add(self, worker: Worker, read_at: float) -> None:
         if worker.tag not in ("", self._membership.record.tag):
             peer = Peer(worker.process, number_of(worker.tag), worker.address)
             process = self.by_tag.setdefault(worker.tag, Process(peer))
             process.is_stopping = worker.is_stopping
-            process.is_draining = worker.is_draining
             process.read_at = read_at
 
     # -- processes that are gone -------------------------------------------------------------------
@@ -76,22 +80,23 @@ class KnownProcesses:
 
     def is_gone(self, tag: str, refusal: Refusal | None) -> bool:
         """Return whether the outcome of an attempt to reach a process shows that it is gone."""
-        return refusal == EXITED or (refusal == UNREACHABLE and self._is_surely_unlisted(tag))
+        return refusal == EXITED or (refusal == UNREACHABLE and self.is_unlisted(tag))
 
-    def _is_surely_unlisted(self, tag: str) -> bool:
+    def is_unlisted(self, tag: str) -> bool:
+        """Return whether a process is missing from the list, and no outage explains that."""
         process = self.by_tag.get(tag)
         if process is None:
             return True
-        if tag in self._listed or process.read_at > self._membership.revision:
+        if tag in self._listed:
             return False
         self._check_for_outage()
         # All workers may have lost their leases, and need time to register again.
-        return self._runtime.seconds() >= self._outage_at + self._membership.ttl
+        excused_at = max(self._outage_at, process.read_at)
+        return self._runtime.seconds() >= excused_at + self._membership.ttl
 
     def _check_for_outage(self) -> None:
         lease = self._membership.held
-        is_overdue = lease is None or lease.seconds_left < lease.ttl / 2
-        if is_overdue and self.by_tag:
+        if lease is None or lease.seconds_left < lease.ttl / 2:
             self.note_outage()
 
     async def keep_probing(self) -> None:
@@ -116,13 +121,20 @@ class KnownProcesses:
 
     # -- unknown tags ------------------------------------------------------------------------------
 
-    async def refresh(self) -> None:
-        """Wait for a read of the list that begins after this call, or for any read that fails."""
+    async def look_up(self, tag: str, deadline: float) -> bool:
+        """Look for an unknown tag.  Return False if it is neither found nor counts as gone."""
+        membership = self._membership
+        # The current read may have begun before that worker joined.
         wanted = self._begun_reads + 1
         self._wanted_reads = wanted
         self._read_wanted.notify()
-        seconds = 2 * (READ_SECONDS + READ_PAUSE_SECONDS)
-        await self._read_finished.until(lambda: self._finished_reads >= wanted, seconds)
+        await membership.changed.until(
+            lambda: self._finished_reads >= wanted or membership.error is not None
+        )
+        if self._complete_at < math.inf:
+            seconds = min(self._complete_at, deadline) - self._runtime.seconds()
+            await membership.changed.until(lambda: tag in self.by_tag, seconds)
+        return tag in self.by_tag or self._complete_at <= deadline
 
     async def keep_reading(self) -> None:
         while True:
@@ -131,14 +143,21 @@ class KnownProcesses:
             try:
                 await self._runtime.timeout(READ_SECONDS, self._read())
             except (UringError, TimeoutError):
-                self._begun_reads = self._wanted_reads
+                self._begun_reads = self._wanted_reads  # nobody waits for a second failure
             self._finished_reads = self._begun_reads
-            self._read_finished.notify()
+            self._membership.changed.notify()
             await self._runtime.sleep(READ_PAUSE_SECONDS)
 
     async def _read(self) -> None:
-        for item in await self._membership.read_list():
-            worker = Worker.of(item)
-            if worker is not None and worker.tag not in self.by_tag:
-                self._add(worker, item.revision)
-        self.has_read_list = True
+        items = await self._membership.read_list()
+        for worker in filter(None, map(Worker.of, items)):
+            if worker.tag not in self.by_tag:
+                self._add(worker, self._runtime.seconds())
+        self._note_list(items)
+
+    def _note_list(self, items: Iterable[Item]) -> None:
+        """The first list after an outage or a restore can lack workers that have sessions."""
+        now = self._runtime.seconds()
+        if self._complete_at == math.inf:
+            is_recovering = now >= self._started_at + CONTACT_SECONDS or has_placeholders(items)
+            self._complete_at = now + REJOIN_SECONDS if is_recovering else now

@@ -37,6 +37,11 @@ def host_id() -> str:
     return " ".join(parts)
 
 
+def has_placeholders(workers: Iterable[Item]) -> bool:
+    """Return whether a restore has emptied some of the workers' keys."""
+    return any(each.lease and not each.value for each in workers)
+
+
 class Membership(Session):
     """Never gives up, because the server goes on answering requests that have no key.
 
@@ -66,8 +71,8 @@ class Membership(Session):
         self.is_restoring = False
         """Whether a worker from before a restore may still hold keys that the backup lacks.  Its
         key has lost its value, and lasts as long as its lease could."""
-        self.has_read_list = False
         self.on_change: Callable[[], None] = lambda: None
+        """Called once the watch has filled :attr:`workers`, and after each change."""
         self.record = record
         self.secret = b""
         self.changed = self._changed
@@ -118,7 +123,7 @@ class Membership(Session):
     def announce_drain(self, seconds: float) -> None:
         if not self.record.is_stopping:
             until = self.runtime.wall_time() + seconds
-            self.record = replace(self.record, is_stopping=True, drains_until=until)
+            self.record = replace(self.record, is_stopping=True, drain=seconds, drains_until=until)
             self.publish_soon()
 
     def announce_stop(self) -> None:
@@ -189,9 +194,9 @@ class Membership(Session):
             worker = Worker.of(self.keys.get(key))
             is_peer = worker is not None and worker.kind == self.record.kind
             self._update_worker(found[1], worker if is_peer else None)
-        self.has_read_list |= self._followed.is_filled
-        self.on_change()
-        self.is_restoring = any(it.lease and not it.value for it in self.keys.values())
+        self.is_restoring = has_placeholders(self.keys.values())
+        if self._followed.is_filled:
+            self.on_change()
         own = self.keys.get(self.key)
         if own is not None and self.registered_at:
             try:  # a conflicting worker may have joined at the same time

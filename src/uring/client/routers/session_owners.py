@@ -18,7 +18,8 @@ from uring.client.routers.known_processes import KnownProcesses
 from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership, host_id
 from uring.client.routers.options import KeyOptions
-from uring.client.routers.owners import CONTACT_SECONDS, Attempt, Forwarding, Identity, Peer
+from uring.client.routers.owners import CONTACT_SECONDS, Attempt, Forwarding, Identity
+from uring.client.routers.records import NOT_JOINED
 from uring.client.routers.refusal import EXITED, NO_CLUSTER, STOPPING, Refusal
 from uring.client.routers.search import PAUSE_SECONDS, PAUSE_SECONDS_MAX, rendezvous_score
 from uring.client.routers.stopping import Stopping
@@ -95,8 +96,13 @@ class SessionOwners:
         self._processes = KnownProcesses(context, self._membership, forwarding)
         self._membership.on_change = self._processes.update
         self._membership.start(self._processes.keep_probing(), self._processes.keep_reading())
-        await self._open_sessions()
-        await self._wait_until_listed()
+        try:
+            await self._open_sessions()
+            await self._wait_until_listed()
+        except self._runtime.Cancelled:
+            self._sessions.close("stop")
+            await self.close()
+            raise
 
     async def _open_sessions(self) -> None:
         sessions = self._sessions
@@ -144,8 +150,8 @@ class SessionOwners:
         processes = self._processes
         if tag == self.tag:
             return await attempt(None, False)
-        if tag not in processes.by_tag:
-            await processes.refresh()
+        if tag not in processes.by_tag and not await processes.look_up(tag, deadline):
+            return NOT_JOINED if self._membership.obstacle else NO_CLUSTER
         retries = 0
         while (process := processes.by_tag.get(tag)) is not None:
             refusal = await attempt(process.peer, False)
@@ -153,32 +159,35 @@ class SessionOwners:
                 return None
             if processes.is_gone(tag, refusal):
                 return EXITED
+            if self.identity is None and self._membership.obstacle:
+                return NOT_JOINED
             pause = backoff_delay(retries, PAUSE_SECONDS, PAUSE_SECONDS_MAX)
             if self._runtime.seconds() + pause >= deadline:
                 return NOT_REACHED
             await self._runtime.sleep(pause)
             retries += 1
-        return EXITED if processes.has_read_list else NO_CLUSTER
+        return EXITED
 
     async def _start_session(self, key: str, attempt: Attempt) -> Refusal | None:
-        for peer in self._rank_workers(key):
-            if await attempt(peer, True) is None:
+        if key == HERE and await attempt(None, True) is None:
+            return None
+        known = self._processes.by_tag
+        seed = key.encode() or self._runtime.random_bytes(8)
+        ranked = sorted([self.tag, *known], key=partial(self._rank, seed))
+        # Nothing would close the connections to a process that was forgotten in the meantime.
+        for tag in filter(self.knows, ranked):
+            if await attempt(None if tag == self.tag else known[tag].peer, True) is None:
                 return None
         # During an outage, each draining worker can take another one for its successor.
         return await attempt(None, False) and STOPPING
 
-    def _rank_workers(self, key: str) -> list[Peer | None]:
-        """Return the workers that may start a session, in an order on which all entries agree."""
-        own = number_of(self.tag)
-        peers: dict[int, Peer | None] = {own: None}
-        for process in self._processes.by_tag.values():
-            if process.is_draining or not process.is_stopping:
-                peers[process.peer.lease] = process.peer
-        seed = key.encode() or self._runtime.random_bytes(8)
-        ranked = sorted(peers, key=partial(rendezvous_score, seed))
-        if key == HERE:
-            ranked.sort(key=lambda number: number != own)
-        return [peers[number] for number in ranked]
+    def _rank(self, seed: bytes, tag: str) -> tuple[bool, bool, bytes]:
+        """Order the workers for a new session, in the same way at all entries."""
+        score = rendezvous_score(seed, number_of(tag))
+        if tag == self.tag:
+            return self._membership.record.is_stopping, False, score
+        # Workers that join later would take the tag of an unlisted process for gone.
+        return self._processes.by_tag[tag].is_stopping, self._processes.is_unlisted(tag), score
 
     async def acquire(
         self, key: str, use: Use, may_claim: bool, deadline: float

@@ -1,0 +1,94 @@
+"""Who takes new sessions during a drain, and when it ends."""
+
+import math
+
+from tests.client.routers.scenario import OPTIONS, Scenario, Use
+from tests.client.routers.session_scenario import SessionScenario
+from uring.client.routers import drain
+from uring.client.routers.live_key import LiveKey
+from uring.client.routers.refusal import STOPPING
+from uring.client.routers.session_owners import HERE
+
+
+class SessionDrainTests(SessionScenario):
+    def begin(self, process, seconds=60):
+        process.is_draining = True
+        return process.owners.drain(seconds)
+
+    def test_draining_workers_start_sessions_only_until_a_successor_has_joined(self):
+        a, b = self.join_all("ab")
+        self.begin(a)
+        self.begin(b)
+        self.until(lambda: not (a.membership.successors or b.membership.successors))
+        self.assertEqual(set(self.start_sessions(a)), {a, b})
+        b.cut_off(math.inf)  # so it does not learn of the successor
+        c = self.join("c")
+        self.until(lambda: a.membership.successors)
+        self.assertEqual({*self.start_sessions(a), self.ask(a, HERE)}, {c})
+        self.assertIs(self.ask(c, a.session), a)
+
+    def test_a_draining_worker_starts_a_session_if_its_successor_is_dead(self):
+        a, b = self.join_all("ab")
+        self.begin(a)
+        b.kill()
+        self.assertIs(self.ask(a, ".1"), a)
+
+    def test_a_drain_is_idle_before_any_session_and_some_time_after_the_last_call(self):
+        a = self.join("a")
+        draining = self.begin(a)
+        self.assertTrue(draining.is_idle)
+        use = Use()
+        live = self.acquire(a, ".1", use)
+        self.assertFalse(draining.is_idle)
+        live.leave(use)
+        self.assertFalse(draining.is_idle)
+        self.pass_time(OPTIONS.idle + 0.01)
+        self.assertTrue(draining.is_idle)
+
+    def test_a_drain_ends_at_its_deadline(self):
+        draining = self.begin(self.join("a"), 0.2)
+        self.assertFalse(draining.must_end())
+        self.pass_time(0.2)
+        self.assertTrue(draining.must_end())
+
+    def test_a_drain_ends_some_time_after_its_last_successor_has_begun_to_stop(self):
+        a, b = self.join_all("ab")
+        draining = self.begin(a)
+        self.pass_time(drain.NO_SUCCESSOR_SECONDS)
+        self.assertFalse(draining.must_end())
+        b.owners.stop(math.inf)
+        self.pass_time(drain.NO_SUCCESSOR_SECONDS)
+        self.assertTrue(draining.must_end())
+
+    def test_a_stop_ends_a_drain_for_good(self):
+        a = self.join("a")
+        draining = self.begin(a)
+        self.assertEqual(a.membership.record.drain_left(a.wall_time() + 10.5), 50)
+        a.owners.stop(self.world.now + 1)
+        self.assertTrue(draining.must_end())
+        self.begin(a)
+        self.assertFalse(a.membership.record.is_draining)
+
+    def test_only_a_successor_with_the_same_known_sockets_replaces_a_worker(self):
+        drains = []
+        for name, sockets in zip("abcde", ("", "1", "2", "", "1"), strict=True):
+            process = self.create(name)
+            process.forwarding.sockets = sockets
+            process.start()
+            if name in "abc":
+                drains.append(self.begin(process))
+        self.until(lambda: process.has_joined)
+        self.pass_time(0.1)
+        self.assertEqual([each.is_replaced for each in drains], [False, True, False])
+
+
+class KeyDrainTests(Scenario):
+    def test_a_draining_worker_takes_only_claimed_keys_and_waits_only_for_its_own(self):
+        self.join("b")
+        a = self.join("a")
+        draining = a.owners.drain(60)
+        self.assertEqual(self.acquire(a, "x", Use()), STOPPING)
+        a.owners.table.keys["lookup"] = LiveKey(a.owners.table.shared, "lookup")
+        self.assertTrue(draining.is_idle)
+        self.result(a.owners.claim("x"))
+        self.assertFalse(draining.is_idle)
