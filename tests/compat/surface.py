@@ -38,7 +38,7 @@ MODULES = (
 )
 CONSTRUCTED = (
     *("AsyncDatabase", "Database", "Client", "RingMember", "EmbeddedNode"),
-    *("FolderStorage", "RingRouter", "Router"),
+    *("FolderStorage", "RingRouter", "Router", "SessionRouter"),
 )
 """Programs create instances of these classes, and get those of the others from uring."""
 COMPLETELY_PUBLIC = (

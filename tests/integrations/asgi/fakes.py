@@ -77,6 +77,7 @@ class FakeKey:
     vnode = None
     is_held = True
     is_wanted = False
+    has_redirected = False
 
     def __init__(self):
         self.uses = []

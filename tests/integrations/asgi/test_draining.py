@@ -23,6 +23,7 @@ class FakeWorker:
     is_replaced = False
     is_relaying = False
     is_due = False
+    is_stopped = False
     drains = 0
 
     def __init__(self, host):
@@ -33,6 +34,9 @@ class FakeWorker:
         self.drains += 1
         return self
 
+    def stop(self, is_accepting):
+        self.is_stopped = True
+
     def must_end(self):
         return self.is_due
 
@@ -42,6 +46,7 @@ class FakeWorker:
 
 class DrainTests(LoopTestCase):
     lame_duck_seconds = 0
+    is_accepting = None
 
     def setUp(self):
         super().setUp()
@@ -76,7 +81,7 @@ class DrainTests(LoopTestCase):
         await self.assertEvents()
         worker.is_due = True
         await self.assertEvents("signal")
-        self.assertEqual(worker.drains, 1)
+        self.assertEqual((worker.drains, worker.is_stopped), (1, True))
         self.stack.close()
         await self.assertEvents("signal", "signal")
 

@@ -39,6 +39,19 @@ class SessionTests(SessionTestCase):
         twice = await entry.request("/", headers=[(b"session", tagged), (b"session", b"8")])
         self.assertEqual(twice.status, 400)
 
+    async def test_a_failure_does_not_log_the_sessions_id(self):
+        @self.view
+        async def fail(scope, receive, send):
+            raise ValueError("on purpose")
+
+        owner = await self.worker("a", header="id")
+        entry = await self.worker("b", header="id")
+        session = f"{owner.app._worker().owners.tag}.confidential".encode()
+        with self.assertRaises(RuntimeError):
+            await entry.request("/fail", headers=[(b"id", session)])
+        self.assertIn("on purpose", self.log)
+        self.assertNotIn("confidential", self.log)
+
     async def test_a_forged_cookie_starts_one_session_for_all_parallel_requests(self):
         workers = await self.pair()
         for value in (b"0123456789abcdef.1", b"\xff", b"."):

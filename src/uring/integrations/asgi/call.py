@@ -178,8 +178,8 @@ class AppCall(Exchange, Use):
         (self._unsent or self.progress).note(message)
         try:
             if is_held:
-                if live is not None and not live.is_wanted and self._accepts_key(message):
-                    live.is_wanted = True
+                if live is not None and not live.is_wanted:
+                    self._note_acceptance(live, message)
                 await self._unless_cut(self._send(message))
             else:
                 await self._refuse()
@@ -198,11 +198,13 @@ class AppCall(Exchange, Use):
             await asyncio.sleep(0)
         refuse_send(self.scope)
 
-    def _accepts_key(self, message: Message) -> bool:
+    def _note_acceptance(self, live: LiveKey, message: Message) -> None:
         """Strangers can name any key, and a CORS preflight succeeds without authentication."""
-        if message["type"] == "http.response.start":
-            return message["status"] in range(200, 300) and self.scope["method"] != "OPTIONS"
-        return self.is_open_socket
+        if message["type"] != "http.response.start":
+            live.is_wanted = self.is_open_socket
+        elif self.scope["method"] != "OPTIONS":
+            live.is_wanted = message["status"] in range(200, 300)
+            live.has_redirected |= message["status"] in range(300, 400)
 
 
 def log_unless_disconnected(error: BaseException, key: str) -> None:

@@ -61,6 +61,9 @@ class ServerDrain:
                 await asyncio.sleep(POLL_SECONDS)
         finally:
             pass_on()
+        if self._host.uvicorn is not None:
+            for worker in self.workers:  # or a session could start before the stop is noticed
+                worker.stop(self._host.uvicorn.is_accepting)
 
     def _has_balancer_had_time(self, began: float) -> bool:
         server = self._host.uvicorn

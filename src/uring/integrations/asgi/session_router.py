@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
+import zlib
 from datetime import timedelta
 from functools import partial
 from os import PathLike
@@ -115,11 +116,10 @@ class SessionRouter(Middleware):
         tag = tag_of(key)
         if tag == owners.tag and not owners.table.shared.is_stopping:
             return tag  # the live key of all own sessions, which needs no routing
-        if tag:
-            return key
-        if _may_be_probe(scope):
+        if not tag and _may_be_probe(scope):
             return HERE
-        return f".{key or os.urandom(8).hex()}"
+        # Keys appear in the log, and a session's ID can be a credential.
+        return f"{tag}.{zlib.crc32(key.encode() or os.urandom(4)):x}"
 
 
 def _choose_carrier(cookie: str | None, header: str | None) -> Carrier:
