@@ -46,6 +46,7 @@ class Problem:
         this for a suspicion, or if neither a restart nor less traffic would help.
     :param kind: What is at fault.  A readiness route chooses the kinds that make it fail.
     :param topic: Lets the nodes recognize a ring worker's report without parsing its text.
+    :param tolerated: How many reports reach only the log and ``health()``, and not the doctor.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class Problem:
         fails_health: bool = True,
         kind: ProblemKind = "worker",
         topic: Topic = "",
+        tolerated: int = 0,
     ) -> None:
         self.fails_health = fails_health
         self._context = context
@@ -64,6 +66,8 @@ class Problem:
         self._grace = grace
         self._kind = kind
         self._topic = topic
+        self._tolerated = tolerated
+        self._tolerance_left = tolerated
         self._since: float | None = None
         self._logged_at = -math.inf
         self._board: _Board | None = None
@@ -74,8 +78,8 @@ class Problem:
         """Report a failed attempt.
 
         ``text`` is appended to the subject to form a sentence, so it should read like "cannot be
-        relayed: REASON".  Pass ``is_certain=True`` to skip the grace period, and ``kind`` if this
-        failure is not of the problem's usual kind.
+        relayed: REASON".  Pass ``is_certain=True`` to skip the grace period and ``tolerated``, and
+        ``kind`` if this failure is not of the problem's usual kind.
         """
         runtime = self._context.runtime
         now = runtime.seconds()
@@ -88,7 +92,9 @@ class Problem:
             self._logged_at = now
             runtime.log.error("{subject} {text}", subject=self._subject, text=text)
         self._board = board = _Board.of(self._context)
-        board.change(self, ProblemReport(self._subject, text, kind or self._kind, self._topic))
+        self._tolerance_left = -1 if is_certain else self._tolerance_left - 1
+        report = ProblemReport(self._subject, text, kind or self._kind, self._topic)
+        board.change(self, report, is_published=self._tolerance_left < 0)
 
     def resolve(self) -> None:
         if self._board is not None:
@@ -98,6 +104,7 @@ class Problem:
     def withdraw(self) -> None:
         """Stop reporting the problem, without logging that it is over."""
         self._since = None
+        self._tolerance_left = self._tolerated
         board = self._board
         if board is not None:
             self._board = None
@@ -120,9 +127,12 @@ class LapsingProblem:
         *,
         fails_health: bool = True,
         kind: ProblemKind = "worker",
+        tolerated: int = 0,
     ) -> None:
         self._runtime = context.runtime
-        self._problem = Problem(context, subject, grace, fails_health=fails_health, kind=kind)
+        self._problem = Problem(
+            context, subject, grace, fails_health=fails_health, kind=kind, tolerated=tolerated
+        )
         self._timer: Cancellable | None = None
 
     def report(
@@ -187,6 +197,7 @@ class _Board:
         runtime = context.runtime
         self._in_loop = runtime.threadsafe() if runtime.has_blocking_work else runtime.call_soon
         self._reports: dict[Problem, ProblemReport] = {}
+        self._published: dict[Problem, ProblemReport] = {}
         self._session: _ProblemSession | None = None
 
     @classmethod
@@ -196,30 +207,34 @@ class _Board:
 
     @property
     def reports(self) -> list[ProblemReport]:
-        return list(dict.fromkeys(list(self._reports.values())))
+        return list(dict.fromkeys(list(self._published.values())))
 
     def select(self, fails_health: bool) -> list[ProblemReport]:
         reports = list(self._reports.items())
         return [report for problem, report in reports if problem.fails_health == fails_health]
 
-    def change(self, problem: Problem, report: ProblemReport | None) -> None:
-        if self._reports.get(problem) == report:
-            return
+    def change(
+        self, problem: Problem, report: ProblemReport | None, is_published: bool = True
+    ) -> None:
         if report is None:
             self._reports.pop(problem, None)
+            self._published.pop(problem, None)
         else:
             self._reports[problem] = report
+            if not is_published or self._published.get(problem) == report:
+                return
+            self._published[problem] = report
         self._in_loop(self._publish)
 
     def _publish(self) -> None:
         session = self._session
-        if session is not None and self._reports:
+        if session is not None and self._published:
             session.publish_soon()
         elif session is not None:
             self._session = None
             session.close_soon()
         # Do not open a new session once the client has been closed.
-        elif self._reports and self._state in self._context.states:
+        elif self._published and self._state in self._context.states:
             self._session = _ProblemSession(self._context, self)
             self._session.open()
 

@@ -1,6 +1,7 @@
 """Runs a router's workers in the simulator's world, but without its random faults."""
 
 import gc
+import math
 from unittest.mock import patch
 
 from attrs import evolve
@@ -21,6 +22,7 @@ class Use(uses.Use):
     """A use that ends only when the test says so."""
 
     kind = "request"
+    waiting_since = math.inf
 
     def __init__(self, kind="request"):
         self.kind = kind

@@ -15,6 +15,7 @@ from uring.utils.runtime.base import Condition
 
 OWN = 1
 FULL = Refusal("full", "all workers are full")
+CAN_EVICT = Refusal("full", "all workers are full", can_evict=True)
 TIMEOUT = 5.0
 
 
@@ -41,16 +42,18 @@ class SearchTests(SynchronousTestCase):
         self.search = search.Search(self.membership)
         self.answers = {}
         """The refusal of each lease.  The others take the request."""
+        self.evictions = {}
+        """The same, for attempts that may evict a key."""
         self.asked = []
         """The lease of each attempt, and whether it was allowed to claim the key."""
         self.first, self.second, self.third = sorted(
             self.workers, key=lambda lease: search.rendezvous_score(b"x", lease), reverse=True
         )
 
-    async def attempt(self, peer, may_claim):
+    async def attempt(self, peer, may_claim, may_evict):
         lease = OWN if peer is None else peer.lease
         self.asked.append((lease, may_claim))
-        return self.answers.get(lease)
+        return (self.evictions if may_evict else self.answers).get(lease)
 
     def route(self, key="x"):
         self.asked.clear()
@@ -77,6 +80,39 @@ class SearchTests(SynchronousTestCase):
         del self.answers[self.second]
         self.clock.advance(search.PAUSE_SECONDS)
         self.assertIsNone(self.successResultOf(routing))
+
+    def test_no_key_is_evicted_while_a_worker_has_room_or_is_only_busy(self):
+        self.answers = {self.first: CAN_EVICT}
+        self.assert_taken((self.first, True), (self.second, True))
+        self.answers = dict.fromkeys(self.workers, CAN_EVICT) | {self.third: STOPPING}
+        self.assertNoResult(self.route())
+
+    def test_full_workers_that_can_evict_are_asked_until_one_does(self):
+        self.answers = dict.fromkeys(self.workers, CAN_EVICT) | {self.first: FULL}
+        self.evictions = {self.second: FULL}
+        self.assertIsNone(self.successResultOf(self.route()))
+        self.assertEqual(self.asked[3:], [(self.second, True), (self.third, True)])
+
+    def test_a_lifespan_that_fails_after_an_eviction_causes_no_second_one(self):
+        self.answers = dict.fromkeys(self.workers, CAN_EVICT)
+        self.evictions = {self.first: Refusal("failed", "the lifespan has failed")}
+        self.assertEqual(self.successResultOf(self.route()).code, "failed")
+
+    def route_with_change(self, change):
+        async def attempt(peer, may_claim, may_evict):
+            if may_evict:
+                change()
+            return CAN_EVICT
+
+        return Deferred.fromCoroutine(self.search.route("x", attempt, TIMEOUT))
+
+    def test_a_worker_that_has_gone_is_not_asked_to_evict(self):
+        self.assertEqual(
+            self.successResultOf(self.route_with_change(self.workers.clear)), CAN_EVICT
+        )
+
+    def test_an_entry_that_loses_its_lease_between_evictions_waits(self):
+        self.assertNoResult(self.route_with_change(lambda: setattr(self.membership, "held", None)))
 
     def test_a_stopping_worker_is_not_proposed(self):
         self.workers[self.first] = worker(self.first, is_stopping=True)
@@ -161,7 +197,7 @@ class SearchTests(SynchronousTestCase):
         self.assert_taken((self.first, True))
 
     def test_no_other_worker_is_asked_after_the_deadline(self):
-        async def attempt(peer, may_claim):
+        async def attempt(peer, may_claim, may_evict):
             self.asked.append(peer)
             self.clock.advance(TIMEOUT)
             return STOPPING

@@ -84,6 +84,17 @@ def phase(
     return found
 
 
+def serves_after_release(
+    uses: Iterable[Use], released_at: float, now: float, options: KeyOptions
+) -> bool:
+    """Return whether a released key will take so long to end that requests should not wait."""
+    lasting_since = now - min(LASTING_SECONDS, grace(options))
+    return any(
+        use.kind in LISTENERS or use.kind == "task" or max(use.began, released_at) <= lasting_since
+        for use in uses
+    )
+
+
 # -- a stop ----------------------------------------------------------------------------------------
 
 

@@ -61,9 +61,7 @@ class KeyTable:
                 outcome = await self._wait(live, use, deadline)
             finally:
                 live.remove_waiter()
-            # Another request's operation may have been only a lookup.
-            is_foreign = not is_new and isinstance(outcome, Refusal) and outcome.code == "free"
-            if outcome is not None and not is_foreign:
+            if outcome is not None and (is_new or not _deserves_own_operation(use, outcome)):
                 return outcome
 
     async def _wait(self, live: LiveKey, use: Use, deadline: float) -> LiveKey | Refusal | None:
@@ -110,6 +108,13 @@ class KeyTable:
     def lose_all(self) -> None:
         for live in list(self.keys.values()):
             live.lose()
+
+
+def _deserves_own_operation(use: Use, outcome: LiveKey | Refusal) -> bool:
+    """Another request's operation may have been only a lookup, or not allowed to evict a key."""
+    if isinstance(outcome, LiveKey):
+        return False
+    return outcome.code == "free" or (outcome.can_evict and use.may_evict)
 
 
 _DELAYS = {

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 Reason: TypeAlias = Literal["stop", "move", "room"]
 """Why a key is closed.  "room" means that the worker needs its place or its file descriptors."""
+FAILURES_TOLERATED = 2
+"""How many failed lifespans the doctor ignores, because a stranger can name an unknown key."""
 
 
 class Lease(Protocol):
@@ -48,11 +50,14 @@ class Shared:
 
     def __init__(self, context: Context, subject: str, options: KeyOptions) -> None:
         self.runtime = context.runtime
+        self.subject = subject
         self.options = options
         self.stop = endings.Stop(options)
         self.interruptions = Interruptions(context.runtime, lambda: self.stop)
         self.files = FileBudget(context.runtime, subject, options.count_descriptors)
-        self.failing = LapsingProblem(context, subject, fails_health=False)
+        self.failing = LapsingProblem(
+            context, subject, fails_health=False, tolerated=FAILURES_TOLERATED
+        )
         self.full = LapsingProblem(context, subject, fails_health=False)
         self.hanging = ProblemGroup(
             Problem(context, subject, fails_health=False), "has a hanging lifespan"
@@ -83,6 +88,7 @@ class LiveKey:
         """Whether the application has accepted the key, so that it stays while it is idle."""
         self.has_redirected = False
         """Whether it has sent a redirect, which can follow a change as well as a failed login."""
+        self.is_released = False
         self.refusal: Refusal | None = None
         """Why the key has never become live."""
         self.lost_at = math.inf
@@ -96,6 +102,8 @@ class LiveKey:
         self._lease: Lease | None = None
         self._waiters = 0
         self._claimers = 0
+        self._released_at: float | None = None
+        """When the key was released while it was live.  New requests then wait for its end."""
         self._abandon_at = math.inf
         """When the lifespan exits without its uses.  It is infinite until the key must end."""
         self._has_lifespan = False
@@ -122,6 +130,8 @@ class LiveKey:
 
     @property
     def _is_needed(self) -> bool:
+        if self.is_released:
+            return bool(self.uses or (self._waiters and self._released_at is None))
         return bool(self.uses or self._waiters or self._claimers)
 
     @property
@@ -138,6 +148,14 @@ class LiveKey:
         """Undo :meth:`close`, unless the key is already ending."""
         if reason in self.closed_for:
             self.closed_for -= {reason}
+            self.changed.notify()
+
+    def release(self) -> None:
+        """End as soon as the uses have, without interrupting any."""
+        self.is_released = True
+        # A starting key must serve those that wait for it, or they would start it again forever.
+        if self.stage is Stage.LIVE and self._released_at is None:
+            self._released_at = self._seconds()
             self.changed.notify()
 
     def end(self, abandon_at: float) -> None:
@@ -169,6 +187,10 @@ class LiveKey:
     def admit(self, use: Use) -> bool:
         """Add a request or a socket, unless the key takes none now."""
         if self.stage is not Stage.LIVE or self.closed_for:
+            return False
+        if self._released_at is not None and not endings.serves_after_release(
+            self.uses, self._released_at, self._seconds(), self._shared.options
+        ):
             return False
         return self._add(use)
 
@@ -216,6 +238,8 @@ class LiveKey:
     @property
     def _idle_seconds(self) -> float:
         options = self._shared.options
+        if self.is_released:
+            return 0
         if options.keeps_idle_keys and (self.is_wanted or self.has_redirected):
             return math.inf
         return options.idle if self.is_wanted else 0
@@ -364,4 +388,5 @@ class LiveKey:
 
     def _report_failure(self, text: str) -> None:
         detail = f"has a failing lifespan: that of the key {self.key!r:.100} {one_line(text)}"
-        self._shared.failing.report(detail, LOG_SECONDS)
+        may_have_lost_state = self.has_failed_to_end and self.is_wanted
+        self._shared.failing.report(detail, LOG_SECONDS, is_certain=may_have_lost_state)

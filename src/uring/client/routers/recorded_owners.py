@@ -36,6 +36,7 @@ class _Claim(Use):
     """The use that keeps a key until :meth:`RecordedOwners.claim` returns it."""
 
     kind: UseKind = "request"
+    may_evict = True  # no other worker can take its key
 
     def is_in_thread(self) -> bool:
         return False
@@ -126,7 +127,8 @@ class RecordedOwners:
     async def acquire(
         self, key: str, use: Use, may_claim: bool, deadline: float
     ) -> LiveKey | Refusal:
-        operation = partial(self._records.operate, may_claim=may_claim)
+        evict_until = deadline if use.may_evict else None
+        operation = partial(self._records.operate, may_claim=may_claim, evict_until=evict_until)
         return await self.table.acquire(key, use, operation, deadline)
 
     async def claim(
@@ -146,14 +148,20 @@ class RecordedOwners:
             raise Unavailable(f"{self.subject} has not joined: {reason}")
         taken = Conflict(f"the key {key!r:.100} already has an owner; claim another one")
         known = self.table.keys.get(key)
-        if known is not None and known.stage in (Stage.STARTING, Stage.LIVE):
+        if (
+            known is not None
+            and known.stage in (Stage.STARTING, Stage.LIVE)
+            and not known.is_released
+        ):
             raise taken
         use = _Claim()
         started: list[LiveKey] = []
 
         async def operate(live: LiveKey) -> Refusal | None:
             started.append(live)
-            return await self._records.operate(live, may_claim=True, is_explicit=True)
+            return await self._records.operate(
+                live, may_claim=True, is_explicit=True, evict_until=deadline
+            )
 
         outcome = await self.table.acquire(key, use, operate, deadline)
         if isinstance(outcome, LiveKey):

@@ -13,6 +13,7 @@ lifespans of a key from overlapping, and keep a key from staying blocked:
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -21,6 +22,7 @@ from uring.client.context import process_name
 from uring.client.lease_renewal import HeldLease
 from uring.client.problems import LapsingProblem
 from uring.client.results import Item
+from uring.client.routers.capacity import Capacity
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership
@@ -37,6 +39,7 @@ SWEEP_SECONDS = 30.0
 """How often a worker compares the records on its lease with its keys."""
 DOUBT_SECONDS = 1.0
 """How soon it does so after a failed request, which may have left a record, or a failed sweep."""
+FULL = Refusal("full", "all workers are full")
 NOT_JOINED = Refusal("busy", "the worker has not joined the router; see its log")
 
 
@@ -50,8 +53,9 @@ class Records:
         self._calls = membership.calls
         self._table = table
         self._process = process_name()
-        self._count = 0
-        """How many keys this worker owns or is claiming."""
+        options = table.shared.options
+        min_idle = options.idle if options.keeps_idle_keys else math.inf
+        self._capacity = Capacity(table.shared, min_idle)
         self._has_doubts = False
         self._doubted = Condition(context.runtime)
         self._failing = LapsingProblem(context, worker_subject(name), kind="cluster", grace=3)
@@ -60,26 +64,32 @@ class Records:
         self._failing.resolve()
 
     async def operate(
-        self, live: LiveKey, may_claim: bool, is_explicit: bool = False
+        self,
+        live: LiveKey,
+        may_claim: bool,
+        is_explicit: bool = False,
+        evict_until: float | None = None,
     ) -> Refusal | None:
         """Claim and serve a key, or find out who owns it; see :data:`Operation`.
 
         ``is_explicit`` is true for the application's own ``claim``, which a drain does not refuse.
+        With ``evict_until``, a full worker evicts a key, and waits until then for its place.
         """
         lease = self._membership.held
         if lease is None:
             return NOT_JOINED
         try:
-            refusal = self._objection(may_claim, is_explicit)
-            if refusal is None:
-                return await self._own(live, lease)
-            record = await self._calls.get(record_of(self._name, live.key), detail=True)
-            if refusal.code == "full" and record is None:
-                self._table.shared.report_full()
-            return await self._defer_to(record, lease) or refusal
+            if refusal := self._objection(may_claim, is_explicit):
+                return await self._look_up(live.key, lease) or refusal
+            if not self._capacity.take(live):
+                refusal = await self._look_up(live.key, lease)
+                refusal = refusal or await self._make_room(live, evict_until)
+            return refusal or await self._own(live, lease)
         except UringError as error:
             self._note_failure(error)
             return NO_CLUSTER
+        finally:
+            self._capacity.remove(live)
 
     def _objection(self, may_claim: bool, is_explicit: bool) -> Refusal | None:
         shared = self._table.shared
@@ -89,25 +99,32 @@ class Records:
             return STOPPING
         if self._membership.is_restoring:
             return Refusal("unavailable", "the cluster was restored, and its old leases are ending")
-        if self._count >= shared.options.max_keys:
-            return Refusal("full", "all workers are full")
         return None
 
-    async def _own(self, live: LiveKey, lease: HeldLease) -> Refusal | None:
-        self._count += 1
-        try:
-            outcome = await self._claim(live.key, lease)
-            if isinstance(outcome, Refusal):
-                return outcome
-            if self._membership.held is not lease:
-                return NOT_JOINED
-            if not self._table.shared.is_stopping:
-                await live.serve(lease, outcome)
-            if self._membership.held is lease:  # otherwise, the record ends with the lease
-                await self._release(live.key, outcome)
+    async def _look_up(self, key: str, lease: HeldLease) -> Refusal | None:
+        record = await self._calls.get(record_of(self._name, key), detail=True)
+        return await self._defer_to(record, lease)
+
+    async def _make_room(self, live: LiveKey, evict_until: float | None) -> Refusal | None:
+        if evict_until is None:
+            if await self._capacity.can_make_room():
+                return Refusal("full", FULL.text, can_evict=True)
+        elif await self._capacity.make_room(live, evict_until):
             return None
-        finally:
-            self._count -= 1
+        self._table.shared.report_full()
+        return FULL
+
+    async def _own(self, live: LiveKey, lease: HeldLease) -> Refusal | None:
+        outcome = await self._claim(live.key, lease)
+        if isinstance(outcome, Refusal):
+            return outcome
+        if self._membership.held is not lease:
+            return NOT_JOINED
+        if not self._table.shared.is_stopping:
+            await live.serve(lease, outcome)
+        if self._membership.held is lease:  # otherwise, the record ends with the lease
+            await self._release(live.key, outcome)
+        return None
 
     async def _claim(self, key: str, lease: HeldLease) -> int | Refusal:
         """Return the revision of the new record, or who has the key."""

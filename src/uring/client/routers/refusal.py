@@ -31,6 +31,8 @@ class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The explanation in the 503 response.  Strangers read it, so it names no address or token."""
     owner: int = 0
     """For "moved", the lease to which the key's record is attached."""
+    can_evict: bool = False
+    """For "full", whether the worker would make room if asked.  One of 0.11.0 never does."""
 
 
 STOPPING = Refusal("busy", "the worker is stopping")

@@ -69,28 +69,48 @@ class Search:
         owner = self._owners.get(key, 0)
         outcome = Refusal("busy", "no worker takes new keys")
         for _ in range(len(workers) + _EXTRA_ATTEMPTS):
-            held = membership.held
-            if held is None:
+            if membership.held is None:
                 return NOT_JOINED
             lease = owner if owner in workers else self._propose(key, refusals)
             if not lease:
                 # Only if all workers are full is there no point in waiting.
-                return next((it for it in refusals.values() if it.code != "full"), outcome)
-            worker = workers[lease]
-            peer = None if lease == held.id else Peer(worker.process, lease, worker.address)
-            self._remember(key, lease)
-            refusal = await attempt(peer, lease != owner)
+                busy = next((it for it in refusals.values() if it.code != "full"), None)
+                return busy or await self._ask_to_evict(key, attempt, refusals, outcome)
+            refusal = await self._offer(key, lease, attempt, lease != owner)
             if refusal is None:
                 return None
             outcome = refusal
-            if self._owners.get(key) == lease:
-                del self._owners[key]
             if self._ends_round(refusal, refusals) or self._runtime.seconds() >= deadline:
                 break
             if refusal.code in ("full", "busy"):
                 refusals[lease] = refusal
             owner = refusal.owner
         return outcome
+
+    async def _ask_to_evict(
+        self, key: str, attempt: Attempt, refusals: dict[int, Refusal], last: Refusal
+    ) -> Refusal | None:
+        """All workers are full.  Ask those that can make room, until one does."""
+        for lease, earlier in refusals.items():
+            if earlier.can_evict and lease in self._membership.workers:
+                refusal = await self._offer(key, lease, attempt, True, may_evict=True)
+                if refusal is None or refusal.code != "full":
+                    return refusal
+        return last
+
+    async def _offer(
+        self, key: str, lease: int, attempt: Attempt, may_claim: bool, may_evict: bool = False
+    ) -> Refusal | None:
+        held = self._membership.held
+        if held is None:
+            return NOT_JOINED
+        worker = self._membership.workers[lease]
+        peer = None if lease == held.id else Peer(worker.process, lease, worker.address)
+        self._remember(key, lease)
+        refusal = await attempt(peer, may_claim, may_evict)
+        if refusal is not None and self._owners.get(key) == lease:
+            del self._owners[key]
+        return refusal
 
     def _ends_round(self, refusal: Refusal, earlier: dict[int, Refusal]) -> bool:
         if refusal.code == "moved":

@@ -8,9 +8,10 @@ from uring.client.named_rings.errors import NotOwner
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.serving.blocks import Admission
 from uring.client.named_rings.serving.gates import Gates, Ownership
+from uring.client.routers.capacity import Capacity
 from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.key_table import KeyTable
-from uring.client.routers.live_key import LiveKey, Stage
+from uring.client.routers.live_key import LiveKey
 from uring.client.routers.refusal import STOPPING, Refusal
 from uring.client.routers.stopping import Stopping
 from uring.core.recipes.partitions import partition_number
@@ -46,7 +47,7 @@ class VnodeKeys:
         self._seconds = resources.runtime.seconds
         self._table = table
         self._stopping = stopping
-        self._served: dict[LiveKey, None] = {}
+        self._capacity = Capacity(table.shared, min_idle=0)
 
     def lose(self, vnode: int) -> None:
         for live in keys_of(self._gates, vnode):
@@ -54,6 +55,12 @@ class VnodeKeys:
 
     async def operate(self, live: LiveKey, deadline: float) -> Refusal | None:
         """Serve a key inside a block of its vnode; see :data:`Operation`."""
+        try:
+            return await self._serve(live, deadline)
+        finally:
+            self._capacity.remove(live)
+
+    async def _serve(self, live: LiveKey, deadline: float) -> Refusal | None:
         vnode = partition_number(live.key, self._admission.size)
         live.vnode = vnode
         ownership = None
@@ -62,11 +69,10 @@ class VnodeKeys:
                 return refusal
             if self._stopping.is_closed:
                 return STOPPING
-            if len(self._served) < self._table.shared.options.max_keys:
+            if self._capacity.take(live):
                 ownership = self._gates.enter(vnode, live, is_urgent=False)
-            elif not await self._make_room(deadline):
+            elif not await self._make_room(live, deadline):
                 return Refusal("full", "the key's worker is full")
-        self._served[live] = None
         try:
             await live.serve(_Hold(ownership), ownership.token)
             if "move" in live.closed_for and live.has_failed_to_end:
@@ -75,7 +81,6 @@ class VnodeKeys:
                 self._resources.changes.notify()
             await live.linger()  # no token fences files
         finally:
-            del self._served[live]
             self._gates.exit(vnode, live)
         return None
 
@@ -90,15 +95,12 @@ class VnodeKeys:
             return NOT_SERVED if self._admission.has_lease else NO_LEASE
         return None
 
-    async def _make_room(self, deadline: float) -> bool:
-        """End the longest idle key.  Return False if all keys stay in use."""
+    async def _make_room(self, live: LiveKey, deadline: float) -> bool:
+        """Evict a key, or wait for one that is ending.  Return False if all keys stay in use."""
+        if await self._capacity.make_room(live, deadline):
+            return True
         left = deadline - self._seconds()
-        idle = [live for live in self._served if live.is_idle]
-        if left > 0 and idle:
-            oldest = min(idle, key=attrgetter("idle_since"))
-            oldest.close("room")
-            return await oldest.changed.until(lambda: oldest.stage is Stage.DONE, left)
-        if left > 0 and any(live.is_leaving for live in self._served):
+        if left > 0 and self._capacity.has_leaving_keys:
             await self._resources.runtime.sleep(min(left, POLL_SECONDS))
             return True
         self._table.shared.report_full()

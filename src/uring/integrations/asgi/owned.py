@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 from collections.abc import Coroutine
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from uring.client import LockLost
@@ -118,6 +119,18 @@ class Owned:
             raise LockLost(f"this process no longer owns the key {self.key!r:.100}")
         use.start(coroutine)
         return use.task
+
+    def release(self) -> None:
+        """End the key as soon as its requests, sockets and tasks have, instead of after ``idle``.
+
+        Later requests start it again.  But while a socket, a task or a long request keeps the key,
+        they still get this ownership.  Any thread can call this, also twice or after the key's end.
+        """
+        if _runtime.current_loop() is self._loop:
+            self._live.release()
+        else:
+            with suppress(RuntimeError):  # the loop is closed, so the key has ended
+                self._loop.call_soon_threadsafe(self._live.release)
 
 
 def owned_of(live: LiveKey) -> Owned:

@@ -47,6 +47,7 @@ class Lifespan:
         self._checks.lifespan_begins(self._live)
         try:
             self._application.maybe_spawn(self._owned)
+            self._application.maybe_release(self._owned)
             await self._work()
         except Exception:
             self._end()
@@ -93,6 +94,8 @@ class Application:
     def create_work(self, request):
         process = self.process
         random = process.random
+        if self._strikes("unfinished request"):
+            return self._create(habits.unfinished(random, LONG_SECONDS))
         if not (request.is_stubborn or self._strikes("long request")):
             return Work(process, process.checks, habits.brief(random))
         return self._create(habits.lasting(random, LONG_SECONDS), request.is_stubborn)
@@ -111,10 +114,11 @@ class Application:
         owned = world.guarantees.ownership_of(self.process, live)
         world.guarantees.executed(request)
         world.operations["executed"] += 1
-        if self.process.random.random() < ACCEPTED_SHARE:
+        if not work.is_unfinished and self.process.random.random() < ACCEPTED_SHARE:
             owned.is_wanted = True
             live.is_wanted = True
         self.maybe_spawn(owned)
+        self.maybe_release(owned)
         await self._run(work, owned)
 
     async def _run(self, work, owned):
@@ -123,6 +127,11 @@ class Application:
         await work.run(owned.live)
         guarantees.use_ends(owned, work)
         owned.live.leave(work)
+
+    def maybe_release(self, owned):
+        if self._strikes("released key"):
+            delay = self.process.random.choice((0.0, 0.3))
+            self.process.schedule(delay, lambda: self._world.guarantees.release(owned))
 
     def maybe_spawn(self, owned):
         if self._strikes("spawned task"):
@@ -142,6 +151,7 @@ class Application:
             world.guarantees.claimer_comes(claimed[0])
             live.add_claimer()
 
+        process.may_evict_until = max(process.may_evict_until, world.now + process.options.timeout)
         try:
             live = await process.owners.claim(key, keep)
         except (Conflict, Unavailable) as error:

@@ -16,6 +16,8 @@ from uring.client.routers.live_key import LiveKey, Stage
 LOOK_SECONDS = 0.03
 SLACK_SECONDS = 0.12
 """How late the router may act, because it polls."""
+STALLED_SECONDS = 0.2
+"""Replaces the two seconds after which a key can be evicted, because runs are short."""
 ROUNDING = 1e-6
 
 
@@ -28,6 +30,7 @@ class KeyRecord:
     """When the key was last seen to be held.  A loss cannot have come earlier."""
     lost_at: float = math.inf
     """When it was first seen to be lost.  The loss cannot have come later."""
+    evicted_at: float = math.inf
     has_lifespan: bool = False
     started_at: float = math.inf
     is_exiting: bool = False
@@ -103,7 +106,9 @@ class EndingChecks:
         if key.started_at == math.inf:  # the task of a lifespan that has failed to start
             return self.has_come(min(use.told_at + self.options.timeout, self.abandon_at))
         is_long_lost = not key.live.is_held and self.has_come(key.held_at + self.lost_seconds)
-        return is_long_lost or self.has_come(self.abandon_at)
+        return is_long_lost or self.has_come(
+            min(self.abandon_at, key.evicted_at + self.lost_seconds)
+        )
 
     def lifespan_begins(self, live):
         self.record_of(live).has_lifespan = True
@@ -135,10 +140,25 @@ class EndingChecks:
         self.world.operations["interrupted"] += 1
         self.require(not use.is_interrupted, "interrupt", use, "is interrupted twice")
         if use.key is not None:  # otherwise, the key has ended in the step that has admitted it
+            self._note_eviction(use.key)
             self.require(self._may_interrupt(use), "interrupt", use, "is interrupted early")
+
+    def _note_eviction(self, key):
+        if key.evicted_at < math.inf or "room" not in key.live.closed_for:
+            return
+        owned = key.live.handle
+        is_stalled = all(self.has_come(use.waiting_since + STALLED_SECONDS) for use in key.uses)
+        self.require(is_stalled and not owned.is_wanted, "evict", key, "is evicted while in use")
+        is_needed = self.world.now <= self.process.may_evict_until
+        self.require(is_needed, "evict", key, "is evicted although another worker may have room")
+        self.world.operations["evicted"] += 1
+        key.evicted_at = self.world.now
+        owned.is_stalled = True
 
     def _may_interrupt(self, use):
         key = use.key
+        if key.evicted_at < math.inf:
+            return True
         if not key.live.is_held or key.started_at == math.inf or self.has_come(self.stop_at):
             return True
         if self.stop_at == math.inf or use.kind not in self.listeners:

@@ -8,6 +8,7 @@ from tests.long.sim.jobs.faults import JobFaults
 
 OF_PROCESSES = {
     "restart worker": 0.25,
+    "drain worker": 0.2,
     "kill worker": 0.15,
     "pause worker": 0.15,
     "cut off worker": 0.15,
@@ -22,6 +23,8 @@ OF_APPLICATIONS = {
     "failing lifespan": 0.05,
     "long request": 0.15,
     "stubborn use": 0.6,
+    "unfinished request": 0.2,
+    "released key": 0.1,
     "open claim": 0.5,
     "spawned task": 0.08,
 }
@@ -65,6 +68,10 @@ class RouterFaults(JobFaults):
 
     def _restart_worker(self, random, machine):
         machine.process.stop()
+        return machine.process.name
+
+    def _drain_worker(self, random, machine):
+        machine.process.drain(random.uniform(0.2, 3.0))
         return machine.process.name
 
     def _isolate_worker(self, random, machine):

@@ -37,11 +37,11 @@ class SimForwarding:
         for reply in [reply for reply, peer in self._exchanges.items() if peer == lease]:
             process.schedule(0.0, partial(resolve, reply, None))
 
-    async def attempt(self, request, deadline, peer, may_claim):
+    async def attempt(self, request, deadline, peer, may_claim, may_evict=False):
         """See ``owners.Attempt``.  None also stands for the 502 after a broken connection."""
         process = self._process
         if peer is None:
-            return await process.offer(request, may_claim, deadline)
+            return await process.offer(request, may_claim, deadline, may_evict)
         target = self._world.processes[peer.address]
         if not await self._shake_hands(target, peer):
             return UNREACHABLE
@@ -50,7 +50,7 @@ class SimForwarding:
         seconds = deadline - self._world.now
 
         async def serve():
-            refusal = await target.offer(request, may_claim, self._world.now + seconds)
+            refusal = await target.offer(request, may_claim, self._world.now + seconds, may_evict)
             self._send(process, partial(resolve, reply, refusal), reply)
 
         self._exchanges[reply] = peer.lease

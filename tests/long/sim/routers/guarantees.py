@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 
 from attrs import Factory, define
 
@@ -30,9 +31,12 @@ class Ownership:
     is_ending: bool = False
     is_wanted: bool = False
     is_claimed: bool = False
+    is_stalled: bool = False
+    """Whether it was rightly evicted, because its calls were waiting for their clients."""
     has_claimer: bool = False
     uses: list = Factory(list)
     used_at: float = 0.0
+    released_at: float = math.inf
 
     def __repr__(self):
         return f"{self.live.key} on {self.process.name} with the token {self.live.token}"
@@ -41,6 +45,10 @@ class Ownership:
     def is_running(self):
         is_active = self.has_lifespan or self.live.stage is Stage.LIVE or self.is_used
         return is_active and not self.process.has_ended
+
+    @property
+    def is_kept_by_claimer(self):
+        return self.has_claimer and self.released_at == math.inf
 
     @property
     def is_used(self):
@@ -103,6 +111,31 @@ class Guarantees:
         owned.uses.remove(use)
         owned.used_at = self.world.now
 
+    def release(self, owned):
+        owned.released_at = min(owned.released_at, self.world.now)
+        owned.live.release()
+
+    def release_all(self):
+        for owned in self._running:
+            owned.process.schedule(0.0, partial(self.release, owned))
+
+    def drained(self, process):
+        self.world.operations["drained"] += 1
+        for owned in self._running:
+            if owned.process is process and owned.live.stage is Stage.LIVE:
+                self._require(self._is_long_idle(owned), "drain", owned, "is still in use")
+
+    def _is_long_idle(self, owned):
+        is_recent = self.world.now < owned.used_at + owned.process.options.idle - ROUNDING
+        return not (owned.uses or is_recent or owned.is_kept_by_claimer)
+
+    def _is_evicted(self, owned):
+        process = owned.process
+        if owned.is_stalled:
+            return True
+        may_evict = process.options.keeps_idle_keys and self.world.now <= process.may_evict_until
+        return may_evict and self._is_long_idle(owned)
+
     def lifespan_ends(self, owned):
         self._ends(owned)
 
@@ -113,7 +146,7 @@ class Guarantees:
         self.world.note(None, f"{owned} is ending")
         if not (owned.process.is_stopping or self._is_lost(owned)):
             is_due = not owned.uses and self.world.now >= self._due(owned) - ROUNDING
-            self._require(is_due, "stay", owned, "ends early")
+            self._require(is_due or self._is_evicted(owned), "stay", owned, "ends early")
 
     def executed(self, request):
         request.executions += 1
@@ -167,9 +200,9 @@ class Guarantees:
     def _due(self, owned):
         process = owned.process
         due = owned.used_at + (process.options.idle if owned.is_wanted else 0.0)
-        if owned.has_claimer:
+        if owned.has_claimer or (owned.is_wanted and process.options.keeps_idle_keys):
             due = math.inf
-        return min(due, max(owned.used_at, process.stopping_since))
+        return min(due, max(owned.used_at, min(process.stopping_since, owned.released_at)))
 
     def _is_deleted(self, owned):
         return (owned.live.key, owned.live.token) in self._view.deleted

@@ -15,6 +15,7 @@ class Step(NamedTuple):
     kind: str
     seconds: float
     is_in_thread: bool = False
+    waits_for_client: bool = False
 
 
 @frozen
@@ -30,6 +31,12 @@ class Habit:
 
 def brief(random):
     return Habit((Step(random.choice(("read", "request")), random.uniform(0.0, BRIEF_SECONDS)),))
+
+
+def unfinished(random, longest):
+    """Return a request whose body arrives late, and which the application then rejects."""
+    waiting = Step("upload", random.uniform(0.0, longest), waits_for_client=True)
+    return Habit((waiting, Step("request", random.choice((0.01, 0.5)))))
 
 
 def listener(random):

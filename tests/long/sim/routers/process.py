@@ -28,6 +28,8 @@ class ServerProcess(JobProcess):
     def __init__(self, world, name):
         super().__init__(world, name)
         self.streams = []
+        self.may_evict_until = -math.inf
+        """The latest deadline of a request or a claim for which it may evict a key."""
         network = WorkerNetwork(self, self.runtime.network(None))
         self.runtime.network = lambda *_: network
         world.remotes.append(self)
@@ -46,6 +48,7 @@ class RouterProcess(ServerProcess):
         self.address = f"{name}:{PORT}"
         self.ttl = world.plot.ttl
         self.stopping_since = math.inf
+        self.is_draining = False
         self.is_closed = False
         self.requests = []
         """The unfinished requests whose entry it is."""
@@ -94,19 +97,40 @@ class RouterProcess(ServerProcess):
         request.is_finished = True
         self.requests.remove(request)
 
-    async def offer(self, request, may_claim, deadline):
+    async def offer(self, request, may_claim, deadline, may_evict=False):
         """Execute a request here, or return why not."""
         if self.is_closed:
             return UNREACHABLE
         work = self.application.create_work(request)
+        work.may_evict = may_evict
+        if may_evict:
+            self.may_evict_until = max(self.may_evict_until, deadline)
+        is_new = request.key not in self.owners.table.keys
+        must_refuse = is_new and self.is_draining and self.owners._membership.successors
         outcome = await self.owners.acquire(request.key, work, may_claim, deadline)
         if isinstance(outcome, Refusal):
             return outcome
+        self.checks.require(not must_refuse, "drain", request, "starts a key despite a successor")
         await self.application.serve(request, work, outcome)
         return None
 
     def stop(self):
         self.schedule(0.0, lambda: self.is_stopping or self.spawn(self._shut_down()))
+
+    def drain(self, seconds):
+        self.schedule(0.0, lambda: self.is_draining or self.spawn(self._drain(seconds)))
+
+    async def _drain(self, seconds):
+        self.note("is draining")
+        self.is_draining = True
+        deadline = self.world.now + seconds
+        drain = self.owners.drain(seconds)
+        while not (drain.must_end() or drain.is_idle):
+            self.checks.require(self.world.now < deadline, "drain", "the drain", "ends late")
+            await self.sleep(0.1)
+        if not (self.is_stopping or self.checks.has_come(deadline)):
+            self.world.guarantees.drained(self)
+        self.stop()
 
     async def _shut_down(self):
         self.note("is stopping")

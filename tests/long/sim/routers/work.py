@@ -12,12 +12,14 @@ class Work(Use):
     """Follows a habit, and tells the checks what the router does to it."""
 
     kind = "request"
+    waiting_since = math.inf
 
     def __init__(self, process, checks, habit):
         self.kind = habit.steps[0].kind
         self.key = None
         """The checks' record of its key, once it runs."""
         self.is_task = self.kind == "task"
+        self.is_unfinished = habit.steps[0].waits_for_client
         self.started_at = math.inf
         self.changed_at = 0.0
         """When it has last changed in a way that matters to the rules."""
@@ -89,6 +91,7 @@ class Work(Use):
     async def _take(self, step):
         self.kind = step.kind
         self.changed_at = self._world.now
+        self.waiting_since = self._world.now if step.waits_for_client else math.inf
         if step.is_in_thread:
             self.thread_until = max(self.thread_until, self._world.now + step.seconds)
             await self._wait_for_thread()

@@ -17,6 +17,7 @@ from tests.long.sim.migrations import UncheckedProperties
 from tests.long.sim.properties import Violation
 from tests.long.sim.routers.application import Request
 from tests.long.sim.routers.cluster_view import ClusterView
+from tests.long.sim.routers.ending_checks import STALLED_SECONDS
 from tests.long.sim.routers.faults import RouterFaults
 from tests.long.sim.routers.guarantees import Guarantees
 from tests.long.sim.routers.plots import choose_plot
@@ -24,7 +25,7 @@ from tests.long.sim.routers.process import Machine
 from tests.long.sim.sockets import KIND as LATE_COPY
 from tests.long.sim.world import World
 from uring.client import context
-from uring.client.routers import recorded_owners, records
+from uring.client.routers import capacity, recorded_owners, records
 from uring.client.routers.options import KeyOptions
 from uring.core.keyspace.commands import Compare, DeleteRange, Revoke, Txn
 from uring.core.keyspace.records import CLIENT
@@ -59,13 +60,14 @@ class RouterWorld(World):
         super().__init__(seed, evolve(options, nodes=nodes, without=without, amount=amount))
         self.plot = plot(self)
         self.keys = KEYS[: choices.choice((1, 2, 3, 3))]
-        self.has_lifespans = choices.random() < 0.85
+        self.has_lifespans = choices.random() < 0.75
         self.key_options = KeyOptions(
             lifespan=None,
             idle=choices.choice((0.0, 0.1, 0.1, 0.6)),
             timeout=1.0,
             shutdown_timeout=choices.choice((0.3, 1.5)),
             max_keys=choices.choice((1, 1, 2, 100)),
+            keeps_idle_keys=not self.has_lifespans and seed % 3 > 0,
         )
         self.operations = Counter()
         self.remains = []
@@ -164,6 +166,7 @@ class RouterWorld(World):
             stack.enter_context(patch.multiple(context, socket=host, os=host))
             stack.enter_context(patch.object(recorded_owners, "host_id", lambda: "host"))
             stack.enter_context(patch.multiple(records, **SWEEP_TIMES))
+            stack.enter_context(patch.object(capacity, "STALLED_SECONDS", STALLED_SECONDS))
             yield
 
     def _form(self):
@@ -221,20 +224,30 @@ class RouterWorld(World):
 
     def _absent(self):
         processes = [machine.process for machine in self.machines]
-        absent = [it for it in processes if it.is_stopping or it.has_ended or not it.has_joined]
+        absent = [
+            it
+            for it in processes
+            if it.is_draining or it.is_stopping or it.has_ended or not it.has_joined
+        ]
         return [f"{process.name} has not joined" for process in absent]
 
     def _unsettled(self):
         for process in self.running():
             for work in process.checks.uses:
                 work.dismiss()
+        if self.key_options.keeps_idle_keys:
+            self.guarantees.release_all()
         if absent := self._absent():
             return absent
         for process in self.running():
             owners = process.owners
             if process.requests:
                 return f"{process.requests[0]} has no answer from {process.name}"
-            if owners.table.keys or owners._records._count or owners.table.shared.hanging._details:
+            if (
+                owners.table.keys
+                or owners._records._capacity.keys
+                or owners.table.shared.hanging._details
+            ):
                 return f"{process.name} remembers the keys {list(owners.table.keys)}"
             if owners._membership.workers.keys() != self.view.leases.keys():
                 return f"{process.name} knows the workers {list(owners._membership.workers)}"
