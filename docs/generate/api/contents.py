@@ -251,7 +251,7 @@ MEMBERS = {
     "uring.integrations.asgi.RingRouter": "leave client app",
     "uring.integrations.asgi.SessionRouter": "client app",
     "uring.integrations.asgi.FolderStorage": "path dump load drop has_data",
-    "uring.integrations.asgi.Owned": "key state spawn is_held token vnode",
+    "uring.integrations.asgi.Owned": "key state spawn release is_held token vnode",
     f"{SYNC}.FolderStorage": "path dump load drop has_data",
     "uring.errors.UringError": "code status definite unconfirmed retry_after",
     "uring.server.embedded.EmbeddedNode": (

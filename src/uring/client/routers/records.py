@@ -13,7 +13,6 @@ lifespans of a key from overlapping, and keep a key from staying blocked:
 
 from __future__ import annotations
 
-import math
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -53,9 +52,8 @@ class Records:
         self._calls = membership.calls
         self._table = table
         self._process = process_name()
-        options = table.shared.options
-        min_idle = options.idle if options.keeps_idle_keys else math.inf
-        self._capacity = Capacity(table.shared, min_idle)
+        # Only a key that stays is ever idle for longer than `idle`.
+        self._capacity = Capacity(table.shared, min_idle=table.shared.options.idle)
         self._has_doubts = False
         self._doubted = Condition(context.runtime)
         self._failing = LapsingProblem(context, worker_subject(name), kind="cluster", grace=3)

@@ -11,6 +11,7 @@ from uring.errors import Conflict, Unavailable
 
 ACCEPTED_SHARE = 0.7
 """The share of requests that the application answers with 2xx."""
+UNFINISHED_SHARE = 0.6
 LONG_SECONDS = 2.5
 STUBBORN_SECONDS = 7.0
 """Long enough to outlast a stop, and the five seconds after a loss."""
@@ -94,7 +95,7 @@ class Application:
     def create_work(self, request):
         process = self.process
         random = process.random
-        if self._strikes("unfinished request"):
+        if self._world.is_crowded and random.random() < UNFINISHED_SHARE:
             return self._create(habits.unfinished(random, LONG_SECONDS))
         if not (request.is_stubborn or self._strikes("long request")):
             return Work(process, process.checks, habits.brief(random))

@@ -23,7 +23,6 @@ OF_APPLICATIONS = {
     "failing lifespan": 0.05,
     "long request": 0.15,
     "stubborn use": 0.6,
-    "unfinished request": 0.2,
     "released key": 0.1,
     "open claim": 0.5,
     "spawned task": 0.08,

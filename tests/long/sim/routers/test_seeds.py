@@ -39,7 +39,7 @@ class RouterSeedTests(SynchronousTestCase):
             counts += outcome.operations + outcome.faults
         for kind in ("executed", "forwarded", "claimed", "refused: full", "replayed request"):
             self.assertGreater(counts[kind], 0, kind)
-        for kind in ("interrupted", "cancelled", "abandoned"):
+        for kind in ("interrupted", "cancelled", "abandoned", "evicted", "drained"):
             self.assertGreater(counts[kind], 0, kind)
 
     @slow

@@ -69,6 +69,11 @@ class RouterWorld(World):
             max_keys=choices.choice((1, 1, 2, 100)),
             keeps_idle_keys=not self.has_lifespans and seed % 3 > 0,
         )
+        self.is_crowded = seed % 5 == 4
+        """Whether there are more keys than places, and many requests stay unfinished."""
+        if self.is_crowded:
+            self.keys = (*KEYS, "v", "w")
+            self.key_options = evolve(self.key_options, max_keys=1)
         self.operations = Counter()
         self.remains = []
         self.listeners = {}
