@@ -56,3 +56,18 @@ class LongOutage(Plot):
         self._wait(4 * self.ttl)
         for node in world.hosts:
             world.turn_on(node)
+        if self.random.random() < 0.6:
+            self._delay_one_worker()
+
+    def _delay_one_worker(self):
+        """Leave a worker unlisted and unreachable, while the others are already back."""
+        world = self.world
+        process = self.random.choice(world.machines).process
+        if process.has_ended:
+            return
+        seconds = self.random.uniform(1.0, 2.0) * self.ttl
+        process.cut_off(seconds)
+        process.forwarding.isolated_until = world.now + seconds
+        self._until(world.leader, "the cluster has no leader")
+        for lease in process.checks.leases[-1:]:
+            world.revoke(lease.id)
