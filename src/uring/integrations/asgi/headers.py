@@ -15,15 +15,16 @@ def header_values(scope: Scope, name: bytes) -> list[bytes]:
     return [value for each, value in scope["headers"] if each == name]
 
 
-def cookie_values(scope: Scope, name: bytes) -> list[bytes]:
+def cookie_values(scope: Scope, name: str) -> list[str]:
     """Return each value of the cookie ``name``, as it was sent.
 
     Unlike ``http.cookies``, this keeps duplicates, and does not stop at a malformed cookie.
     """
     values = []
     for header in header_values(scope, b"cookie"):
-        for cookie in header.split(b";"):
-            each, equals, value = cookie.partition(b"=")
+        # Frameworks decode first, and so also strip spaces that are not ASCII.
+        for cookie in header.decode("latin-1").split(";"):
+            each, equals, value = cookie.partition("=")
             if equals and each.strip() == name:
                 values.append(value.strip())
     return values

@@ -10,7 +10,7 @@ from http.cookies import SimpleCookie
 from urllib.parse import unquote_plus
 
 from uring.client.errors import InvalidValue
-from uring.integrations.asgi.headers import header_values
+from uring.integrations.asgi.headers import cookie_values, header_values
 from uring.integrations.asgi.interface import Scope
 
 _decode_cookie = SimpleCookie().value_decode
@@ -49,14 +49,10 @@ def read_header(name: str, scope: Scope) -> str | None:
 def read_cookie(name: str, scope: Scope) -> str | None:
     """An empty cookie counts as missing, because that is how applications clear one."""
     values = set()
-    for header in header_values(scope, b"cookie"):
-        # Frameworks decode first, and so also strip spaces that are not ASCII.
-        for cookie in header.decode("latin-1").split(";"):
-            each, equals, value = map(str.strip, cookie.partition("="))
-            if equals and each == name:
-                if value.startswith('"') and not value.endswith('"', 1):
-                    raise InvalidKey(f"the cookie {name!r} has no closing quote")
-                values.add(_decode_cookie(value)[0])
+    for value in cookie_values(scope, name):
+        if value.startswith('"') and not value.endswith('"', 1):
+            raise InvalidKey(f"the cookie {name!r} has no closing quote")
+        values.add(_decode_cookie(value)[0])
     return _only_value(values, "cookie", name) or None
 
 

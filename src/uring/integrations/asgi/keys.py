@@ -14,8 +14,7 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.core.recipes.routers import key_problem
 from uring.integrations.asgi.headers import NAME
 from uring.integrations.asgi.interface import Scope
-from uring.integrations.asgi.key_sources import InvalidKey as InvalidKey
-from uring.integrations.asgi.key_sources import read_cookie, read_header, read_parameter
+from uring.integrations.asgi.key_sources import InvalidKey, read_cookie, read_header, read_parameter
 
 KeyFunction: TypeAlias = Callable[[Scope], str | None]
 

@@ -20,7 +20,7 @@ from uring.integrations.asgi.draining import closing_connection, drained_on_sigt
 from uring.integrations.asgi.exchange import answer
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import App, Receive, Scope, Send
-from uring.integrations.asgi.keys import InvalidKey
+from uring.integrations.asgi.key_sources import InvalidKey
 from uring.integrations.asgi.lifespan import Lifespan
 from uring.integrations.asgi.servers import Uvicorn
 from uring.integrations.asgi.signals import on_exit_signal

@@ -18,7 +18,7 @@ from uring.client.routers.tags import tag_of
 from uring.integrations.asgi.exchange import STARTS
 from uring.integrations.asgi.headers import NAME, cookie_values, header_values
 from uring.integrations.asgi.interface import Message, Scope, Send
-from uring.integrations.asgi.keys import InvalidKey
+from uring.integrations.asgi.key_sources import InvalidKey
 
 Header: TypeAlias = tuple[bytes, bytes]
 _DIRECTIVE = re.compile(rb'(?:[^,"]|"[^"]*")+')
@@ -48,8 +48,8 @@ class Carrier(ABC):
 
 class CookieCarrier(Carrier):
     def __init__(self, name: str) -> None:
-        self._name = _check_name("cookie", name, "worker")
-        self._start = self._name + b"="
+        self._name = name
+        self._start = _check_name("cookie", name, "worker") + b"="
 
     def read(self, scope: Scope, is_known: Callable[[str], bool]) -> str:
         # Another site of the domain can add a cookie of this name, which the router cannot replace.
@@ -58,7 +58,7 @@ class CookieCarrier(Carrier):
         for value in cookie_values(scope, self._name):
             if key and is_known(tag_of(key)):
                 break
-            key = value.decode("latin-1")
+            key = value
         return key
 
     def has_prefix(self, prefix: bytes, scope: Scope) -> bool:
@@ -72,11 +72,11 @@ class CookieCarrier(Carrier):
         return send
 
     def enter(self, prefix: bytes, scope: Scope, send: Send) -> Send:
-        if any(value.startswith(prefix) for value in cookie_values(scope, self._name)):
+        if any(value.startswith(prefix.decode()) for value in cookie_values(scope, self._name)):
             return send
         # The random part spreads this process's sessions over the others, once it is gone.
         value = prefix + os.urandom(4).hex().encode()
-        cookie = b"%s=%s; Path=/; HttpOnly; SameSite=Lax" % (self._name, value)
+        cookie = self._start + value + b"; Path=/; HttpOnly; SameSite=Lax"
         if scope.get("scheme") in ("https", "wss"):
             cookie += b"; Secure"
         return _editing_headers(send, partial(_set_cookie, cookie))
