@@ -30,6 +30,7 @@ jobs:
           - contract
           - etcd-faults
           - examples
+          - existing-apps
           - failover
           - flood
           - fuzz
@@ -62,6 +63,8 @@ jobs:
           - environment: sim-rings
             arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
           - environment: sim-routers
+            arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
+          - environment: sim-sessions
             arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
           - environment: etcd-clients
             # The other scenarios need Kubernetes, Patroni or other projects' checkouts.

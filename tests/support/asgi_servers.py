@@ -1,11 +1,12 @@
 """uvicorn, gunicorn and granian as processes, and a round-robin nginx in front of them."""
 
+import sys
 from contextlib import contextmanager
 from importlib.util import find_spec
 from unittest import SkipTest
 
 from contrib.cluster import free_ports
-from tests.support.programs import Program, environment, python
+from tests.support.programs import Program, environment
 from tests.support.servers import HOST, find_server, is_listening
 from tests.support.waiting import wait_until
 
@@ -30,7 +31,17 @@ class AsgiServer(Program):
     The application finds ``name`` in the variable WORKER, beside the other ``variables``.
     """
 
-    def __init__(self, directory, name, target, *options, server="uvicorn", port=None, **variables):
+    def __init__(
+        self,
+        directory,
+        name,
+        target,
+        *options,
+        server="uvicorn",
+        port=None,
+        python=sys.executable,
+        **variables,
+    ):
         self.name = name
         self.port = port or free_ports(1)[0]
         address = f"--host={HOST}", f"--port={self.port}"
@@ -40,7 +51,7 @@ class AsgiServer(Program):
             # ignore it only in this file.
             (directory / "gunicorn.conf.py").write_text("control_socket_disable = True\n")
         super().__init__(
-            python("-m", server, *address, *_OPTIONS[server], *options, target),
+            [python, "-m", server, *address, *_OPTIONS[server], *map(str, options), target],
             directory / f"{name}.log",
             env=environment(directory, WORKER=name, **variables),
             cwd=directory,

@@ -28,6 +28,15 @@ def new_session():
     return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), timeout=timeout)
 
 
+async def for_each(items, function, clients=50):
+    remaining = iter(items)
+
+    async def work():
+        return [await function(each) for each in remaining]
+
+    return [it for part in await asyncio.gather(*(work() for _ in range(clients))) for it in part]
+
+
 async def post(session, url, key, path="", data=None):
     try:
         async with session.post(f"{url}/counters/{key}{path}", data=data) as response:

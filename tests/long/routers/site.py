@@ -1,4 +1,4 @@
-"""Three nodes, nginx, and up to four workers behind it."""
+"""A cluster, nginx, and up to four workers behind it."""
 
 import asyncio
 import re
@@ -14,10 +14,14 @@ from tests.support.waiting import WAIT_SECONDS
 from uring.client.sync import Client
 
 
+def three_nodes(directory):
+    return running_nodes(directory, 3)
+
+
 class Site:
-    def __init__(self, directory, stack):
+    def __init__(self, directory, stack, cluster):
         self.directory = directory
-        self.nodes = stack.enter_context(running_nodes(directory, 3))
+        self.nodes = stack.enter_context(cluster(directory))
         self.workers = []
         self._stack = stack
         self._ports = free_ports(4)
@@ -48,11 +52,11 @@ class Site:
 
 
 @contextmanager
-def running_site(directory):
+def running_site(directory, cluster=three_nodes):
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     with ExitStack() as stack:
-        yield Site(directory, stack)
+        yield Site(directory, stack, cluster)
 
 
 def megabytes(worker, field="VmRSS"):

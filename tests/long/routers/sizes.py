@@ -1,20 +1,10 @@
 """A large upload, many sockets, and many short-lived keys."""
 
-import asyncio
 import json
 
-from tests.long.routers.load import COUNTERS, new_session, no_failures, post
+from tests.long.routers.load import COUNTERS, for_each, new_session, no_failures, post
 from tests.long.routers.site import megabytes
 from tests.support.servers import HOST
-
-
-async def _for_each(items, function, clients=50):
-    remaining = iter(items)
-
-    async def work():
-        return [await function(each) for each in remaining]
-
-    return [it for part in await asyncio.gather(*(work() for _ in range(clients))) for it in part]
 
 
 async def upload(site):
@@ -45,10 +35,10 @@ async def sockets(site):
 
     await site.add(2, COUNTERS)
     async with new_session() as session:
-        replies = await _for_each(range(5000), lambda key: post(session, site.url, key))
+        replies = await for_each(range(5000), lambda key: post(session, site.url, key))
         urls = [f"{site.url}/counters/{key}" for key in range(2000)]
-        opened = await _for_each(urls, session.ws_connect)
-        count = sum(await _for_each(opened, echoes))
+        opened = await for_each(urls, session.ws_connect)
+        count = sum(await for_each(opened, echoes))
         memory = [round(megabytes(each)) for each in site.workers]
     return [no_failures(replies), (f"{count} sockets echo, in {memory} MB", count == 2000)]
 
@@ -59,7 +49,7 @@ async def churn(site):
     async with new_session() as session:
         for first in range(0, 100_000, 10_000):
             keys = range(first, first + 10_000)
-            replies += await _for_each(keys, lambda key: post(session, site.url, key))
+            replies += await for_each(keys, lambda key: post(session, site.url, key))
             memory.append(round(sum(map(megabytes, site.workers))))
     # Each entry remembers 20,000 owners, which takes the first 40,000 keys.
     return [no_failures(replies), (f"memory levels off: {memory} MB", memory[-1] - memory[5] <= 8)]

@@ -1,0 +1,46 @@
+"""Run it: ``python -m tests.long.routers.existing [SCENARIO...]``."""
+
+import asyncio
+import os
+from functools import partial
+from itertools import product
+
+from tests.long.routers.existing import drains, endurance, libraries, setups
+from tests.long.routers.site import running_site, three_nodes
+from tests.long.runner import Parser, Report
+from tests.support.servers import require_servers
+
+NO_TELEMETRY = {
+    "GRADIO_ANALYTICS_ENABLED": "False",
+    "HF_HUB_DISABLE_TELEMETRY": "1",
+    "HF_HUB_OFFLINE": "1",
+}
+
+
+def all_scenarios():
+    """Yield the name, the function and the cluster of each."""
+    for choice in product(libraries.APPLICATIONS, libraries.LAYOUTS):
+        yield "-".join(choice), partial(libraries.library, *choice), setups.one_node
+    for choice in product(drains.APPLICATIONS, drains.DEPLOYMENTS):
+        yield "-".join(["drain", *choice]), partial(drains.drain, *choice), setups.one_node
+    yield "no-drain", drains.no_drain, setups.one_node
+    yield "outage", endurance.outage, three_nodes
+    for scenario in (endurance.kill, endurance.many, endurance.carts):
+        yield scenario.__name__, scenario, setups.one_node
+    rolling = partial(drains.drain, "sessions", "rolling")
+    for name, scenario in (("kill", endurance.kill), ("drain", rolling)):
+        yield f"{name}-etcd", scenario, setups.etcd
+        yield f"{name}-0.11.0", scenario, setups.older_nodes
+        yield f"{name}-client", setups.with_only_the_client(scenario), setups.one_node
+
+
+if __name__ == "__main__":
+    scenarios = {name: rest for name, *rest in all_scenarios()}
+    asked = Parser(__doc__, scenarios).parse_args()
+    require_servers("nginx")
+    os.environ.update(NO_TELEMETRY)
+    with Report() as report:
+        for name in asked.scenarios:
+            scenario, cluster = scenarios[name]
+            with report.scenario(name) as directory, running_site(directory, cluster) as site:
+                report.check(asyncio.run(scenario(site)))

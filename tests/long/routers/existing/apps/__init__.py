@@ -1,0 +1,1 @@
+"""Applications without a router.  ``sources.py`` appends the line that wraps each one."""

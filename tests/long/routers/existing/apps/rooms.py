@@ -1,0 +1,26 @@
+"""Groups of Django Channels, with the in-memory layer."""
+
+from channels.generic.websocket import AsyncWebsocketConsumer
+from channels.routing import ProtocolTypeRouter, URLRouter
+from django.conf import settings
+from django.core.asgi import get_asgi_application
+from django.urls import path
+
+settings.configure(CHANNEL_LAYERS={"default": {"BACKEND": "channels.layers.InMemoryChannelLayer"}})
+
+
+class Member(AsyncWebsocketConsumer):
+    async def connect(self):
+        self.room = self.scope["url_route"]["kwargs"]["room"]
+        await self.channel_layer.group_add(self.room, self.channel_name)
+        await self.accept()
+
+    async def receive(self, text_data):
+        await self.channel_layer.group_send(self.room, {"type": "said", "text": text_data})
+
+    async def said(self, event):
+        await self.send(event["text"])
+
+
+sockets = URLRouter([path("ws/rooms/<room>/", Member.as_asgi())])
+application = ProtocolTypeRouter({"http": get_asgi_application(), "websocket": sockets})
