@@ -79,7 +79,22 @@ class SessionDrainTests(SessionScenario):
                 drains.append(self.begin(process))
         self.until(lambda: process.has_joined)
         self.pass_time(0.1)
-        self.assertEqual([each.is_replaced for each in drains], [False, True, False])
+        self.assertEqual([each.is_replaced() for each in drains], [False] * 3)
+        self.pass_time(drain.ANNOUNCING_SECONDS + 0.1)
+        self.assertEqual([each.is_replaced() for each in drains], [False, True, False])
+
+    def test_workers_that_are_signalled_together_do_not_replace_each_other(self):
+        processes = [self.create(name) for name in "ab"]
+        for each in processes:
+            each.forwarding.sockets = "1"
+            each.start()
+        self.until(lambda: all(each.membership.successors for each in processes))
+        processes[1].cut_off(math.inf)
+        self.begin(processes[0])
+        draining = self.begin(processes[1])
+        for _ in range(2):
+            self.assertFalse(draining.is_replaced())
+            self.pass_time(drain.ANNOUNCING_SECONDS + 0.1)
 
 
 class KeyDrainTests(Scenario):

@@ -8,7 +8,7 @@ import httpx
 
 from tests.integrations.asgi.fakes import hang
 from tests.integrations.asgi.session_support import SessionTestCase
-from tests.integrations.asgi.support import NEVER, body, eventually, start
+from tests.integrations.asgi.support import NEVER, Server, body, eventually, start
 from tests.integrations.asgi.uvicorn_support import serving
 from uring.client.routers import endings
 from uring.integrations.asgi import draining
@@ -41,6 +41,17 @@ class DirectCallTests(SessionTestCase):
             await server.http.get("/fail", headers=session)
             self.assertRegex(self.log, "(?s)Exception in ASGI application.*on purpose")
             self.assertEqual(router._worker().owners._sessions.uses, {})
+
+    async def test_a_socket_and_a_request_after_the_sessions_end_take_the_ordinary_path(self):
+        router = self.router(self.application("a"))
+        async with serving(router) as server:
+            cookie = (await server.http.get("/")).headers["set-cookie"].encode()
+            socket = Server(router).socket("/", headers=[(b"cookie", cookie)])
+            await socket.message(0)
+            router._worker().stop()
+            self.assertEqual((await socket.message(1))["code"], 1012)
+            await router._worker().owners.stopping.finish()
+            self.assertEqual((await server.http.get("/")).status_code, 503)
 
     async def test_a_stop_ends_every_response_and_does_not_wait_for_a_call_that_goes_on(self):
         @self.view

@@ -20,7 +20,7 @@ class FakeWorker:
     subject = "the worker"
     table = SimpleNamespace(shared=SimpleNamespace(options=SimpleNamespace(shutdown_timeout=25)))
     is_idle = False
-    is_replaced = False
+    has_replacement = False
     is_relaying = False
     is_due = False
     is_stopped = False
@@ -36,6 +36,9 @@ class FakeWorker:
 
     def stop(self, is_accepting):
         self.is_stopped = True
+
+    def is_replaced(self):
+        return self.has_replacement
 
     def must_end(self):
         return self.is_due
@@ -99,7 +102,7 @@ class DrainTests(LoopTestCase):
         await self.assertEvents("signal")
 
     async def test_a_worker_leaves_a_shared_socket_to_its_successor_but_goes_on_draining(self):
-        self.add_worker().is_replaced = True
+        self.add_worker().has_replacement = True
         await self.assertEvents("closed")
         await self.assertEvents("closed", after=SETTLE_SECONDS)
 

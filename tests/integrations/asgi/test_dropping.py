@@ -49,6 +49,12 @@ class DroppingTests(SynchronousTestCase):
         self.assertIsNone(Uvicorn.starting({}))
         self.assertEqual((self.aborted, warning.call_count), ([], 2))
 
+    def test_no_request_runs_directly_on_a_uvicorn_with_other_internals(self):
+        self.enterContext(patch.object(private_parts.log, "warning"))
+        self.assertTrue(Uvicorn(None).request_types)
+        self.patch(servers, "UVICORN_CYCLE", (evolve(servers.UVICORN_CYCLE[0], name="gone"),))
+        self.assertFalse(Uvicorn(None).request_types)
+
     def test_an_http_2_connection_stays_because_other_requests_share_it(self):
         scope = self.connect("shared", http_version="2")
         self.assertFalse(break_quietly(self.uvicorn, scope, None))

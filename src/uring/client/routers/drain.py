@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import math
+
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import Stage
 from uring.client.routers.membership import Membership
 
 NO_SUCCESSOR_SECONDS = 30.0
 """After this long without a worker that takes new keys, the whole service is probably stopping."""
+ANNOUNCING_SECONDS = 1.0
+"""How long workers that were signalled together may still look like each other's successors."""
 
 
 class Drain:
@@ -17,6 +21,7 @@ class Drain:
         self._membership = membership
         self._table = table
         self._seconds = membership.runtime.seconds
+        self._announced_at = math.inf
         self._deadline = self._seconds() + seconds
         self._successor_seen_at = self._seconds()
         membership.announce_drain(seconds)
@@ -26,8 +31,12 @@ class Drain:
         now = self._seconds()
         if self._membership.successors:
             self._successor_seen_at = now
-        deadline = min(self._deadline, self._successor_seen_at + NO_SUCCESSOR_SECONDS)
-        return now >= deadline or self._table.shared.is_stopping
+        if now >= self._successor_seen_at + NO_SUCCESSOR_SECONDS:
+            text = "{subject} ends its drain, because it has had no successor for {seconds:g} s"
+            subject = self._table.shared.subject
+            self._membership.runtime.log.warn(text, subject=subject, seconds=NO_SUCCESSOR_SECONDS)
+            return True
+        return now >= self._deadline or self._table.shared.is_stopping
 
     @property
     def is_idle(self) -> bool:
@@ -39,10 +48,13 @@ class Drain:
             if live.stage in (Stage.STARTING, Stage.LIVE)
         )
 
-    @property
     def is_replaced(self) -> bool:
-        """Whether a successor accepts connections on the same sockets as this worker's server."""
+        """Return whether a successor shares this server's sockets.  Call this regularly."""
         own = self._membership.record
+        if own in self._membership.workers.values():
+            self._announced_at = min(self._announced_at, self._seconds())
+        if self._seconds() < self._announced_at + ANNOUNCING_SECONDS:
+            return False
         return bool(own.sockets) and any(
             (each.host, each.sockets) == (own.host, own.sockets)
             for each in self._membership.successors

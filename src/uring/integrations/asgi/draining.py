@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Protocol, cast
@@ -53,7 +54,7 @@ class ServerDrain:
             drains = [_begin(worker, seconds) for worker, seconds in self.workers.items()]
             while drains := [each for each in drains if not each.must_end()]:
                 is_idle = all(each.is_idle for each in drains)
-                is_replaced = any(each.is_replaced for each in drains)
+                is_replaced = any(each.is_replaced() for each in drains)
                 if is_replaced or (is_idle and self._has_balancer_had_time(began)):
                     await self._stop_accepting()
                 if is_idle and self._is_entry_idle():
@@ -82,8 +83,8 @@ class ServerDrain:
 
 
 def _begin(worker: Worker, seconds: float) -> Drain:
-    text = "{subject} is draining for up to {seconds:g} seconds; SIGINT stops it now"
-    _log.warn(text, subject=worker.owners.subject, seconds=seconds)
+    text = "{subject} is draining for up to {seconds:g} seconds; `kill -INT {pid}` stops it now"
+    _log.warn(text, subject=worker.owners.subject, seconds=seconds, pid=os.getpid())
     worker.is_draining = True
     return cast(_Drainable, worker.owners).drain(seconds)
 

@@ -111,9 +111,9 @@ class KeyExtractor:
             if found := syntax.fullmatch(pattern):
                 return partial(read, found["name"]), found["converter"]
         raise InvalidValue(
-            f"{pattern!r} is not a valid key; exactly one whole path segment or value must be "
-            f"{{key}}, {{key:int}}, {{key:uuid}} or {{key:slug}}, as in {_EXAMPLES}; for anything "
-            "else, pass a function"
+            f"{pattern!r} is not a valid key; it must be one of four kinds, with exactly one "
+            "{key}, {key:int}, {key:uuid} or {key:slug} as a whole segment or value, and no other "
+            f"placeholder: {_EXAMPLES}; for anything else, pass a function"
         )
 
     def _path_finder(self, before: str, after: str) -> KeyFunction:
