@@ -72,6 +72,7 @@ class FakeChannel:
 
 class FakeKey:
     key = "k"
+    keys = (key,)
     token = 1
     handle = None
     vnode = None

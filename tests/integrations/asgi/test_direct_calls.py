@@ -84,6 +84,21 @@ class DirectCallTests(SessionTestCase):
         await eventually(lambda: self.events == ["cancelled"] and "in the cleanup" in self.log)
         self.assertNotIn("ASGI", self.log)
 
+    async def test_a_stop_wakes_a_new_session_that_is_sending_to_a_stalled_client(self):
+        @self.view
+        async def stream(scope, receive, send):
+            await send(start())
+            (connection,) = server.server_state.connections
+            connection.flow.pause_writing()
+            await send(body(b"late"))
+            self.events.append(connection.flow.write_paused)
+
+        async with serving(self.router(self.application("a"), shutdown_timeout=0)) as server:
+            async with server.http.stream("GET", "/stream"):
+                server.should_exit = True
+                await server.task
+            self.assertEqual(self.events, [True])
+
     async def test_a_drain_serves_a_session_and_stops_the_server_once_that_is_idle(self):
         self.patch(draining, "SETTLE_SECONDS", 0)
         signal.signal(signal.SIGTERM, lambda *_: None)  # uvicorn raises it again at its end

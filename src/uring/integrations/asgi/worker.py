@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from http import HTTPStatus
 
@@ -44,19 +44,24 @@ class Worker:
 
     # -- requests ----------------------------------------------------------------------------------
 
-    async def handle(self, key: str, scope: Scope, receive: Receive, send: Send) -> None:
-        call = AppCall(scope, receive, send)
+    def handle(self, key: str, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         began = self.host.seconds()
-        live = self._table.admit(key, call)
-        if live is not None:
-            await self._call_here(call, live, began)
-            return
+        if key in self._table.keys:
+            call = AppCall(scope, receive, send)
+            if live := self._table.admit(key, call):
+                return self._call_here(call, live, began)
+        return self._route(key, scope, receive, send, began)
+
+    async def _route(
+        self, key: str, scope: Scope, receive: Receive, send: Send, began: float
+    ) -> None:
         deadline = min(began + self._options.timeout, self._table.shared.stop.deadline_of(began))
 
         async def attempt(
             peer: Peer | None, may_claim: bool, may_evict: bool = False
         ) -> Refusal | None:
             if peer is None:
+                call = AppCall(scope, receive, send)
                 call.may_evict = may_evict
                 outcome = await self.owners.acquire(key, call, may_claim, deadline)
                 if isinstance(outcome, Refusal):
