@@ -23,7 +23,7 @@ from twisted.logger import globalLogBeginner
 from contrib.cluster import Cluster, Node, PortTaken
 from contrib.fruit import Commands, Refused
 from contrib.relay import Network
-from uring.cli.commands.up import FAILED
+from uring.cli.local_cluster.foreground import FAILED
 from uring.cli.local_cluster.server import NodeStopped
 from uring.errors import UringError
 

@@ -14,8 +14,8 @@ from twisted.internet.task import react
 from contrib.cluster import Cluster, ConfigError, PortTaken, read_config, require_free, wipe
 from contrib.keyboard import stop_at_key_press
 from contrib.rest_client import RestClient
-from uring.cli.commands.up import run_cluster
 from uring.cli.local_cluster import cluster as local
+from uring.cli.local_cluster.foreground import run_cluster
 from uring.client import Change, Watch
 from uring.errors import UringError
 

@@ -332,7 +332,7 @@ RUN = """
 from pathlib import Path
 from click import echo as say
 
-from uring.cli.commands.up import run_cluster
+from uring.cli.local_cluster.foreground import run_cluster
 
 class Server:
     running = True

@@ -35,6 +35,7 @@ _FOR_PROGRAMS = {
     "URING_ATTEMPT": ("`uring cron`", "The attempt number, from 1"),
     "URING_RUN_ID": ("`uring cron`", "An ID shared by all attempts of a run"),
     "URING_PARTITIONS": ("`uring run`", "The partition set's name"),
+    "URING_ONE_MACHINE": ("`uring up`", "Internal: the node's address"),
     "URING_WITNESS": ("`uring run`", "Internal: the connection to the witness process"),
     "URING_TESTING": (
         "test nodes",

@@ -88,6 +88,7 @@ A program:
   - ``doctor``, ``incident``, ``import_export`` and ``init``: the work behind those commands.
   - ``command_under_lock`` and ``child_guard``: run, signal and end the program of ``uring lock``,
     ``elect`` and ``cron``.
+  - ``one_machine``: runs the node and the command of ``uring up -- COMMAND``.
   - ``local_cluster``: starts the nodes of ``uring up``.  ``load_generator``: ``uring bench``.
 
 - ``testing``: temporary nodes, the pytest plugin, and ``advance``.

@@ -268,7 +268,7 @@ class ReactorTests(SynchronousTestCase):
             "import os, signal, click",
             "from twisted.internet.defer import Deferred",
             "from twisted.internet.task import deferLater",
-            "from uring.cli.commands.up import in_reactor",
+            "from uring.cli.local_cluster.foreground import in_reactor",
             "signal.signal(signal.SIGHUP, signal.SIG_DFL)",
             "async def work(reactor):",
             *(f"    {line}" for line in lines),

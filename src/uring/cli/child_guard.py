@@ -60,7 +60,7 @@ class ProcessTree:
         for pid in found:
             # Suspend the process, so that it cannot fork while its children are being listed.
             self._signal(pid, signal.SIGSTOP)
-            for child in _children(pid):
+            for child in children(pid):
                 if not self._is_running(child):
                     self.add(child)
                     self._on_descendant(child)
@@ -105,7 +105,7 @@ class ProcessTree:
         return True
 
 
-def _children(pid: int) -> list[int]:
+def children(pid: int) -> list[int]:
     found: list[int] = []
     with suppress(OSError):  # the process has exited
         for file in Path(f"/proc/{pid}/task").glob("*/children"):

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+import signal
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 from subprocess import Popen
@@ -11,7 +12,7 @@ from threading import Thread
 from typing import TYPE_CHECKING
 
 from uring.cli.child_guard import ProcessTree, guarded
-from uring.cli.exit_codes import BY_SIGNAL, NOT_EXECUTABLE, Stop
+from uring.cli.exit_codes import NOT_EXECUTABLE, Stop, code_of_process
 from uring.client.witness.program import is_from_terminal
 
 if TYPE_CHECKING:
@@ -46,19 +47,7 @@ def run_command(
     """
     variables = {**variables, "URING_LOCK_TOKEN": str(lock.token), "URING_LOCK_KEY": lock.key}
     with guarded(min(GRACE_SECONDS, ttl * ORPHAN_SHARE)) as guard:
-        try:
-            child = Popen(
-                command,
-                stdout=output[0],
-                stderr=output[1],
-                env={**os.environ, **variables},
-                # The command may need inherited descriptors, such as those from a shell's <(...).
-                close_fds=False,
-                # Register the child with the guard before exec, so that it never runs unguarded.
-                preexec_fn=lambda: guard(os.getpid()),
-            )
-        except OSError as error:
-            raise Stop(NOT_EXECUTABLE, f"{command[0]}: {error.strerror}") from None
+        child = start_guarded(command, {**os.environ, **variables}, guard, output)
         processes = ProcessTree(guard)
         processes.add(child.pid)
 
@@ -76,7 +65,36 @@ def run_command(
         code = child.wait()
         processes.wait()
         processes.close()
-    return code if code >= 0 else BY_SIGNAL - code
+    return code_of_process(code)
+
+
+def start_guarded(
+    command: Sequence[str],
+    environment: Mapping[str, str],
+    guard: Callable[[int], None],
+    output: tuple[int, int] | tuple[None, None] = (None, None),
+    ignored: Iterable[int] = (),
+) -> Popen[bytes]:
+    """Start ``command`` with the signals in ``ignored`` ignored, or raise Stop."""
+
+    def prepare() -> None:
+        # Register the child with the guard before exec, so that it never runs unguarded.
+        guard(os.getpid())
+        for number in ignored:
+            signal.signal(number, signal.SIG_IGN)
+
+    try:
+        return Popen(
+            command,
+            stdout=output[0],
+            stderr=output[1],
+            env=environment,
+            # The command may need inherited descriptors, such as those from a shell's <(...).
+            close_fds=False,
+            preexec_fn=prepare,
+        )
+    except OSError as error:
+        raise Stop(NOT_EXECUTABLE, f"{command[0]}: {error.strerror}") from None
 
 
 def _next_event(events: SimpleQueue[int]) -> int:

@@ -63,6 +63,11 @@ def code_of(error: UringError) -> int:
     return next((code for kind, code in _CODES.items() if isinstance(error, kind)), FAILED)
 
 
+def code_of_process(returncode: int) -> int:
+    """Return a child's exit code as a shell would report it."""
+    return returncode if returncode >= 0 else BY_SIGNAL - returncode
+
+
 class Stop(click.ClickException):
     """Exits with ``code``, after printing ``text`` to stderr."""
 

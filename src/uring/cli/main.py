@@ -51,7 +51,7 @@ COMMANDS: dict[str, dict[str, str]] = {
         "routers": "Show which web process owns which keys.",
     },
     "Clusters": {
-        "up": "Start a local three-node cluster.",
+        "up": "Start a local cluster, or run a command with one node.",
         "status": "Show the nodes' status.",
         "doctor": "Diagnose problems and suggest fixes.",
         "incident": "Report recent cluster events.",

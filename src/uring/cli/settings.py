@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 NO_CLUSTER = """\
 no cluster was found on this machine.
 To start one, run "uring up".  To use another one, name one of its nodes: --endpoint HOST:PORT, or
-set the variable URING_ENDPOINTS."""
+set the variable URING_ENDPOINTS.  To run a program with its own node: uring up -- COMMAND"""
 
 
 class Source(NamedTuple):

@@ -27,6 +27,8 @@ node applies to a request."""
 _TIMEOUT_SECONDS_MIN = 0.001
 TESTING_VARIABLE = "URING_TESTING"
 """The environment variable that is set while a test node runs; see ``endpoint_override.py``."""
+ONE_MACHINE_VARIABLE = "URING_ONE_MACHINE"
+"""The address of the node that ``uring up -- COMMAND`` runs for this process."""
 
 
 class Configuration(NamedTuple):
@@ -48,6 +50,15 @@ class Configuration(NamedTuple):
     @property
     def token_source(self) -> TokenSource:
         return TokenSource(self.token, self.token_file)
+
+    @property
+    def is_for_one_machine(self) -> bool:
+        """Whether the endpoint is a node of ``uring up -- COMMAND``."""
+        if self.etcd or len(self.endpoints) != 1:
+            return False
+        _, token_file = _access_to(self.endpoints)
+        # The variable also works where the node cannot be announced, as with a read-only /tmp.
+        return token_file is not None or self.endpoints[0] == getenv(ONE_MACHINE_VARIABLE)
 
     def in_effect(self) -> Configuration:
         """Return a copy of these settings, pointed at the test node if the client should use it."""
@@ -182,8 +193,8 @@ def _running() -> tuple[str, ...]:
 
 
 def _access_to(nodes: tuple[str, ...]) -> tuple[str | None, str | None]:
-    """Return the CA file and token file if ``uring up --secure`` started these nodes."""
-    if nodes == (DEFAULT_ENDPOINT,):
+    """Return the CA file and token file if ``uring up`` started these nodes."""
+    if os.name != "posix":
         return None, None
     from uring.client import local_cluster
 
@@ -203,7 +214,7 @@ def _timeout(given: float | timedelta | None) -> float:
 def _default_token(local_file: str | None) -> TokenSource:
     """Return the access token from the environment, or else the one in ``local_file``.
 
-    ``local_file`` is the token file that ``uring up --secure`` wrote, if any.
+    ``local_file`` is the token file that ``uring up`` wrote, if any.
     """
     if file := getenv("URING_TOKEN_FILE"):
         return TokenSource(read_token(file, "URING_TOKEN_FILE"), os.path.abspath(expand(file)))

@@ -114,7 +114,7 @@ def running(data: Path | None = None) -> tuple[str, ...]:
 
 
 def access_to(endpoints: Sequence[str]) -> Access:
-    """Return the CA and token files for ``endpoints``, if ``uring up --secure`` started them."""
+    """Return the CA and token files for ``endpoints``, if ``uring up`` started them."""
     found = (each for each in clusters() if tuple(endpoints) == each.endpoints)
     return next((Access(each.ca, each.token_file) for each in found), Access())
 

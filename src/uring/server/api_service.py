@@ -9,6 +9,7 @@ from typing import Any
 from twisted.application.service import MultiService, Service
 from twisted.internet.defer import Deferred, DeferredList, maybeDeferred
 from twisted.internet.interfaces import IListeningPort
+from twisted.internet.protocol import Factory
 from twisted.internet.task import LoopingCall, deferLater
 from twisted.logger import Logger, globalLogPublisher
 from twisted.python.failure import Failure
@@ -173,7 +174,10 @@ class ApiService(MultiService):
                 factory = PeerOrHttpFactory(
                     others, clients, reactor, https, limits, self._turns, site.overflow, reserve
                 )
-                self._ports.append(listen(reactor, endpoint, factory))
+                self._ports.append(self._listen_on(endpoint, factory))
+
+    def _listen_on(self, endpoint: str, factory: Factory) -> IListeningPort:
+        return listen(self.reactor, endpoint, factory)
 
     def _stop_listening(self) -> Deferred[Any]:
         return DeferredList([maybeDeferred(port.stopListening) for port in self._ports])

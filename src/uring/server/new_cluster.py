@@ -9,16 +9,22 @@ is safe to retry.
 from __future__ import annotations
 
 import os
+import shutil
 import time
+from contextlib import closing
+from pathlib import Path
 
 from uring.core.keyspace.state import Readable, Transaction
 from uring.core.keyspace.state_machine import StateMachine
 from uring.core.keyspace.successor_revision import REVISION_MAX, clock_revision
+from uring.raft_node.members.bootstrap import found_cluster
+from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.members.member import MemberRecord
 from uring.raft_node.raft.types import ConfState, HardState
-from uring.raft_node.store.directory import DataDirectory
+from uring.raft_node.store.directory import DataDirectory, explained, open_directory
 from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.identity import ID_BYTES
+from uring.raft_node.store.leveldb import sync_directory
 from uring.server.restored_owners import replace_owners
 
 UNFINISHED = bytes(ID_BYTES)
@@ -39,6 +45,26 @@ def require_finished(directory: DataDirectory) -> None:
             f"{directory.path}: a recovery or a restore was interrupted here; run uring recover "
             "again with the same options, or empty this directory and run uring restore again"
         )
+
+
+def create(path: Path, node_id: int, address: str, journal_bytes: int) -> None:
+    """Create an empty cluster whose fencing tokens exceed those of any earlier one.
+
+    ``path`` appears only once it is complete.  Raises DirectoryError.
+    """
+    partial = path.with_name(f"{path.name}.new")
+    with explained(path):
+        if partial.exists():
+            shutil.rmtree(partial)
+        with closing(open_directory(partial, node_id, journal_bytes=journal_bytes)) as directory:
+            found_cluster(directory, address, UNFINISHED)
+            index = directory.log.last_index()
+            transaction = directory.state.begin()
+            transaction.cluster_version = VERSION
+            transaction.commit(index, directory.log.term(index))
+            finish(directory, address)
+        partial.rename(path)
+        sync_directory(path.parent)
 
 
 def begin(directory: DataDirectory) -> None:

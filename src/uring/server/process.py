@@ -47,15 +47,20 @@ def makeService(options: Options) -> IService:
     """
     from twisted.internet import reactor
 
-    memory_release.configure_malloc()
+    configure_process(reactor)
     log_format.install(json=options.settings.json_logs)
+    if options.settings.engine is not None:
+        return _etcd_process(options.settings, reactor)
+    return NodeProcess(options.settings, reactor)
+
+
+def configure_process(reactor: Any) -> None:
+    """Tune the allocator, the interpreter and the reactor for a node."""
+    memory_release.configure_malloc()
     use_monotonic_time(reactor)
     log_format.disable_contexts()
     allow_short_switch_interval()
     gc.set_threshold(*GC_THRESHOLDS)
-    if options.settings.engine is not None:
-        return _etcd_process(options.settings, reactor)
-    return NodeProcess(options.settings, reactor)
 
 
 def _etcd_process(settings: Settings, reactor: Any) -> IService:

@@ -14,7 +14,7 @@ from tests.long.soak.plot import plot
 from tests.long.soak.samples import Sample, curves, growth, measure
 from tests.support.nodes import running_nodes
 from tests.support.programs import Program, python
-from uring.cli.child_guard import _children
+from uring.cli.child_guard import children
 from uring.client.sync import Client
 from uring.errors import UringError
 
@@ -89,7 +89,7 @@ class Soak:
                 sys.exit(f"FAILED: the process of {name} has ended; see {self.output}")
             for key, value in measure(pid, data_dir).items():
                 yield Sample(seconds, turns, name, key, round(value, 2))
-        for pid in _children(self.clients["blocking"].pid):
+        for pid in children(self.clients["blocking"].pid):
             with suppress(OSError):  # it has just ended, and the client starts another one
                 for key, value in measure(pid).items():
                     yield Sample(seconds, turns, "witness", key, round(value, 2))

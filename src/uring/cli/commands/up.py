@@ -2,278 +2,96 @@
 
 from __future__ import annotations
 
-import os
-import shlex
-import shutil
-import signal
-import sys
-import time
-from collections.abc import Awaitable, Callable
-from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any
 
 import click
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import deferLater, react
+from click.core import ParameterSource
 
 from uring.cli import exit_codes
+from uring.cli.commands.run import require_executable
 from uring.cli.exit_codes import Stop
-from uring.cli.init.addresses import Address
-from uring.cli.init.atomic_writes import keep_out_of_git
-from uring.cli.init.certificates import NODE_LIFETIME
-from uring.cli.init.folders import ClusterFolder
-from uring.cli.local_cluster.cluster import Cluster, Node, PortTaken, SecureCluster, require_free
-from uring.cli.local_cluster.server import NodeStopped, UringServer
+from uring.cli.local_cluster import FIRST_PORT, NODES
+from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.one_machine.node import PORTS
+from uring.cli.one_machine.supervisor import Supervisor
 from uring.cli.parameter_types import UserPath
+from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
-from uring.client.local_cluster import Access, announced, lock_ports, running
-from uring.errors import UringError
-from uring.utils.inputs.files import read_text
-from uring.utils.runtime.endpoints import SECURE
-from uring.utils.runtime.tls_contexts import authorities
 
-FAILED = 1
-HOST = "127.0.0.1"
-NODES = 3
-_FIRST_PORT = 8081
-_LAST_PORT = 9081
+_EXAMPLE = "for example: uring up -- uvicorn app:app"
 
 
-@click.command()
+class _Up(click.Command):
+    def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
+        """Insist on "--" and a command together.  click would accept either without the other."""
+        command = args[args.index("--") + 1 :] if "--" in args else None
+        rest = super().parse_args(context, args)
+        if context.resilient_parsing:
+            return rest
+        if command is not None and not any(command[:1]):
+            raise Stop(exit_codes.BAD_USE, f'the command after "--" is missing; {_EXAMPLE}')
+        if list(context.params["command"]) != (command or []):
+            raise Stop(exit_codes.BAD_USE, f'write "--" before the command; {_EXAMPLE}')
+        return rest
+
+
+@click.command(cls=_Up)
+@click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="[-- COMMAND]")
 @click.option(
     "--port",
     type=click.IntRange(1024, 65536 - NODES),
     metavar="PORT",
-    help=f"The first of {NODES} consecutive ports.  [default: {_FIRST_PORT}, or higher if in use]",
+    help=f"The first node's port.  [default: {FIRST_PORT}, or {PORTS[0]} with COMMAND; higher if "
+    "in use]",
 )
 @click.option(
     "--data-dir",
     "-d",
     type=UserPath(file_okay=False, path_type=Path),
-    default="uring-data",
-    show_default=True,
-    help="Folder for data and logs.  Existing data is reused.",
+    help="Folder for data, which is reused.  [default: uring-data, or uring-node with COMMAND]",
 )
 @click.option(
     "--secure", is_flag=True, help='Use TLS and tokens, with the files that "uring init" writes.'
 )
 @click.pass_obj
-def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> None:
-    """Run a three-node development cluster on this machine until Ctrl-C.
-
-    The cluster listens only on 127.0.0.1, and other uring commands find it automatically.  To run
-    the cluster in the background, append "&".
-    """
-    data_dir = data_dir.absolute()
-    if others := running(data_dir):
-        raise Stop(exit_codes.FAILED, f"this cluster is already running: {_url(others[0])}")
-    folder = ClusterFolder(data_dir)
-    with ExitStack() as choosing:
-        try:
-            if folder.exists:
-                _continue_secure(folder, port)
-                port = 0  # Unused: the existing configuration files specify the ports.
-            else:
-                if port is None:
-                    # Take a file lock, so that two clusters that start at the same time do not
-                    # choose the same ports.  If the lock cannot be taken, continue without it.
-                    with suppress(OSError):
-                        choosing.callback(os.close, lock_ports())
-                    port = _free_port()
-                require_free(HOST, range(port, port + NODES))
-                if secure:
-                    _create_secure(folder, port)
-                elif not data_dir.exists() or not any(data_dir.iterdir()):
-                    data_dir.mkdir(0o700, parents=True, exist_ok=True)
-                    keep_out_of_git(data_dir)
-        except (PortTaken, ValueError) as error:
-            raise Stop(exit_codes.FAILED, str(error)) from None
-        except OSError as error:
-            text = f"{error.filename or data_dir}: {error.strerror}"
-            raise Stop(exit_codes.FAILED, text) from None
-
-        def make(reactor: Any) -> Cluster:
-            if folder.exists:
-                return SecureCluster(folder, reactor)
-            nodes = [Node(port + number, number + 1, number == 0) for number in range(NODES)]
-            return Cluster(nodes, data_dir, reactor=reactor)
-
-        def formed(cluster: Cluster, seconds: float) -> None:
-            choosing.close()
-            _explain(cluster, settings)
-
-        click.echo(f"Starting {NODES} nodes ...")
-        run_cluster(make, formed=formed)
-
-
-def _create_secure(folder: ClusterFolder, port: int) -> None:
-    if folder.path.exists() and any(folder.path.iterdir()):
-        raise ValueError(
-            f"{folder.path} is not empty and does not contain a secure cluster; choose another "
-            "--data-dir"
-        )
-    folder.create([Address(HOST, port + number) for number in range(NODES)], (), NODE_LIFETIME)
-
-
-def _continue_secure(folder: ClusterFolder, port: int | None) -> None:
-    """Validate the files of an existing secure cluster, and renew its certificates."""
-    addresses = list(folder.addresses().values())
-    if len(addresses) != NODES or any(each.host != HOST for each in addresses):
-        raise ValueError(
-            f'{folder.path} contains a cluster that "uring up" did not create; choose another '
-            "--data-dir"
-        )
-    if port not in (None, addresses[0].port):
-        raise ValueError(f"this cluster starts at port {addresses[0].port}; omit --port")
-    require_free(HOST, [each.port for each in addresses])
-    read_text(folder.admin / "token")
-    authorities(str(folder.admin / "ca.pem"))
-    folder.renew((), NODE_LIFETIME)
-
-
-def _url(endpoint: str) -> str:
-    return f"{endpoint}/" if endpoint.startswith(SECURE) else f"http://{endpoint}/"
-
-
-def _free_port() -> int:
-    """Return the first of NODES consecutive free ports.  Raises PortTaken if there are none."""
-    for port in range(_FIRST_PORT, _LAST_PORT, 10):
-        with suppress(PortTaken):
-            require_free(HOST, range(port, port + NODES))
-            return port
-    raise PortTaken(f"there are no free ports from {_FIRST_PORT} to {_LAST_PORT}; choose a --port")
-
-
-def _explain(cluster: Cluster, settings: Settings) -> None:
-    """Print the cluster's addresses and some commands to try."""
-    program = _program()
-    first = cluster.scheme + cluster.servers[0].address
-    files = {"--ca": cluster.ca, "--token-file": cluster.token_file}
-    # If endpoints are configured, a plain "uring" command would connect to them instead of this new
-    # cluster.  The example commands then need explicit connection options.
-    if settings.endpoints:
-        options = [word for name, file in files.items() if file for word in (name, file)]
-        program += " " + shlex.join(["-e", first, *options])
-    access = f"Authority:  {cluster.ca}\nToken:      {cluster.token_file}\n" if cluster.ca else ""
-    nodes = "\n".join(
-        f"Node {each.node_id}:     {each.address}, process {each.pid()}" for each in cluster.servers
-    )
-    click.echo(f"""
-A cluster of {NODES} nodes is running.  Ctrl-C stops it.
-
-Dashboard:  {_url(first)}
-Data:       {cluster.directory}
-{access}{nodes}
-
-Try these commands in another terminal:
-
-  {program} put greeting hello
-  {program} get greeting
-  {program} watch --snapshot greeting
-""")
-
-
-def _program() -> str:
-    """Return the shell command that the user can type to run this program again."""
-    found = shutil.which("uring")
-    if found is not None and os.path.realpath(found) == os.path.realpath(sys.argv[0]):
-        return "uring"
-    if os.path.basename(sys.argv[0]) == "__main__.py":
-        return shlex.join([sys.executable, "-m", "uring"])
-    return shlex.quote(os.path.abspath(sys.argv[0]))
-
-
-def run_cluster(
-    make: Callable[[Any], Cluster], *, formed: Callable[[Cluster, float], None]
+def up(
+    settings: Settings,
+    command: tuple[str, ...],
+    port: int | None,
+    data_dir: Path | None,
+    secure: bool,
 ) -> None:
-    """Run the cluster returned by ``make(reactor)`` until a signal arrives, then exit.
+    """Run a three-node development cluster until Ctrl-C, or one node for COMMAND.
 
-    ``formed`` is called when the cluster is ready, with the startup time in seconds.  The exit code
-    is 0 after a signal, and 1 if the cluster failed to start or all of its nodes have exited.
+    For example: uring up -- uvicorn app:app --workers 4
+
+    The nodes listen only on 127.0.0.1, and other uring commands find them automatically.
     """
+    if not command:
+        # Imported here, so that a command's parent starts quickly and stays small.
+        from uring.cli.local_cluster.foreground import run_three_nodes
 
-    async def session(reactor: Any) -> None:
-        # Wait for the reactor to start, because a signal cannot stop it before then.
-        await deferLater(reactor, 0)
-        # Handle SIGINT like SIGTERM, even if the shell started us with SIGINT ignored.
-        signal.signal(signal.SIGINT, signal.getsignal(signal.SIGTERM))
-        cluster = make(reactor)
-        try:
-            await _run(cluster, formed)
-        except CancelledError:
-            pass
-        except (PortTaken, NodeStopped, TimeoutError, UringError) as error:
-            raise Stop(FAILED, str(error)) from None
-        finally:
-            click.echo("Stopping the nodes ...")
-            await cluster.stop()
-
-    in_reactor(session)
+        run_three_nodes(settings, port, (data_dir or Path("uring-data")).absolute(), secure)
+        return
+    if secure:
+        raise Stop(exit_codes.BAD_USE, "omit --secure: a command's node always requires a token")
+    _refuse_other_cluster(settings)
+    require_executable(command[0])
+    with errors_as_exits():
+        folder = NodeFolder((data_dir or Path("uring-node")).absolute())
+        raise Stop(Supervisor(folder).run(command, port))
 
 
-async def _run(cluster: Cluster, formed: Callable[[Cluster, float], None]) -> None:
-    """Start the cluster and wait while it runs.  Raise NodeStopped once all nodes have exited."""
-    began = time.monotonic()
-    await cluster.start()
-    await cluster.join()
-    ended: Deferred[None] = Deferred()
-
-    def on_exit(server: UringServer, code: int | None) -> None:
-        how = "was killed" if code is None else f"stopped with exit code {code}"
-        click.echo(f"Node {server.node_id} {how}.  Its output is in {server.log_file}.")
-        if not any(each.running for each in cluster.servers) and not ended.called:
-            ended.errback(NodeStopped("no node is left"))
-
-    for server in cluster.servers:
-        server.on_exit = on_exit
-    with ExitStack() as context:
-        try:
-            addresses = [cluster.scheme + server.address for server in cluster.servers]
-            access = Access(cluster.ca, cluster.token_file)
-            context.enter_context(announced(addresses, cluster.directory, access))
-        except OSError as error:
-            click.echo(f'"uring" will not find this cluster by itself: {error}')
-        formed(cluster, time.monotonic() - began)
-        await ended
-
-
-def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
-    """Run ``work(reactor)``, and convert any exception into the matching exit code."""
-
-    async def guarded(reactor: Any, ended: Deferred[None]) -> None:
-        try:
-            with errors_as_exits():
-                await work(reactor)
-        except click.ClickException as problem:
-            problem.show()
-            raise SystemExit(problem.exit_code) from None
-        except CancelledError:
-            raise SystemExit(exit_codes.INTERRUPTED) from None
-        except BrokenPipeError:  # for example, the output was piped into "head"
-            # Redirect stdout to /dev/null, or Python's flush at exit would fail too.
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
-            raise SystemExit(1) from None  # the same exit code that click uses for a broken pipe
-        finally:
-            ended.callback(None)
-
-    def start(reactor: Any) -> Deferred[None]:
-        ended: Deferred[None] = Deferred()
-        running = Deferred.fromCoroutine(guarded(reactor, ended))
-
-        def interrupt() -> Deferred[None]:
-            """Let the command clean up before the reactor stops."""
-            for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-                # Ignore further signals, because the reactor cannot be stopped twice.
-                signal.signal(each, signal.SIG_IGN)
-            running.cancel()
-            return ended
-
-        reactor.addSystemEventTrigger("before", "shutdown", interrupt)
-        # Stop on SIGHUP too, unless nohup has set it to be ignored.
-        if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:
-            signal.signal(signal.SIGHUP, reactor.sigTerm)
-        return running
-
-    react(start)
+def _refuse_other_cluster(settings: Settings) -> None:
+    source = settings.sources.get("endpoints")
+    if source is None:
+        return
+    if source.kind is not ParameterSource.DEFAULT_MAP:
+        raise Stop(
+            exit_codes.BAD_USE,
+            f'{source.name} already names a cluster; run the command without "uring up" to use '
+            f"that cluster, or remove {source.name} to get a node for this machine only",
+        )
+    # Programs never read the settings file, so it was not meant for the command.
+    warn(f"uring commands in other terminals will not use this node, because of {source.name}")

@@ -2,3 +2,6 @@
 
 Start with ``cluster.py``.  ``server.py`` manages one node's process, which runs ``node.py``.
 """
+
+NODES = 3
+FIRST_PORT = 8081

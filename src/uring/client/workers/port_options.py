@@ -56,6 +56,12 @@ def check_port_options(
             f"the wildcard address {advertised[0]} cannot be advertised, because it would lead "
             'other workers to themselves; pass an address that they reach: advertise="HOST:PORT"'
         )
+    if not is_loopback(advertised[0]) and configuration.is_for_one_machine:
+        raise InvalidValue(
+            f'this worker advertises {advertised[0]}, but the node of "uring up -- COMMAND" is for '
+            "this machine only, so each machine would own every key; use 127.0.0.1, or create a "
+            'cluster with "uring init" and set URING_ENDPOINTS (see docs/operations/one-node.md)'
+        )
     is_plain = check_flag("plaintext", plaintext)
     certificate = _certificate(configuration, terms, cert, key, is_plain, advertised[0])
     return PortOptions(bound, advertised, certificate)

@@ -34,6 +34,7 @@ class Worker:
         self.is_draining = False
         self._table = owners.table
         self._options = owners.table.shared.options
+        self._context = context
         self._pools = Pools(context, owners)
         self._clients: dict[Exchange, float] = {}
         """When each exchange with one of this server's own clients began."""
@@ -86,6 +87,8 @@ class Worker:
         refusal = await self.owners.route(key, attempt, deadline)
         if refusal is not None:
             text = f"the request was not executed: {refusal.text}"
+            if not self._context.transport.has_reached_cluster:
+                text += "; without a cluster, start the server with: uring up -- COMMAND"
             await answer(scope, send, HTTPStatus.SERVICE_UNAVAILABLE, text)
 
     async def _call_here(self, call: AppCall, live: LiveKey, began: float) -> None:

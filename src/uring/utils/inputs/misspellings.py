@@ -22,7 +22,7 @@ _OF_NODES = """
 
 They are listed here because importing the options would slow down the command line's startup.
 """
-_FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN PARTITIONS RUN_ID TESTING WITNESS"
+_FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN ONE_MACHINE PARTITIONS RUN_ID TESTING WITNESS"
 """Variables that test fixtures and commands such as ``uring lock`` set for subprocesses."""
 VARIABLES = frozenset(
     PREFIX + name for name in f"{_OF_CLIENTS} {_OF_NODES} {_FOR_CHILDREN}".split()

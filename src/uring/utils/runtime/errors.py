@@ -93,7 +93,8 @@ def none_reachable(failures: Sequence[UringError]) -> Unreachable:
             return Unreachable(str(failure))
     found = Unreachable(
         f"no node can be reached at {', '.join(map(str, failures))}; start the cluster, or specify "
-        "its nodes: Client('HOST:PORT', ...) in Python, uring -e HOST:PORT,... in a shell"
+        "its nodes: Client('HOST:PORT', ...) in Python, uring -e HOST:PORT,... in a shell; on one "
+        'machine, "uring up -- COMMAND" runs your program with a node'
     )
     found.__cause__ = failures[-1].__cause__
     return found

@@ -1,0 +1,118 @@
+"""The folder with the node's data and its token."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from attrs import frozen
+
+from uring.cli.init.atomic_writes import keep_out_of_git, replace_file
+from uring.core.auth.tokens import new_id_and_secret
+
+_PARENT_LOCK = "up.lock"
+_NODE_LOCK = "node.lock"
+_OF_VOLUMES = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", ".gitignore", ".gitkeep"))
+_OLD_NODE_SECONDS = 15.0
+"""How long a start waits for the node of a killed parent to exit."""
+_POLL_SECONDS = 0.02
+
+
+@frozen
+class NodeFolder:
+    """Its methods raise OSError, or ValueError with a message for the user."""
+
+    path: Path
+
+    @property
+    def data(self) -> Path:
+        return self.path / "node"
+
+    @property
+    def token_file(self) -> Path:
+        return self.path / "token"
+
+    @property
+    def exists(self) -> bool:
+        """Whether an earlier start, or ``uring restore``, has written to the folder."""
+        return os.path.exists(self.path / _PARENT_LOCK) or os.path.exists(self.data / "journal")
+
+    @contextmanager
+    def opened(self) -> Iterator[int]:
+        """Create and lock the folder, and yield a descriptor that the node must keep open.
+
+        There are two locks, so that a second start is refused immediately, whereas a start after a
+        killed parent waits until the old node has released its files and its port.
+        """
+        self.path.mkdir(0o700, parents=True, exist_ok=True)
+        self._refuse_other_files()
+        with self._locked(_PARENT_LOCK, 0), self._locked(_NODE_LOCK, _OLD_NODE_SECONDS) as lock:
+            keep_out_of_git(self.path)
+            self._prepare_token()
+            yield lock
+
+    def _refuse_other_files(self) -> None:
+        names = set(os.listdir(self.path)) - _OF_VOLUMES
+        if names & {"raft-leveldb-1", "node-1"}:
+            raise ValueError(
+                f"{self.path} belongs to a three-node cluster; choose another --data-dir"
+            )
+        if names and not self.exists:
+            raise ValueError(
+                f"{self.path} is not empty (it has {min(names)}); choose a new or empty --data-dir"
+            )
+        if not os.access(self.path, os.W_OK):
+            raise ValueError(
+                f"{self.path} is read-only; make it writable, or choose another --data-dir"
+            )
+
+    @contextmanager
+    def _locked(self, name: str, seconds: float) -> Iterator[int]:
+        deadline = time.monotonic() + seconds
+        with self._private_file(self.path / name) as descriptor:
+            while not _try_lock(descriptor):
+                if time.monotonic() >= deadline:
+                    raise ValueError(
+                        f'{self.path} is in use: another "uring up" is already running there; '
+                        "stop it, or choose another --data-dir"
+                    )
+                time.sleep(_POLL_SECONDS)
+            yield descriptor
+
+    @contextmanager
+    def _private_file(self, path: Path) -> Iterator[int]:
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        try:
+            if os.fstat(descriptor).st_uid != os.geteuid():
+                raise ValueError(
+                    f"{path} belongs to another user; run as that user, or choose another "
+                    "--data-dir"
+                )
+            os.fchmod(descriptor, 0o600)
+            yield descriptor
+        finally:
+            os.close(descriptor)
+
+    def _prepare_token(self) -> None:
+        with self._private_file(self.token_file) as descriptor:
+            if os.fstat(descriptor).st_size:
+                return
+        if self.data.exists():  # restored from a backup, or the token was deleted
+            from uring.server import admin_token
+
+            token = admin_token.create(self.data)
+        else:
+            token = ".".join(new_id_and_secret())
+        replace_file(self.token_file, f"{token}\n".encode())
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

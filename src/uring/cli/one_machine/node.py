@@ -1,0 +1,131 @@
+"""Keeps the node running, on a socket that stays open between its processes."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import subprocess
+import sys
+import time
+from contextlib import suppress
+
+from uring.cli.one_machine import signals
+from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.progress import warn
+from uring.utils.backoff import backoff_delay
+
+HOST = "127.0.0.1"
+PORTS = range(7481, 7981)
+"""Apart from the ports of a three-node cluster, and from those that web servers prefer."""
+FAILED_STARTS_MAX = 5
+STOP_SECONDS = 10.0
+_TUNING = tuple(
+    f"URING_{name}"
+    for name in (
+        *("BACKUP_", "CACHE_MB", "CLUSTER_NAME", "DISK_RESERVE_MB", "HISTORY_", "JOURNAL_MB"),
+        *("LIMIT", "MAX_CONNECTIONS", "QUOTA_MB", "SNAPSHOT_", "TRAILING_ENTRIES"),
+    )
+)
+"""The prefixes of the variables that the node gets.  Others could give it peers or more ports."""
+
+
+def listen(port: int | None) -> socket.socket:
+    """Listen on ``port``, or on the first free one of PORTS.  Raises ValueError."""
+    for each in PORTS if port is None else [port]:
+        try:
+            return socket.create_server((HOST, each))
+        except OSError as error:
+            if port is not None or error.errno != errno.EADDRINUSE:
+                reason = os.strerror(error.errno or 0)
+                raise ValueError(
+                    f"port {each} on {HOST} cannot be used ({reason}); choose another --port"
+                ) from None
+    raise ValueError(f"there is no free port from {PORTS[0]} to {PORTS[-1]}; choose a --port")
+
+
+class SupervisedNode:
+    """Starts the node.  The caller reaps :attr:`process`, and calls :meth:`check` regularly."""
+
+    def __init__(self, folder: NodeFolder, lock: int, listener: socket.socket) -> None:
+        self.address = f"{HOST}:{listener.getsockname()[1]}"
+        self.is_ready = False
+        self.has_failed = False
+        """Whether the node cannot start, and is not tried again."""
+        self._folder = folder
+        self._lock = lock
+        self._listener = listener
+        self._has_served = False
+        self._failed_starts = 0
+        self._restart_at: float | None = None
+        self._start()
+
+    def _start(self) -> None:
+        # Running workers may hold locks, which a new, empty node would grant again.
+        mode = "reopen" if self._has_served else "create"
+        arguments = [str(self._folder.path), str(self._listener.fileno()), mode]
+        self._channel, other = socket.socketpair()
+        self._channel.setblocking(False)
+        with other, signals.blocked():
+            self.process = subprocess.Popen(
+                [sys.executable, "-P", "-m", "uring.cli.one_machine.node_program", *arguments],
+                stdin=other.fileno(),
+                stdout=subprocess.DEVNULL,
+                env=_environment(),
+                pass_fds=(self._lock, self._listener.fileno()),
+                start_new_session=True,
+            )
+
+    def check(self) -> None:
+        if self.has_failed:
+            return
+        if self._restart_at is None:
+            self._check_process()
+        elif time.monotonic() >= self._restart_at:
+            self._restart_at = None
+            try:
+                self._start()
+            except OSError as error:  # for example, there is no memory
+                self._on_exit(f"cannot be run ({error.strerror})")
+
+    def _check_process(self) -> None:
+        with suppress(BlockingIOError):
+            if self._channel.recv(1):
+                self.is_ready = True
+                self._has_served = True
+        if (code := self.process.returncode) is not None:
+            self._on_exit("was killed" if code < 0 else f"stopped with exit code {code}")
+
+    def _on_exit(self, how: str) -> None:
+        self._channel.close()
+        self._failed_starts = 0 if self.is_ready else self._failed_starts + 1
+        self.is_ready = False
+        is_refused = not self._has_served and self.process.returncode >= 0
+        if is_refused or self._failed_starts >= FAILED_STARTS_MAX:
+            self.has_failed = True
+            return
+        self._restart_at = time.monotonic() + backoff_delay(self._failed_starts, 0.2, 5)
+        with suppress(OSError):  # the terminal may be gone
+            warn(f"the node {how}; restarting it")
+
+    def close(self) -> None:
+        """Stop the node, and wait for it."""
+        self._channel.close()
+        with suppress(subprocess.TimeoutExpired):
+            self.process.wait(STOP_SECONDS if self.is_ready else 0)
+        self.process.kill()
+        self.process.wait()
+
+
+def _environment() -> dict[str, str]:
+    # Only the command reports to systemd.
+    withheld = ("URING_", "NOTIFY_SOCKET", "WATCHDOG_")
+    kept = {
+        name: value
+        for name, value in os.environ.items()
+        if name.startswith(_TUNING) or not name.startswith(withheld)
+    }
+    # The usual default exceeds many limits on open files, which would cause a warning.
+    kept.setdefault("URING_MAX_CONNECTIONS", "4096")
+    # No other node knows this secret, so none can connect or be added.
+    return {**kept, "URING_PEER_SECRET": os.urandom(32).hex()}

@@ -1,0 +1,122 @@
+"""The process of the node that ``node.py`` starts.
+
+Its stdin is a socket to the parent.  It sends a byte there once it serves, and stops when the
+socket closes.  Signals stay blocked, so that it outlives the command's shutdown.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import socket
+import sys
+from contextlib import suppress
+from pathlib import Path
+from threading import Thread
+from typing import Any
+
+from attrs import evolve
+from twisted.internet.interfaces import IListeningPort
+from twisted.internet.protocol import Factory
+from twisted.logger import LogEvent, LogLevel, globalLogBeginner
+from twisted.python.usage import UsageError
+
+from uring.cli.one_machine.folder import NodeFolder
+from uring.core.auth.tokens import digest, is_id
+from uring.raft_node.peers.address import BACKLOG, format_address
+from uring.raft_node.store.directory import has_data
+from uring.raft_node.store.failures import DirectoryError
+from uring.server import admin_token, new_cluster
+from uring.server.log_format import text_line
+from uring.server.options import Options, Settings
+from uring.server.process import STOP_SECONDS, NodeProcess, configure_process
+from uring.server.watchdog import exit_after
+from uring.utils.inputs.token_files import read_token
+
+_POLL_SECONDS = 0.01
+_WRONG_TOKEN = "{} does not have a token of this node; delete the file to get a new one"
+
+
+class SoleNode(NodeProcess):
+    def __init__(self, folder: NodeFolder, listener: socket.socket, reactor: Any) -> None:
+        self._folder = folder
+        self._listener = listener
+        self._token = read_token(str(folder.token_file), str(folder.token_file))
+        super().__init__(self._read_settings(), reactor)
+
+    def _read_settings(self) -> Settings:
+        token_id, _, secret = self._token.partition(".")
+        if not is_id(token_id):
+            raise ValueError(_WRONG_TOKEN.format(self._folder.token_file))
+        options = Options()
+        options.parseOptions(
+            [
+                f"--endpoint={format_address(*self._listener.getsockname())}",
+                f"--data-dir={self._folder.data}",
+                f"--initial-token={token_id}:{digest(secret).hex()}",
+            ]
+        )
+        return evolve(options.settings, command="")
+
+    def _listen_on(self, endpoint: str, factory: Factory) -> IListeningPort:
+        with self._listener as listener:
+            listener.setblocking(False)
+            port: IListeningPort = self.reactor.adoptStreamPort(
+                listener.fileno(), listener.family, factory
+            )
+            listener.listen(BACKLOG)  # Twisted has set its own, short one
+        return port
+
+    def report_when_ready(self) -> None:
+        access = self.node.engine.access
+        is_adding_token = not access.revision or (self._folder.data / admin_token.FILE).exists()
+        is_current = self.node.engine.is_current()
+        if self.node.raft.conf_state.voters != (self.settings.node_id,):
+            self.fail_stop(f"{self._folder.data} belongs to a cluster of several nodes")
+        elif is_current and access.find(self._token):
+            with suppress(OSError):  # the parent has exited
+                os.write(0, b"r")
+        elif is_current and not is_adding_token:
+            self.fail_stop(_WRONG_TOKEN.format(self._folder.token_file))
+        else:
+            self.reactor.callLater(_POLL_SECONDS, self.report_when_ready)
+
+    def stop_with_parent(self) -> None:
+        with suppress(OSError):
+            os.read(0, 1)
+        self.reactor.callFromThread(self._stop_reactor)
+        exit_after(STOP_SECONDS, 1)
+
+
+def _show_warning(event: LogEvent) -> None:
+    if event.get("log_level", LogLevel.info) >= LogLevel.warn:
+        with suppress(OSError):  # the terminal may be gone
+            os.write(2, f"uring: node: {text_line(event)}".encode())
+
+
+def main(folder: NodeFolder, listener: socket.socket, may_create: bool) -> None:
+    from twisted.internet import reactor
+
+    gc.freeze()
+    configure_process(reactor)
+    globalLogBeginner.beginLoggingTo([_show_warning], redirectStandardIO=False)
+    try:
+        node = SoleNode(folder, listener, reactor)
+        Thread(target=node.stop_with_parent, daemon=True).start()
+        if may_create and not folder.data.exists():
+            settings = node.settings
+            size = settings.journal_mb << 20
+            new_cluster.create(folder.data, settings.node_id, settings.endpoint, size)
+        if not has_data(folder.data):
+            raise ValueError(f"{folder.data} has lost its data; restore a backup, or delete it")
+    except (DirectoryError, OSError, UsageError, ValueError) as problem:
+        raise SystemExit(f"uring: {problem}") from None
+    node.startService()
+    node.reactor.addSystemEventTrigger("before", "shutdown", node.stopService)
+    node.reactor.callLater(0, node.report_when_ready)
+    node.reactor.run()
+
+
+if __name__ == "__main__":
+    path, descriptor, mode = sys.argv[1:]
+    main(NodeFolder(Path(path)), socket.socket(fileno=int(descriptor)), mode == "create")

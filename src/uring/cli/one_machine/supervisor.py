@@ -1,0 +1,139 @@
+"""Starts the node and then the command, and stops the node after the command's last process."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
+from queue import Empty, SimpleQueue
+from subprocess import Popen
+
+import click
+
+from uring.cli.child_guard import children, guarded
+from uring.cli.command_under_lock import GRACE_SECONDS, start_guarded
+from uring.cli.exit_codes import BY_SIGNAL, FAILED, Stop, code_of_process
+from uring.cli.one_machine import signals
+from uring.cli.one_machine.command import Command, adopt_orphans
+from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.one_machine.node import SupervisedNode, listen
+from uring.cli.progress import warn
+from uring.client.configuration import ONE_MACHINE_VARIABLE
+from uring.client.local_cluster import Access, announced
+from uring.utils.inputs.escaping import printable
+
+_BUSY_SECONDS = 0.02
+_IDLE_SECONDS = 0.5
+"""A signal that arrives just before a wait does not interrupt it, so no wait is longer."""
+_CREDENTIALS = ("URING_TOKEN", "URING_TOKEN_FILE", "URING_CERT", "URING_KEY")
+
+
+class Supervisor:
+    """Takes over this process's signals and children."""
+
+    def __init__(self, folder: NodeFolder) -> None:
+        self._folder = folder
+        self._signals: SimpleQueue[int] = SimpleQueue()
+        self._resources = ExitStack()
+        is_nohup = signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
+        self._ignored = {signal.SIGHUP} if is_nohup else set()
+        for each in (*signals.forwarded(), signal.SIGCHLD):
+            signal.signal(each, lambda number, frame: self._signals.put(number))
+        adopt_orphans()
+
+    def run(self, words: Sequence[str], port: int | None) -> int:
+        """Return the command's exit code.  Raises Stop if it or the node cannot start."""
+        with self._resources:
+            node = self._start_node(port)
+            command = self._start_command(words, node)
+            while command.running():
+                is_steady = node.is_ready and command.is_steady
+                number = self._next_signal(_IDLE_SECONDS if is_steady else _BUSY_SECONDS)
+                if number not in (0, signal.SIGCHLD):
+                    command.forward_soon(number)
+                _reap(node.process, command.process)
+                node.check()
+                command.check()
+                if node.has_failed:
+                    command.terminate("stopping the command, because it has no node")
+        if node.has_failed:
+            raise Stop(FAILED, "the node cannot be restarted; see the errors above")
+        return code_of_process(command.process.returncode)
+
+    def _start_node(self, port: int | None) -> SupervisedNode:
+        keep = self._resources.enter_context
+        try:
+            lock = keep(self._folder.opened())
+            listener = keep(listen(port))
+        except ValueError as error:
+            raise Stop(FAILED, str(error)) from None
+        except OSError as error:
+            place = error.filename or self._folder.path
+            raise Stop(FAILED, f"{place}: {error.strerror}; choose a writable --data-dir") from None
+        node = keep(closing(SupervisedNode(self._folder, lock, listener)))
+        while not node.is_ready:
+            self._exit_on_signal(_BUSY_SECONDS)
+            _reap(node.process)
+            node.check()
+            if node.has_failed:
+                raise Stop(FAILED, "the node cannot start, so the command was not run")
+        self._announce(node.address)
+        return node
+
+    def _announce(self, address: str) -> None:
+        path = self._folder.path
+        access = Access(token_file=str(self._folder.token_file))
+        try:
+            self._resources.enter_context(announced([address], path, access))
+        except OSError as error:
+            warn(f"other uring commands will not find this node by themselves: {error}")
+        text = f"uring: one node for this machine only, at http://{address}/, with data in {path}"
+        click.echo(printable(text), err=True)
+
+    def _start_command(self, words: Sequence[str], node: SupervisedNode) -> Command:
+        environment = self._environment(node.address)
+        with signals.blocked():
+            guard = self._resources.enter_context(guarded(GRACE_SECONDS))
+        unrelated = set(children(os.getpid()))
+        self._exit_on_signal(0)
+        process = start_guarded(words, environment, guard, ignored=self._ignored)
+        # The probe starts last, so that it cannot receive a signal which the command has missed.
+        probe = self._resources.enter_context(closing(signals.SignalProbe()))
+        unrelated.add(probe.process.pid)
+        return Command(process, probe, guard, lambda pid: pid in {*unrelated, node.process.pid})
+
+    def _environment(self, address: str) -> dict[str, str]:
+        environment = dict(os.environ)
+        for name in _CREDENTIALS:
+            if environment.pop(name, None):
+                warn(f"{name} is ignored, because the command gets this node's token")
+        return environment | {
+            "URING_ENDPOINTS": address,
+            "URING_TOKEN_FILE": str(self._folder.token_file),
+            ONE_MACHINE_VARIABLE: address,
+        }
+
+    def _exit_on_signal(self, seconds: float) -> None:
+        """Wait for signals while there is no command yet that could decide about them."""
+        while number := self._next_signal(seconds):
+            if number in signals.STOPPING - self._ignored:
+                raise Stop(BY_SIGNAL + number)
+
+    def _next_signal(self, seconds: float) -> int:
+        """Return the signal's number, or 0 after ``seconds``."""
+        with suppress(Empty):
+            return self._signals.get(timeout=seconds)
+        return 0
+
+
+def _reap(*known: Popen[bytes]) -> None:
+    """Reap all children that have exited, including adopted ones."""
+    with suppress(ChildProcessError):
+        while True:
+            pid, status = os.waitpid(-1, os.WNOHANG)
+            if not pid:
+                return
+            for each in known:
+                if each.pid == pid and each.returncode is None:
+                    each.returncode = os.waitstatus_to_exitcode(status)
