@@ -32,7 +32,8 @@ API_PAGE_CHECKS = ("tests/client/test_documents.py", "tests/test_api_pages.py")
 SOURCE_CHECKS = ("tests/test_layering.py",)
 EXAMPLES = "tests/manual/test_examples.py"
 EXAMPLE_TESTS = {
-    "README.md": "test_the_examples_of_the_readme_work",
+    "README.md": "test_the_readme_and_then_the_daemon_page_work_in_one_folder",
+    "docs/daemon.md": "test_the_readme_and_then_the_daemon_page_work_in_one_folder",
     "docs/tutorial.md": "test_the_examples_of_the_tutorial_work",
 }
 

@@ -18,7 +18,7 @@ from twisted.trial.unittest import SkipTest
 
 from contrib.cluster import require_free
 from tests.manual import websocat
-from tests.manual.pages import ROOT, Block, blocks
+from tests.manual.pages import ROOT, blocks
 from tests.manual.reader import Reader
 from tests.support.browser import Browser
 
@@ -27,12 +27,8 @@ KEPT = ("PIP_", "SSL_", "REQUESTS_", "HTTP", "http", "PYTHON_KEYRING")
 """The beginnings of the variables that a machine may need to install packages."""
 KILLS_A_NODE = "still-here"
 """A word in the block of the tutorial that kills the first node."""
-START_AND_STOP = [
-    Block("bash", "bin/start\n", stays=True, prints="A cluster of 3 nodes is running..."),
-    Block("bash", "test -d .venv\n"),
-]
-PAGES = {"README.md": [], "docs/tutorial.md": [], "docs/daemon.md": START_AND_STOP}
-"""Each page, with what its text asks the reader to do before the first block."""
+SEQUENCES = [["README.md", "docs/daemon.md"], ["docs/tutorial.md"]]
+"""The pages of each sequence are followed one after the other, in the same clone."""
 
 
 async def look_at_dashboard(reactor: object) -> None:
@@ -50,10 +46,13 @@ async def look_at_dashboard(reactor: object) -> None:
             await browser.kill()
 
 
+def prepare(home: Path) -> None:
+    subprocess.run(["git", "clone", "--quiet", str(ROOT), str(home / "uring")], check=True)
+    websocat.install(home / "tools")
+
+
 def follow(page: str, home: Path) -> None:
     folder = home / "uring"
-    subprocess.run(["git", "clone", "--quiet", str(ROOT), str(folder)], check=True)
-    websocat.install(home / "tools")
     environment = {
         "HOME": str(home),
         "URING_UP_DIR": str(home / "running"),
@@ -64,7 +63,7 @@ def follow(page: str, home: Path) -> None:
     began = time.monotonic()
     with closing(Reader(folder, environment, {})) as reader:
         reader.seconds = INSTALLATION_SECONDS
-        for block in PAGES[page] + blocks((folder / page).read_text("utf-8")):
+        for block in blocks((folder / page).read_text("utf-8")):
             reader.follow(block)
             print(f"{page}, after {time.monotonic() - began:.0f} s: {block.text.splitlines()[0]}")
             if KILLS_A_NODE in block.text and "kill" in block.text:
@@ -77,11 +76,13 @@ def follow(page: str, home: Path) -> None:
 def main() -> None:
     if sys.argv[1:] == ["--dashboard"]:
         react(look_at_dashboard)
-    for page in PAGES:
+    for pages in SEQUENCES:
         require_free("127.0.0.1", (8081, 8082, 8083))
         with tempfile.TemporaryDirectory(prefix="tutorial-") as home:
-            follow(page, Path(home))
-    print(f"these pages work as printed: {', '.join(PAGES)}")
+            prepare(Path(home))
+            for page in pages:
+                follow(page, Path(home))
+        print(f"these pages work as printed: {', '.join(pages)}")
 
 
 if __name__ == "__main__":

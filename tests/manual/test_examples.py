@@ -87,25 +87,22 @@ class PageTests(ReaderTestCase):
         self.assertGreater(len(reports), 0)
         self.assertEqual(len(reports), len(set(reports)))
 
-    def test_the_examples_of_the_readme_work(self):
-        folder = self.read("README.md", has_node=False).folder
-        # The nodes of the daemon's page would find another cluster's data there.
-        self.assertEqual(list(folder.glob("raft-leveldb-[123]")), [])
-
     def test_the_examples_of_the_tutorial_work(self):
         self.read("docs/tutorial.md", has_node=False)
 
-    def test_the_examples_of_the_daemon_page_work(self):
-        def copy_scripts(reader):
-            reader.ports[8080] = reader.ports[8081] - 1  # the page adds a node's ID to it
-            for name in ("bin", "contrib"):
-                shutil.copytree(ROOT / name, reader.folder / name, dirs_exist_ok=True)
-            for name in ("examples", "tests"):
-                (reader.folder / name).symlink_to(ROOT / name)
-            for file in reader.folder.glob("contrib/3u*"):
-                file.write_text(reader.with_ports(file.read_text("utf-8")), "utf-8")
+    def test_the_readme_and_then_the_daemon_page_work_in_one_folder(self):
+        first = self.read("README.md", has_node=False)
+        first.close()  # the daemon's page begins by stopping bin/start
+        ports = first.ports | {8080: first.ports[8081] - 1}  # the page adds a node's ID to it
+        reader = self.enterContext(closing(Reader(first.folder, first.environment, ports)))
+        for name in ("bin", "contrib"):
+            shutil.copytree(ROOT / name, reader.folder / name, dirs_exist_ok=True)
+        for name in ("examples", "tests"):
+            (reader.folder / name).symlink_to(ROOT / name)
+        for file in reader.folder.glob("contrib/3u*"):
+            file.write_text(reader.with_ports(file.read_text("utf-8")), "utf-8")
 
-        reader = self.read("docs/daemon.md", has_node=False, prepare=copy_scripts)
+        self.follow(reader, (ROOT / "docs/daemon.md").read_text("utf-8"))
         second, third = re.findall(r"node (\d) leads", reader.output)
         self.assertNotEqual(second, third)
         self.assertNotIn("curl: (", reader.output)  # errors while it retries
@@ -117,9 +114,13 @@ class PageTests(ReaderTestCase):
         named = set(re.findall(r"`(\w+)`", paragraph))
         self.assertEqual(named & set(CHANNELS), set(option.type.choices))
 
-    def test_ring(self):
+    def test_router(self):
+        """``uring up -- COMMAND`` refuses an environment that names a cluster."""
+        self.read("docs/guides/router.md", has_node=False)
+
+    def test_ring_join(self):
         """The guide starts a node of its own, which it restores."""
-        self.read("docs/guides/ring.md", has_node=False)
+        self.read("docs/guides/ring-join.md", has_node=False)
 
     def test_ring_data(self):
         def copy_service(reader):
@@ -166,10 +167,10 @@ for each in GUIDES:
 
 
 class CopyTests(SynchronousTestCase):
-    def test_the_ring_guide_shows_the_code_of_the_sharded_store(self):
+    def test_the_join_guide_shows_the_code_of_the_sharded_store(self):
         source = (ROOT / "examples/sharded_store/service.py").read_text("utf-8")
         _docstring, code = source.split("\n\n", 1)
-        self.assertIn(f"# service.py\n{code}", [block.text for block in guide("ring.md")])
+        self.assertIn(f"# service.py\n{code}", [block.text for block in guide("ring-join.md")])
 
     def test_the_ring_guide_begins_with_the_code_of_the_tenants(self):
         source = (ROOT / "examples/tenants/app.py").read_text("utf-8")
