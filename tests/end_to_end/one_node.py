@@ -1,6 +1,6 @@
 """Follows docs/operations/one-node.md command by command, on machines that are network namespaces.
 
-Only ``scp`` is replaced, by a script that copies into the home folder of a machine.
+Only ``scp`` is replaced, by a script that copies to or from the home folder of a machine.
 """
 
 import os
@@ -21,8 +21,12 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 PAGE = ROOT / "docs/operations/one-node.md"
 ADDRESSES = {f"db{n}": f"10.99.0.{n}" for n in (1, 2, 3)}
 SCP = """#!/bin/bash
-target=${@: -1}
-exec cp "${@:1:$#-1}" "$MACHINES/${target/:/\\/}"
+words=()
+for word; do
+    [[ $word == *:* ]] && word=$MACHINES/${word/:/\\/}
+    words+=("$word")
+done
+exec cp "${words[@]}"
 """
 JOBS = """
 import threading
@@ -93,7 +97,7 @@ class Machines:
 def follow(machines):
     text = PAGE.read_text("utf-8")
     (machines.folder / "admin/count.py").write_text(re.search(r"(?s)```python\n(.*?)```", text)[1])
-    _, start, restore, program, grow = map(blocks, re.split(r"(?m)^## ", text))
+    _, up, start, restore, program, grow = map(blocks, re.split(r"(?m)^## ", text))
     admin, data = machines.terminal("admin"), machines.folder / "db1/node-1/data"
 
     def set_shared_name(*nodes):
@@ -112,6 +116,8 @@ def follow(machines):
         machines.terminal("app").until(f"wrote {count + writes}$", 2 * WAIT_SECONDS)
 
     set_shared_name("db1")
+    prefix, _ = up[0].text.split(" -- ")
+    machines.terminal("db1").run(f"{prefix} -- uring put origin up")
     for block in start:
         machines.follow(block)
     (machines.folder / "admin/jobs.py").write_text(JOBS)
@@ -121,11 +127,12 @@ def follow(machines):
     for block in (*restore, *program, *grow):
         machines.follow(block)
     admin.run('test "$(uring get greeting)" = hello')
+    admin.run('test "$(uring get origin)" = up')
     require_progress(5)
 
     set_shared_name(*ADDRESSES)
     lose_first_disk()
-    machines.follow(start[1])
+    machines.follow(next(block for block in start if block.stays))
     machines.terminal("db1").until("waiting to be added|another data directory", WAIT_SECONDS)
     require_progress(110)  # for longer than the lock's TTL
 

@@ -481,6 +481,7 @@ class StartupTests(RingRouterTestCase):
         worker = await self.serve(self.ring_router("a", client=client, timeout=0.1))
         self.assertEqual((await worker.request("/health")).text, "a")
         self.assertNotExecuted(await worker.request(PATH), "not joined")
+        self.assertNotExecuted(await worker.request(PATH), "uring up -- COMMAND")
         with self.assertRaises(Unavailable):
             await worker.app.leave()
         self.assertEqual((await worker.shut_down()).sent[1]["type"], "lifespan.shutdown.complete")

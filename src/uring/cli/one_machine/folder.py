@@ -12,7 +12,6 @@ from pathlib import Path
 from attrs import frozen
 
 from uring.cli.init.atomic_writes import keep_out_of_git, replace_file
-from uring.core.auth.tokens import new_id_and_secret
 
 _PARENT_LOCK = "up.lock"
 _NODE_LOCK = "node.lock"
@@ -101,9 +100,11 @@ class NodeFolder:
         with self._private_file(self.token_file) as descriptor:
             if os.fstat(descriptor).st_size:
                 return
-        if self.data.exists():  # restored from a backup, or the token was deleted
-            from uring.server import admin_token
+        # Imported here, because they load Twisted, which only the first start needs.
+        from uring.core.auth.tokens import new_id_and_secret
+        from uring.server import admin_token
 
+        if self.data.exists():  # restored from a backup, or the token was deleted
             token = admin_token.create(self.data)
         else:
             token = ".".join(new_id_and_secret())

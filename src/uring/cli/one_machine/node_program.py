@@ -13,12 +13,12 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 from threading import Thread
-from typing import Any
+from typing import Any, cast
 
 from attrs import evolve
 from twisted.internet.interfaces import IListeningPort
 from twisted.internet.protocol import Factory
-from twisted.logger import LogEvent, LogLevel, globalLogBeginner
+from twisted.logger import ILogObserver, LogEvent, LogLevel, globalLogBeginner
 from twisted.python.usage import UsageError
 
 from uring.cli.one_machine.folder import NodeFolder
@@ -99,7 +99,7 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool) -> None:
 
     gc.freeze()
     configure_process(reactor)
-    globalLogBeginner.beginLoggingTo([_show_warning], redirectStandardIO=False)
+    globalLogBeginner.beginLoggingTo([cast(ILogObserver, _show_warning)], redirectStandardIO=False)
     try:
         node = SoleNode(folder, listener, reactor)
         Thread(target=node.stop_with_parent, daemon=True).start()

@@ -1,0 +1,1 @@
+"""``uring up -- COMMAND``, with real processes."""
