@@ -1,5 +1,6 @@
 """Breaking a response off by dropping its connection in uvicorn."""
 
+import sys
 from importlib import import_module
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -54,6 +55,12 @@ class DroppingTests(SynchronousTestCase):
         self.assertTrue(Uvicorn(None).request_types)
         self.patch(servers, "UVICORN_CYCLE", (evolve(servers.UVICORN_CYCLE[0], name="gone"),))
         self.assertFalse(Uvicorn(None).request_types)
+
+    def test_looking_for_the_server_does_not_import_uvicorn(self):
+        with patch.dict(sys.modules):
+            sys.modules.pop("uvicorn.server", None)
+            self.assertIsNone(Uvicorn.starting({}))
+            self.assertNotIn("uvicorn.server", sys.modules)
 
     def test_an_http_2_connection_stays_because_other_requests_share_it(self):
         scope = self.connect("shared", http_version="2")

@@ -1,6 +1,7 @@
 """How the keys of a ``RingRouter`` end in a move, a stop and a loss."""
 
 import asyncio
+import math
 
 from tests.client.routers.scenario import Use
 from tests.integrations.asgi.ring_support import (
@@ -194,6 +195,13 @@ class MoveTests(EndingTestCase):
 
 
 class StopTests(EndingTestCase):
+    @slow
+    async def test_a_worker_that_has_closed_starts_no_key(self):
+        _, owner = await self.pair()
+        owner.signal()
+        await owners_of(owner).stopping.finish()
+        self.assertEqual(await owners_of(owner).acquire(MOVING, Use(), False, math.inf), STOPPING)
+
     @slow
     async def test_a_task_keeps_all_keys_served_and_listeners_end_only_after_it(self):
         entry, owner = await self.pair(shutdown_timeout=NEVER)

@@ -70,7 +70,11 @@ async def drain(application, deployment, site, **settings):
     with clients.hidden_mcp_failures() as hidden:
         service, outcomes = await _deploy(application, deployment, site, DRAIN, **settings)
     failures = [*filter(None, outcomes), *hidden]
-    return [none_of(f"failures in {len(outcomes)} sessions", failures), service.no_tracebacks()]
+    checks = [none_of(f"failures in {len(outcomes)} sessions", failures)]
+    # The SDK starts a second response after each SSE stream, for which granian logs a traceback.
+    if (application, deployment) != ("mcp_sse", "granian"):
+        checks.append(service.no_tracebacks())
+    return checks
 
 
 async def no_drain(site):
