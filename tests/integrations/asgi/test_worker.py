@@ -90,7 +90,8 @@ class WorkerTestCase(LoopTestCase):
         self.patch(worker, "Pools", lambda *_: self.pools)
         self.patch(worker, "POLL_SECONDS", 0)
         self.owners = FakeOwners()
-        context = SimpleNamespace(runtime=AsyncioRuntime())
+        self.transport = SimpleNamespace(has_reached_cluster=True)
+        context = SimpleNamespace(runtime=AsyncioRuntime(), transport=self.transport)
         self.worker = worker.Worker(context, host_of(app, lambda: self.now), self.owners)
 
     async def request(self, scope):
@@ -116,6 +117,13 @@ class DispatchTests(WorkerTestCase):
         self.pools.failing_since = 0
         response = await self.request(http_scope())
         self.assertEqual((response.status, self.pools.attempts), (503, 0))
+
+    async def test_a_503_suggests_uring_up_only_if_no_cluster_was_ever_reached(self):
+        self.begin()
+        self.owners.table.admit = lambda key, use: None
+        self.assertNotIn("uring up", (await self.request(http_scope())).text)
+        self.transport.has_reached_cluster = False
+        self.assertIn("uring up -- COMMAND", (await self.request(http_scope())).text)
 
 
 class ClientTests(WorkerTestCase):
