@@ -145,3 +145,11 @@ class CommandTests(UpTestCase):
         up.wait_for("reaped by 1.")
         os.kill(children(up.pid)[0], signal.SIGTERM)
         self.assertEqual(up.wait(), 128 + signal.SIGTERM)
+
+
+@slow
+class SocketActivationTests(UpTestCase):
+    def test_sockets_that_systemd_has_passed_belong_to_the_command(self):
+        systemd = ("sh", "-c", 'export LISTEN_PID=$$; exec "$@"', "sh")
+        done = self.complete(*systemd, *UP, "--", "sh", "-c", 'test "$LISTEN_PID" = $$')
+        self.assertEqual(done.returncode, 0, done)

@@ -27,6 +27,8 @@ _BUSY_SECONDS = 0.02
 _IDLE_SECONDS = 0.5
 """A signal that arrives just before a wait does not interrupt it, so no wait is longer."""
 _CREDENTIALS = ("URING_TOKEN", "URING_TOKEN_FILE", "URING_CERT", "URING_KEY")
+_PASS_SOCKETS = ("/bin/sh", "-c", 'LISTEN_PID=$$; unset LISTEN_PIDFDID; exec "$@"', "sh")
+"""A server uses systemd's sockets only if LISTEN_PID names it, which Popen cannot arrange."""
 
 
 class Supervisor:
@@ -93,6 +95,8 @@ class Supervisor:
 
     def _start_command(self, words: Sequence[str], node: SupervisedNode) -> Command:
         environment = self._environment(node.address)
+        if environment.get("LISTEN_PID") == str(os.getpid()):
+            words = (*_PASS_SOCKETS, *words)
         with signals.blocked():
             guard = self._resources.enter_context(guarded(GRACE_SECONDS))
         unrelated = set(children(os.getpid()))
