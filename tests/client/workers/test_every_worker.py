@@ -21,7 +21,7 @@ from uring.client.workers.port_options import PortOptions
 from uring.core.partitions.keeper import Keeper
 from uring.errors import BadRequest, DiskFull, Forbidden, NoLeader, Unauthorized
 
-FORWARDING = SimpleNamespace(cut=lambda lease, is_still_entry=False: None)
+FORWARDING = SimpleNamespace(sockets="", cut=lambda lease, is_still_entry=False: None)
 
 
 async def forever(held=None):
