@@ -1,4 +1,4 @@
-"""Who takes new sessions during a drain, and when it ends."""
+"""The placement of new sessions during a drain, and the conditions that end it."""
 
 import math
 
