@@ -10,13 +10,15 @@ The launcher runs in a reactor of its own, in a thread.  The nodes end with this
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
 from twisted.internet.defer import maybeDeferred
 from twisted.internet.pollreactor import PollReactor
+from twisted.internet.process import Process
+from twisted.internet.protocol import ProcessProtocol
 from twisted.internet.task import LoopingCall
 from twisted.internet.threads import blockingCallFromThread
 
@@ -24,13 +26,42 @@ from contrib.cluster import Cluster, Node
 from uring.cli.local_cluster.server import UringServer
 
 REAP_SECONDS = 0.05
+THREAD_NAME = "launcher"
+
+
+class _LauncherProcess(Process):
+    """A child process that only the launcher's thread reaps.
+
+    Twisted has one registry for the children of all reactors.  On SIGCHLD, the global reactor
+    would reap this process in the main thread, while the launcher is doing the same.
+    """
+
+    def reapProcess(self) -> None:
+        if threading.current_thread().name == THREAD_NAME:
+            super().reapProcess()
+
+
+class _LauncherReactor(PollReactor):
+    """A reactor that can run beside the global one."""
+
+    _registerAsIOThread = False
+
+    def spawnProcess(
+        self,
+        protocol: ProcessProtocol,
+        executable: str,
+        args: Sequence[str],
+        env: Mapping[str, str],
+        path: str,
+    ) -> Process:
+        return _LauncherProcess(self, executable, args, env, path, protocol)
 
 
 @cache
 def _reactor() -> Any:
-    reactor = PollReactor()
+    reactor = _LauncherReactor()
     options = {"installSignalHandlers": False}
-    threading.Thread(target=reactor.run, kwargs=options, name="launcher", daemon=True).start()
+    threading.Thread(target=reactor.run, kwargs=options, name=THREAD_NAME, daemon=True).start()
     return reactor
 
 
