@@ -8,9 +8,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
-from uring.client.routers.drain import Drain
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey, Stage
+from uring.client.routers.member_owners import MemberOwners
 from uring.client.routers.membership import Membership, host_id
 from uring.client.routers.options import KeyOptions
 from uring.client.routers.owners import Attempt, Forwarding, Identity, explain
@@ -19,12 +19,11 @@ from uring.client.routers.refusal import NO_CLUSTER, Refusal
 from uring.client.routers.search import Search
 from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use, UseKind
-from uring.client.workers.channel import Channel, Hello
+from uring.client.workers.channel import Hello
 from uring.client.workers.errors import SessionEnded, StepFailed
-from uring.client.workers.handshake import FORWARDING
-from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler, Port
+from uring.client.workers.port import WRONG_ADDRESS
 from uring.client.workers.port_options import PortOptions
-from uring.core.recipes.routers import Worker, worker_subject
+from uring.core.recipes.routers import Worker
 from uring.errors import Conflict, Unavailable
 from uring.utils.runtime.base import Cancellable
 
@@ -48,12 +47,9 @@ class _Claim(Use):
         pass
 
 
-class RecordedOwners:
+class RecordedOwners(MemberOwners):
     """One worker of a router; see :class:`uring.client.routers.owners.Owners`."""
 
-    kind = "router"
-    _forwarding: Forwarding
-    _membership: Membership
     _records: Records
     _search: Search
     _sweeping: Cancellable
@@ -67,19 +63,12 @@ class RecordedOwners:
         ttl: float,
         silent_for: float | None,
     ) -> None:
-        configuration = context.configuration
-        self.subject = worker_subject(name)
+        super().__init__(context, name, port, ttl)
         self.table = KeyTable(context, self.subject, options, NO_CLUSTER)
         self.stopping = Stopping(self.table, is_only_owner=False)
-        self.network = context.runtime.network(configuration.ca, configuration.certificate)
         self.patience = math.inf if silent_for is None else ttl + silent_for
-        self._context = context
-        self._name = name
         self._options = options
-        self._ttl = ttl
         self._silent_for = silent_for
-        self._port = Port(context.runtime, self.network, port, self.subject, self.kind)
-        self._port.services[FORWARDING] = self._handler_for
 
     @property
     def identity(self) -> Identity | None:
@@ -108,16 +97,12 @@ class RecordedOwners:
             self.table.lose_all()
         self._forwarding.cut(lease)
 
-    async def _handler_for(self, hello: Hello) -> ConnectionHandler:
-        async def serve(channel: Channel) -> None:
-            self._forwarding.accept(channel, hello.parties)
-
+    def _check_hello(self, hello: Hello) -> None:
         membership = self._membership
         if (hello.ring, hello.parties.receiver) != (self._name, process_name()):
             raise StepFailed(WRONG_ADDRESS)
         if membership.prepared is None or membership.prepared.id != hello.parties.receiver_lease:
             raise SessionEnded
-        return ConnectionHandler(membership.secret, serve)
 
     async def route(self, key: str, attempt: Attempt, deadline: float) -> Refusal | None:
         membership = self._membership
@@ -178,13 +163,6 @@ class RecordedOwners:
             raise taken
         reason = "this worker is full" if outcome.code == "full" else outcome.text
         raise Unavailable(f"the key {key!r:.100} cannot be claimed: {reason}")
-
-    def drain(self, seconds: float) -> Drain:
-        return Drain(self._membership, self.table, seconds)
-
-    def stop(self, deadline: float) -> None:
-        self._membership.announce_stop()
-        self.stopping.begin(deadline)
 
     async def close(self) -> None:
         self._port.close()

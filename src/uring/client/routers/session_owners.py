@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
 from uring.client.routers import endings
-from uring.client.routers.drain import Drain
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.known_processes import KnownProcesses
 from uring.client.routers.live_key import LiveKey, Stage
+from uring.client.routers.member_owners import MemberOwners
 from uring.client.routers.membership import Membership, host_id
 from uring.client.routers.options import KeyOptions
 from uring.client.routers.owners import CONTACT_SECONDS, Attempt, Forwarding, Identity
@@ -25,12 +25,11 @@ from uring.client.routers.search import PAUSE_SECONDS, PAUSE_SECONDS_MAX, rendez
 from uring.client.routers.stopping import Stopping
 from uring.client.routers.tags import create_tag, number_of, tag_of
 from uring.client.routers.uses import Use
-from uring.client.workers.channel import Channel, Hello
+from uring.client.workers.channel import Hello
 from uring.client.workers.errors import SessionEnded, StepFailed
-from uring.client.workers.handshake import FORWARDING
-from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler, Port
+from uring.client.workers.port import WRONG_ADDRESS
 from uring.client.workers.port_options import PortOptions
-from uring.core.recipes.routers import Worker, worker_subject
+from uring.core.recipes.routers import Worker
 from uring.utils.backoff import backoff_delay
 
 if TYPE_CHECKING:
@@ -47,31 +46,21 @@ class _NoLease:
     seconds_left = math.inf
 
 
-class SessionOwners:
+class SessionOwners(MemberOwners):
     """One worker of a router; see :class:`uring.client.routers.owners.Owners`."""
 
-    kind = "router"
-    _forwarding: Forwarding
-    _membership: Membership
     _processes: KnownProcesses
 
     def __init__(
         self, context: Context, name: str, options: KeyOptions, port: PortOptions, ttl: float
     ) -> None:
-        configuration = context.configuration
+        super().__init__(context, name, port, ttl)
         self.tag = create_tag(context.runtime)
-        self.subject = worker_subject(name)
         self.table = KeyTable(context, self.subject, options, STOPPING)
         self.stopping = Stopping(self.table, is_only_owner=True, listeners=endings.SOCKETS)
-        self.network = context.runtime.network(configuration.ca, configuration.certificate)
         self.patience = ttl + SILENT_SECONDS
-        self._context = context
         self._runtime = context.runtime
-        self._name = name
-        self._ttl = ttl
         self._sessions = LiveKey(self.table.shared, self.tag)
-        self._port = Port(context.runtime, self.network, port, self.subject, self.kind)
-        self._port.services[FORWARDING] = self._handler_for
 
     @property
     def identity(self) -> Identity | None:
@@ -123,15 +112,11 @@ class SessionOwners:
         if is_own:
             self._processes.note_outage()
 
-    async def _handler_for(self, hello: Hello) -> ConnectionHandler:
-        async def serve(channel: Channel) -> None:
-            self._forwarding.accept(channel, hello.parties)
-
+    def _check_hello(self, hello: Hello) -> None:
         if (hello.ring, hello.parties.receiver_lease) != (self._name, number_of(self.tag)):
             raise StepFailed(WRONG_ADDRESS)
         if not self._membership.secret:
             raise SessionEnded
-        return ConnectionHandler(self._membership.secret, serve)
 
     # -- requests ----------------------------------------------------------------------------------
 
@@ -205,13 +190,6 @@ class SessionOwners:
         return sessions
 
     # -- stopping ----------------------------------------------------------------------------------
-
-    def drain(self, seconds: float) -> Drain:
-        return Drain(self._membership, self.table, seconds)
-
-    def stop(self, deadline: float) -> None:
-        self._membership.announce_stop()
-        self.stopping.begin(deadline)
 
     async def close(self) -> None:
         self._port.close()

@@ -12,10 +12,11 @@ import math
 import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import Protocol, cast
+from typing import cast
 
 from uring.client.routers.drain import Drain
 from uring.client.routers.endings import POLL_SECONDS
+from uring.client.routers.member_owners import MemberOwners
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import Message, Scope, Send
 from uring.integrations.asgi.signals import intercepting_sigterm
@@ -27,10 +28,6 @@ MARGIN_SECONDS = 10.0
 SETTLE_SECONDS = 1.0
 """How long accepted connections have to send their requests.  A stopping uvicorn resets them."""
 _log = StandardLog()
-
-
-class _Drainable(Protocol):
-    def drain(self, seconds: float) -> Drain: ...
 
 
 class ServerDrain:
@@ -86,7 +83,7 @@ def _begin(worker: Worker, seconds: float) -> Drain:
     text = "{subject} is draining for up to {seconds:g} seconds; `kill -INT {pid}` stops it now"
     _log.warn(text, subject=worker.owners.subject, seconds=seconds, pid=os.getpid())
     worker.is_draining = True
-    return cast(_Drainable, worker.owners).drain(seconds)
+    return cast(MemberOwners, worker.owners).drain(seconds)
 
 
 _drains: dict[asyncio.AbstractEventLoop, ServerDrain] = {}

@@ -1,0 +1,58 @@
+"""The base class for owners whose workers find each other through a ``Membership``."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING
+
+from uring.client.routers.drain import Drain
+from uring.client.routers.key_table import KeyTable
+from uring.client.routers.membership import Membership
+from uring.client.routers.owners import Forwarding
+from uring.client.routers.stopping import Stopping
+from uring.client.workers.channel import Channel, Hello
+from uring.client.workers.handshake import FORWARDING
+from uring.client.workers.port import ConnectionHandler, Port
+from uring.client.workers.port_options import PortOptions
+from uring.core.recipes.routers import worker_subject
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class MemberOwners(ABC):
+    """Accepts forwarded requests on a port of its own, and announces its drain and its stop."""
+
+    kind = "router"
+    table: KeyTable
+    stopping: Stopping
+    _forwarding: Forwarding
+    _membership: Membership
+
+    def __init__(self, context: Context, name: str, port: PortOptions, ttl: float) -> None:
+        configuration = context.configuration
+        self.subject = worker_subject(name)
+        self.network = context.runtime.network(configuration.ca, configuration.certificate)
+        self._context = context
+        self._name = name
+        self._ttl = ttl
+        self._port = Port(context.runtime, self.network, port, self.subject, self.kind)
+        self._port.services[FORWARDING] = self._handler_for
+
+    @abstractmethod
+    def _check_hello(self, hello: Hello) -> None:
+        """Raise StepFailed or SessionEnded unless this worker can accept the connection."""
+
+    async def _handler_for(self, hello: Hello) -> ConnectionHandler:
+        async def serve(channel: Channel) -> None:
+            self._forwarding.accept(channel, hello.parties)
+
+        self._check_hello(hello)
+        return ConnectionHandler(self._membership.secret, serve)
+
+    def drain(self, seconds: float) -> Drain:
+        return Drain(self._membership, self.table, seconds)
+
+    def stop(self, deadline: float) -> None:
+        self._membership.announce_stop()
+        self.stopping.begin(deadline)
