@@ -13,7 +13,7 @@ Start with ``recorded_owners.py``.  docs/reference/router.md has the guarantees.
 - ``ring_owners.py`` implements it for ``RingRouter``, and ``vnode_keys.py`` ties keys to vnodes.
 - ``session_owners.py`` implements it for ``SessionRouter``, whose ``tags.py`` name the
   ``known_processes.py``.
-- ``member_owners.py`` is the base class of the recorded owners and the sessions' owners.
+- ``member_owners.py`` has the base class of ``RecordedOwners`` and ``SessionOwners``.
 - ``drain.py`` decides how long a worker goes on serving before its stop.
 - ``links.py`` defines connections between workers, and ``pools.py`` has those of an entry.  Only
   these two need asyncio.  The rest runs in any runtime, and thus in the simulator.
