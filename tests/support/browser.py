@@ -36,6 +36,28 @@ OPTIONS = (
 KEPT_BYTES = 4096
 TO_BROWSER, FROM_BROWSER = 3, 4
 """The descriptors that ``--remote-debugging-pipe`` speaks on."""
+AIM = """(selector) => {
+  const element = document.querySelector(selector);
+  element?.scrollIntoView({block: "center"});
+  const box = element?.getBoundingClientRect();
+  if (!box?.width) return null;
+  window.pendingClick?.abort();
+  window.pendingClick = new AbortController();
+  const check = (event) => {
+    if (!element.contains(event.target)) {
+      event.preventDefault();
+      event.stopImmediatePropagation();
+    } else if (event.type === "click") {
+      pendingClick.abort();
+      pendingClick = null;
+    }
+  };
+  for (const type of ["mousedown", "mouseup", "click"]) {
+    addEventListener(type, check, {capture: true, signal: pendingClick.signal});
+  }
+  return {x: box.x + box.width / 2, y: box.y + box.height / 2};
+}"""
+"""Returns the middle of an element, and discards clicks elsewhere until that element gets one."""
 
 
 class BrowserFailed(AssertionError):
@@ -192,22 +214,17 @@ class Page:
             )
 
     async def click(self, selector: str) -> None:
-        """Click the middle of an element."""
-        quoted = json.dumps(selector)
-        where = await self.until(
-            f"(() => {{ const e = document.querySelector({quoted}); if (!e) return null;"
-            "e.scrollIntoView({block: 'center'}); const r = e.getBoundingClientRect();"
-            "return r.width ? [r.x + r.width / 2, r.y + r.height / 2] : null; })()"
-        )
+        """Click the middle of an element, and retry if a redraw has moved it away meanwhile."""
+        await until(lambda: self._try_click(selector), f"a click on {selector}")
+
+    async def _try_click(self, selector: str) -> bool:
+        middle = await self.until(f"({AIM})({json.dumps(selector)})")
         for kind in ("mousePressed", "mouseReleased"):
             await self.command(
-                "Input.dispatchMouseEvent",
-                type=kind,
-                x=where[0],
-                y=where[1],
-                button="left",
-                clickCount=1,
+                "Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **middle
             )
+        # A click can load another page, which ``until`` waits for.
+        return await self.until("window.pendingClick ? 'missed' : 'hit'") == "hit"
 
     async def look_like(self, width: int, height: int, dark: bool = False, **more: Any) -> None:
         """Have a screen of so many pixels, and prefer dark colours or light ones."""
