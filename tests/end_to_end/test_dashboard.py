@@ -42,6 +42,12 @@ CONTRASTS = """(() => {
   }
   return found.sort(([one], [other]) => one - other);
 })()"""  # noqa: E501
+WATCHING = "Watching for changes."
+
+
+async def watch_keys(page) -> None:
+    await page.click("#live summary")
+    await page.until_text(WATCHING)
 
 
 class PageTests(BrowserTestCase):
@@ -123,7 +129,7 @@ class KeyTests(BrowserTestCase):
         client = self.client(cluster.servers[0].address)
         page = await self.opened(cluster.servers[0].address)
         await page.until_text("There are no keys yet.")
-        await page.click("#live summary")
+        await watch_keys(page)
         await page.click("#new")
         await page.type("#key", "a/b c")
         await page.type("#value", "typed")
@@ -146,6 +152,17 @@ class KeyTests(BrowserTestCase):
         await page.click("#remove")
         await page.until_text("deleted at")
         self.assertIsNone(await client.get("a/b c"))
+
+    async def test_the_live_view_says_when_it_misses_changes(self) -> None:
+        cluster = await self.formed(2)
+        page = await self.opened(cluster.servers[0].address)
+        await watch_keys(page)
+        # First the connection is lost, and then only the quorum.
+        for server in cluster.servers:
+            await server.die()
+            await self.until_in(page, "#live", "Connecting.")
+            server.start()
+            await page.until_text(WATCHING)
 
     async def test_change_of_an_open_key(self) -> None:
         """The editor follows changes as long as there is nothing in it to lose."""
@@ -200,15 +217,11 @@ class KeyTests(BrowserTestCase):
         lease = await self.client(cluster.servers[0].address).grant(600)
         page = await self.opened(cluster.servers[0].address)
         await page.until_text("There are no keys yet.", f"lease {lease}")
-        await page.click("#live summary")
-
-        async def is_told() -> bool:
-            for key in (b"\xfe/b", b"\xff"):
-                put = {"key": b64encode(key).decode(), "value": "MQ==", "lease": lease}
-                await treq.post(f"http://127.0.0.1:{port}/v3/kv/put", json=put, persistent=False)
-            return "Put base64 /w== = 1" in await page.text()
-
-        await self.until(is_told)
+        await watch_keys(page)
+        for key in (b"\xfe/b", b"\xff"):
+            put = {"key": b64encode(key).decode(), "value": "MQ==", "lease": lease}
+            await treq.post(f"http://127.0.0.1:{port}/v3/kv/put", json=put, persistent=False)
+        await page.until_text("Put base64 /w== = 1")
         await page.until("document.querySelectorAll('#keys li').length === 2")
         await page.until_text("base64 /i9i and 1 more")
 
@@ -260,14 +273,9 @@ class TokenTests(BrowserTestCase):
         await page.until_text("1 of 1", "boop")
         self.assertTrue(await self.is_hidden(page, "sign-in"))
         # The WebSocket has shown it, too: changes arrive.
-        await page.click("#live summary")
-        changed = self.client(address, token=token)
-
-        async def is_told() -> bool:
-            await changed.put("snot", "badger")
-            return "Put snot = badger" in await page.text()
-
-        await self.until(is_told)
+        await watch_keys(page)
+        await self.client(address, token=token).put("snot", "badger")
+        await page.until_text("Put snot = badger")
         self.assertNotIn(token, await page.html())
         await page.click("#sign-out")
         await page.until_text("Signed out")
@@ -305,5 +313,7 @@ class TokenTests(BrowserTestCase):
         await page.click("#lock-list button[aria-disabled]")
         await self.until_in(page, "#toast", "This token can only read.")
         await self.until_in(page, "#leases", "This token gives access to none of them.")
+        await page.click("#live summary")
+        self.assertIn("app/", await self.until_in(page, "#live", "Changes cannot be shown"))
         await client.break_lock("app/job")
         await self.until_in(page, "#locks", "Nobody holds a lock that this token gives access to.")

@@ -25,6 +25,8 @@ const TICK_MS = 250;
 // A node that does not respond for this long makes the panels out of date.
 const SILENT_MS = 4000;
 const CHANGES_MAX = 50;
+const AUTH_RID = 0;
+let keysRid = AUTH_RID + 1; // each subscription has its own, so that late replies to earlier ones are ignored
 let socket = null;
 let pause = 500;
 let changes = [];
@@ -40,8 +42,15 @@ function heard({ channel, msg }) {
 
 // Key changes can be very frequent, so subscribe to them only while the live view is open.
 function watchKeys() {
+  keysRid += 1;
+  write("live-note", "Connecting. Changes in the meantime are not shown.");
   if (socket?.readyState !== WebSocket.OPEN) return;
-  socket.send(JSON.stringify($("live").open ? { Subscribe: { channel: "kv" } } : { Unsubscribe: { channel: "kv" } }));
+  socket.send(JSON.stringify($("live").open ? { Subscribe: { rid: keysRid, channel: "kv" } } : { Unsubscribe: { channel: "kv" } }));
+}
+
+function watchRefused({ code, error }) {
+  if (code === 503) socket.close(); // the next connection subscribes again
+  else write("live-note", `Changes cannot be shown: ${error.detail}`);
 }
 
 function learnRights({ role, prefixes }) {
@@ -55,16 +64,20 @@ function connect() {
   socket = new WebSocket(`${scheme}//${location.host}/uring`);
   socket.onopen = () => {
     pause = 500;
-    if (token()) socket.send(JSON.stringify({ Auth: { rid: 0, token: token() } }));
+    if (token()) socket.send(JSON.stringify({ Auth: { rid: AUTH_RID, token: token() } }));
     socket.send(JSON.stringify({ Subscribe: { channel: "mring" } }));
     if ($("live").open) watchKeys();
   };
   socket.onmessage = ({ data }) => {
     const message = JSON.parse(data);
     if (message.Msg) heard(message.Msg);
-    else if (message.rid === 0 && message.data) learnRights(message.data);
+    else if (message.Ended) socket.close();
+    else if (message.Subscribed?.rid === keysRid) write("live-note", "Watching for changes.");
+    else if (message.rid === keysRid) watchRefused(message);
+    else if (message.rid === AUTH_RID && message.data) learnRights(message.data);
   };
   socket.onclose = () => {
+    watchKeys();
     setTimeout(connect, pause);
     pause = Math.min(10_000, pause * 2);
   };
