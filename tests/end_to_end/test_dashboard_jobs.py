@@ -8,8 +8,6 @@ from uring.core.recipes.timers import TimerKeys, WorkerInfo
 
 HOSTILE = f"{EVIL}\x1b[2J"
 AS_TEXT = f"{EVIL}\\u001b[2J"
-OPEN_JOBS = "document.getElementById('jobs-link').click()"
-"""The mouse could miss the link, which moves when the health beside it changes."""
 FAILED = {"error": "OSError: no route", "failed": True, "attempts": 1}
 
 
@@ -74,7 +72,7 @@ class JobPageTests(BrowserTestCase):
         await self.store(client, keys, {TimerKeys("mail").worker_key(1): worker})
         page = await self.opened(self.address)
         await self.until_in(page, "#timer-list", "1 limited, for up to", "Largest backlogs: <")
-        await page.evaluate(OPEN_JOBS)
+        await page.click("#jobs-link")
         await self.until_in(page, "#job-sets", AS_TEXT)
         await self.until_in(page, "#job-timer-list", "limited")
         await page.evaluate("location.hash = '#jobs?set=mail&timer=hook'")
@@ -94,7 +92,7 @@ class JobPageTests(BrowserTestCase):
         await client.timers("mail").set_many({name: {"after": 3600} for name in names})
         page = await self.opened(self.address)
         await page.until_text("All timers")
-        await page.evaluate(OPEN_JOBS)
+        await page.click("#jobs-link")
         await self.until_names(page, "#job-timer-list", names[:50])
         await page.click("[aria-label='Next page of timers']")
         await self.until_names(page, "#job-timer-list", [*names[50:], "x/1", "x/2"])
@@ -130,7 +128,7 @@ class JobPageTests(BrowserTestCase):
             await page.until_text("Sign in")
             await page.type("#token", token)
             await page.press_enter()
-            await page.evaluate(OPEN_JOBS)
+            await page.click("#jobs-link")
 
         await sign_in("write", "timers/mail/")
         await self.until_in(page, "#job-schedules", "This token does not give access")

@@ -60,11 +60,6 @@ class SetPageTests(BrowserTestCase):
         await self.until_in(page, "#confirm", *parts)
         await page.click("#confirm-yes")
 
-    async def click_cancel(self, page):
-        """Click by script, because the button moves when the panels above it have loaded."""
-        found = f'document.querySelector("{CANCEL}")'
-        await page.until(f"({found}?.click(), {found} !== null)")
-
     async def waiting(self, set_name):
         return {each.name for each in await self.node.timers(set_name).list()}
 
@@ -74,9 +69,9 @@ class SetPageTests(BrowserTestCase):
         await self.store(given_up_keys("hooks", "a", 60), failing)
         page = await self.opened(self.address)
         await page.until_text("2 calls of on_give_up are pending. 1 is failing.")
-        await page.evaluate("document.querySelector('#timer-list a').click()")
+        await page.click("#timer-list a")
         await self.until_in(page, "#set-notices", "no worker has the callback")
-        await page.evaluate("document.querySelector('#set-notices a').click()")
+        await page.click("#set-notices a")
         await self.until_in(page, "#job-body", "It should have started", "failing: KeyError: 7")
 
     async def test_an_incident_is_handled_in_at_most_eight_clicks(self):
@@ -89,7 +84,7 @@ class SetPageTests(BrowserTestCase):
         await hooks.set_many({name: {"after": 3600} for name in doomed})
         await self.store(timer_keys("webhooks", "tenant/70/1", -900))
         page = await self.opened(self.address)
-        await page.evaluate("window.clicks = 0; addEventListener('mousedown', () => clicks++)")
+        await page.evaluate("window.clicks = 0; addEventListener('click', () => clicks++)")
 
         await self.until_in(page, "#timer-list", "webhooks", "Late by up to 15 min")
         await page.click("#timer-list li:first-child a")
@@ -114,12 +109,12 @@ class SetPageTests(BrowserTestCase):
         page = await self.opened(self.address)
         await page.look_like(*PHONE)
         await page.evaluate("location.hash = '#jobs?set=mail'")
-        await self.click_cancel(page)
+        await page.click(CANCEL)
         await self.until_in(page, "#confirm", "Cancel 2 timers", "all timers of the set", "Back")
         await page.click("#confirm-no")
         await page.type("#job-key", EVIL)
         await self.until_names(page, "#job-timer-list", ["a"])
-        await self.click_cancel(page)
+        await page.click(CANCEL)
         await self.confirm(page, "Cancel 1 timer of mail", EVIL)
         await self.until_in(page, "#toast", "1 timer is cancelled.")
         self.assertEqual(await self.waiting("mail"), {"b"})
@@ -135,7 +130,7 @@ class SetPageTests(BrowserTestCase):
         await self.until_in(page, "#job-timer-list", "b/1")
         await page.type("#job-search", "a/")
         await page.until("!document.getElementById('job-timer-list').innerText.includes('b/1')")
-        await self.click_cancel(page)
+        await page.click(CANCEL)
         await self.confirm(page, "of mail")
         await self.until_in(page, "#toast", "cancelled.")
         self.assertEqual(await self.waiting("mail"), {"b/1"})
@@ -156,7 +151,7 @@ class SetPageTests(BrowserTestCase):
         await self.until_in(page, "#job-timer-list", "hook/000")
         await page.click("[aria-label='Show due timers with the key tenant/7']")
         await self.until_names(page, "#job-timer-list", backlog[:50])
-        await self.click_cancel(page)
+        await page.click(CANCEL)
         await self.confirm(page, "Cancel 250 due timers of mail", "tenant/7")
         await self.until_in(page, "#toast", "250 timers are cancelled.")
         self.assertEqual(await self.waiting("mail"), {"another", "broken", "digest", "renewal"})
@@ -173,7 +168,7 @@ class SetPageTests(BrowserTestCase):
         page = await self.opened(self.address)
         await page.evaluate("location.hash = '#jobs?show=timers&state=given_up'")
         await self.until_names(page, "#job-timer-list", ["hopeless"])
-        await self.click_cancel(page)
+        await page.click(CANCEL)
         await self.confirm(page, "Cancel 1 given-up timer of mail?")
         await self.until_in(page, "#toast", "1 timer is cancelled.")
         self.assertEqual(await self.waiting("mail"), {"hopeful", "late"})
@@ -210,7 +205,7 @@ class SetPageTests(BrowserTestCase):
         page = await self.opened(self.address)
         await page.evaluate(REFUSE_STATE)
         await page.evaluate("location.hash = '#jobs?show=timers&state=due'")
-        await self.click_cancel(page)
+        await page.click(CANCEL)
         await self.until_in(page, "#toast", "Not done: unknown field `state`")
         self.assertEqual(await page.evaluate("bodies.map((each) => each.state)"), ["due"])
         self.assertEqual(await self.waiting("mail"), {"a"})
