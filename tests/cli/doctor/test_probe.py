@@ -5,10 +5,13 @@ import socket
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.transport.test_blocking import Server
+from tests.support.waiting import WAIT_SECONDS
 from uring.cli.node_probe import probe_all, probe_jobs
 from uring.cli.settings import Settings
 from uring.core.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult
 from uring.core.diagnosis.diagnose import diagnose
+from uring.utils.runtime.connector import Connector
+from uring.utils.runtime.threaded import ThreadedRuntime
 
 
 class OutcomeTests(SynchronousTestCase):
@@ -26,6 +29,13 @@ class OutcomeTests(SynchronousTestCase):
         with socket.create_server(("127.0.0.1", 0)) as port:
             outcome = self.outcome(f"127.0.0.1:{port.getsockname()[1]}", 0.1)
         self.assertEqual(outcome, Outcome.SILENT)
+
+    def test_a_connection_that_is_still_pending_is_reported_as_silent(self):
+        async def stall(*arguments):
+            await ThreadedRuntime().sleep(WAIT_SECONDS)
+
+        self.patch(Connector, "routes", stall)
+        self.assertEqual(self.outcome("127.0.0.1:1", 0.01), Outcome.SILENT)
 
     def test_another_protocol_is_reported_as_foreign(self):
         server = Server(lambda request: b"-ERR unknown command\r\n\r\n")

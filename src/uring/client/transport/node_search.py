@@ -109,9 +109,13 @@ class Finder:
 
     def no_answer(self, endpoint: str) -> Unavailable:
         """Return the error to report for a connection attempt that is still pending."""
+        cause = TimeoutError()
         if any(each.endpoint == endpoint and each.socket.was_reached for each in self._opening):
-            return Unavailable(f"no answer from {endpoint} in time")
-        return unreachable(endpoint, TimeoutError())
+            error = Unavailable(f"no answer from {endpoint} in time")
+        else:
+            error = unreachable(endpoint, cause)
+        error.__cause__ = cause  # the doctor recognizes a timeout by it
+        return error
 
     async def find(self, plan: Plan, failures: dict[str, UringError]) -> Node:
         """Return the first node that responds, or raise UringError if none does.
