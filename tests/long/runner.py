@@ -8,6 +8,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import traceback
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -23,8 +24,15 @@ class Parser(argparse.ArgumentParser):
             formatter_class=argparse.RawDescriptionHelpFormatter,
         )
         self._scenarios = list(scenarios)
+        self._sizes = {}
         if scenarios:
             self.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=", ".join(scenarios))
+
+    def add_size(self, option, scenario, default, meaning):
+        """Add an option that ``sizes[scenario]`` of the result has as a keyword argument."""
+        text = f"{scenario}: {meaning} [{default}]"
+        action = self.add_argument(option, type=int, default=default, metavar="N", help=text)
+        self._sizes[action.dest] = scenario
 
     def parse_args(self):
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # which stops all servers
@@ -32,6 +40,9 @@ class Parser(argparse.ArgumentParser):
         asked.scenarios = getattr(asked, "scenarios", None) or self._scenarios
         if unknown := set(asked.scenarios).difference(self._scenarios):
             self.error(f"there is no scenario {', '.join(sorted(unknown))}")
+        asked.sizes = {scenario: {} for scenario in self._scenarios}
+        for name, scenario in self._sizes.items():
+            asked.sizes[scenario][name] = getattr(asked, name)
         return asked
 
 
@@ -61,14 +72,17 @@ class Report:
 
     @contextmanager
     def scenario(self, name):
-        """Yield a directory for data and logs, which is kept only after a failure."""
+        """Yield a directory for data and logs, which is kept only after a failure.
+
+        An exception counts as a failed check, so that it does not hide the later scenarios.
+        """
         directory, before = Path(tempfile.mkdtemp(prefix=f"uring-{name}-")), len(self.failures)
         print(f"== {name} (logs: {directory})", flush=True)
         try:
             yield directory
-        except Exception:
-            _print_logs(directory)
-            raise
+        except Exception as error:
+            traceback.print_exc()
+            self.check([(f"{name} raised {type(error).__name__}", False)])
         if len(self.failures) > before:
             _print_logs(directory)
         else:

@@ -34,6 +34,7 @@ SCENARIOS = {
 if __name__ == "__main__":
     parser = Parser(__doc__, SCENARIOS)
     parser.add_argument("--framework", choices=FRAMEWORKS, help="[both]")
+    parser.add_size("--timers", "comparison", 200_000, "timers to compare, at least 8")
     asked = parser.parse_args()
     with Report() as report:
         for name in asked.scenarios:
@@ -42,4 +43,4 @@ if __name__ == "__main__":
                     report.scenario(f"{name}-{framework}") as directory,
                     running_site(directory, framework, on_etcd=name == "etcd") as site,
                 ):
-                    report.check(SCENARIOS[name](site))
+                    report.check(SCENARIOS[name](site, **asked.sizes[name]))

@@ -13,7 +13,6 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 RELEASE = "0.8.0"
 DUE_TIMERS = 5000
 DUE_SECONDS = 50
-COMPARED_TIMERS = 200_000
 COMPARISON_SECONDS = 60
 COMPARISON_MB = 150
 
@@ -77,12 +76,12 @@ def _reports_of(program):
     return [json.loads(line) for line in lines if line.startswith("{")]
 
 
-def comparison(site):
-    Ledger(site).add_due_bills(COMPARED_TIMERS, after=86400, within=86400)
+def comparison(site, timers):
+    Ledger(site).add_due_bills(timers, after=86400, within=86400)
     site.postgres.rows("UPDATE bills SET token = 'other' WHERE name = 'due/7'")
     report = site.repair("compare")
     found = report["missing"] + report["changed"] + report["extra"]
-    yield f"it finds the one difference among {COMPARED_TIMERS:,} timers", found == ["due/7"]
+    yield f"it finds the one difference among {timers:,} timers", found == ["due/7"]
     times = f"{report['seconds']:.1f} s, and {report['cpu_seconds']:.1f} s of CPU time"
     yield f"it takes {times}", report["seconds"] < COMPARISON_SECONDS
     yield f"its process needs {report['peak_mb']:.0f} MB", report["peak_mb"] < COMPARISON_MB

@@ -7,9 +7,9 @@ from tests.long.rings.site import running_site
 from tests.long.runner import Parser, Report
 
 SCENARIOS = {
-    "moves": partial(moves.run, changes=10),
+    "moves": moves.run,
     "etcd": partial(moves.run, changes=4),
-    "faults": partial(faults.run, count=20),
+    "faults": faults.run,
     "restore": partial(recovery.run, restores=True, has_dead_worker=False),
     "restore-down": partial(recovery.run, restores=True, has_dead_worker=True),
     "empty": partial(recovery.run, restores=False, has_dead_worker=False),
@@ -17,7 +17,10 @@ SCENARIOS = {
 }
 
 if __name__ == "__main__":
-    asked = Parser(__doc__, SCENARIOS).parse_args()
+    parser = Parser(__doc__, SCENARIOS)
+    parser.add_size("--changes", "moves", 10, "joins and departures")
+    parser.add_size("--faults", "faults", 20, "kills and pauses; six cover each kind")
+    asked = parser.parse_args()
     with Report() as report:
         for name in asked.scenarios:
             with (
@@ -25,5 +28,5 @@ if __name__ == "__main__":
                 running_site(directory, on_etcd=name == "etcd") as site,
             ):
                 site.begin()
-                report.check(SCENARIOS[name](site))
+                report.check(SCENARIOS[name](site, **asked.sizes[name]))
                 report.check(site.check_end())

@@ -37,9 +37,9 @@ def pause_leader(site, worker):
 FAULTS = (kill_worker, pause_worker, kill_leader, kill_worker, pause_worker, pause_leader)
 
 
-def run(site, count):
+def run(site, faults):
     with ThreadPoolExecutor(1) as background:
-        for fault in islice(cycle(FAULTS), count):
+        for fault in islice(cycle(FAULTS), faults):
             before = site.owners()
             if len(site.workers) > 3:
                 leaving, *staying = site.workers
@@ -56,4 +56,4 @@ def run(site, count):
             site.wait_until_balanced()
             site.load.wait_for_writes(10)
     failures = len(site.load.failures)
-    yield f"{count} faults were noticeable: {failures} requests failed", failures > 0
+    yield f"{faults} faults were noticeable: {failures} requests failed", failures > 0

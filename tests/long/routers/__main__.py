@@ -50,7 +50,11 @@ def in_sandbox(name):
 
 
 if __name__ == "__main__":
-    asked = Parser(__doc__, ["conformance", *SCENARIOS]).parse_args()
+    parser = Parser(__doc__, ["conformance", *SCENARIOS])
+    parser.add_size("--keys", "churn", 100_000, "short-lived keys; far fewer reveal no leak")
+    parser.add_size("--backoff-seconds", "ring_backoff", 600, "how long load fails, at most 600")
+    parser.add_size("--faults", "ring_faults", 20, "kills and pauses; five cover each kind")
+    asked = parser.parse_args()
     require_servers("nginx")
     if sandbox.is_inside():
         sandbox.run("ip", "link", "set", "lo", "up")
@@ -64,4 +68,4 @@ if __name__ == "__main__":
                     report.check(conformance(directory))
                     continue
                 with running_site(directory) as site:
-                    report.check(asyncio.run(SCENARIOS[name](site)))
+                    report.check(asyncio.run(SCENARIOS[name](site, **asked.sizes[name])))

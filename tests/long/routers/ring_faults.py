@@ -20,7 +20,6 @@ from tests.support.programs import killed, paused
 from tests.support.waiting import wait_until
 
 TTL_SECONDS = 3
-FAULTS = 20
 POWER_CUTS = 6
 BALLAST = os.urandom(6 << 20)
 """Each vnode has such a file, so that a fault can hit its move."""
@@ -72,7 +71,7 @@ def _during_a_move(ring, mover, fault):
     ring.wait_until_balanced()
 
 
-async def ring_faults(site):
+async def ring_faults(site, faults):
     def inflict():
         *staying, mover = site.workers
         kinds = [
@@ -82,7 +81,7 @@ async def ring_faults(site):
             lambda: killed(random.choice(staying)),
             lambda: paused(leader_of(site.nodes).pid),
         ]
-        for kind in islice(cycle(kinds), FAULTS):
+        for kind in islice(cycle(kinds), faults):
 
             def fault(target, kind=kind):
                 with kind():

@@ -91,7 +91,7 @@ async def ring_sockets(site):
     ]
 
 
-async def ring_backoff(site):
+async def ring_backoff(site, backoff_seconds):
     async def keep_listening(key):
         while True:
             async with session.ws_connect(f"{site.url}/counters/{key}") as socket:
@@ -105,11 +105,11 @@ async def ring_backoff(site):
         listeners = [group.create_task(keep_listening(f"key-{n}")) for n in range(50)]
         async with counting(site.url, pause=5) as replies:
             await ring.add(1, FAILING="1")
-            await asyncio.sleep(600)
+            await asyncio.sleep(backoff_seconds)
         for each in listeners:
             each.cancel()
     most = max(closed.values(), default=0)
-    text = f"{len(closed)} sockets were closed, each at most {most} times in ten minutes"
+    text = f"{len(closed)} sockets were closed, each at most {most} times in {backoff_seconds} s"
     return [(text, 1 <= most <= 5), no_failures(replies)]
 
 

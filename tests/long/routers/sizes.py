@@ -43,13 +43,13 @@ async def sockets(site):
     return [no_failures(replies), (f"{count} sockets echo, in {memory} MB", count == 2000)]
 
 
-async def churn(site):
+async def churn(site, keys):
     await site.add(2, COUNTERS, OPTIONS=json.dumps({"idle": 0.1}))
     replies, memory = [], []
     async with new_session() as session:
-        for first in range(0, 100_000, 10_000):
-            keys = range(first, first + 10_000)
-            replies += await for_each(keys, lambda key: post(session, site.url, key))
+        for tenth in range(10):
+            batch = range(tenth, keys, 10)
+            replies += await for_each(batch, lambda key: post(session, site.url, key))
             memory.append(round(sum(map(megabytes, site.workers))))
     # Each entry remembers 20,000 owners, which takes the first 40,000 keys.
     return [no_failures(replies), (f"memory levels off: {memory} MB", memory[-1] - memory[5] <= 8)]

@@ -36,11 +36,15 @@ def all_scenarios():
 
 if __name__ == "__main__":
     scenarios = {name: rest for name, *rest in all_scenarios()}
-    asked = Parser(__doc__, scenarios).parse_args()
+    parser = Parser(__doc__, scenarios)
+    parser.add_size("--outage-seconds", "outage", 180, "how long no node answers")
+    parser.add_size("--sessions", "many", 100_000, "new sessions; far fewer reveal no leak")
+    parser.add_size("--idle-seconds", "carts", 600, "how long no request arrives")
+    asked = parser.parse_args()
     require_servers("nginx")
     os.environ.update(NO_TELEMETRY)
     with Report() as report:
         for name in asked.scenarios:
             scenario, cluster = scenarios[name]
             with report.scenario(name) as directory, running_site(directory, cluster) as site:
-                report.check(asyncio.run(scenario(site)))
+                report.check(asyncio.run(scenario(site, **asked.sizes[name])))

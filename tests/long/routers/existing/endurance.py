@@ -16,20 +16,23 @@ from tests.long.runner import none_of
 from tests.support.programs import killed, paused
 from tests.support.servers import HOST
 
+RECOVERY_SECONDS = 50
+"""How much longer than an outage the lasting sessions take."""
 
-async def outage(site):
+
+async def outage(site, outage_seconds):
     service = Service(site, sources.SESSIONS)
     await service.start(3)
     session = partial(clients.both_kinds, site.url)
-    steps = int(230 / clients.PAUSE_SECONDS)
+    steps = int((outage_seconds + RECOVERY_SECONDS) / clients.PAUSE_SECONDS)
     lasting = asyncio.gather(*(clients.failure_of(session(steps)) for _ in range(6)))
     async with clients.steady_sessions(partial(session, 4)) as outcomes:
         await asyncio.sleep(5)
         with ExitStack() as dead:
             with paused(*(each.pid for each in site.nodes)):
-                await asyncio.sleep(90)
+                await asyncio.sleep(outage_seconds / 2)
                 dead.enter_context(killed(*site.nodes))
-            await asyncio.sleep(90)
+            await asyncio.sleep(outage_seconds / 2)
         await lasting
     await service.wait_for_workers(3)
     return [
@@ -74,7 +77,7 @@ async def kill(site, **settings):
     ]
 
 
-async def many(site):
+async def many(site, sessions):
     def revision():
         return int(site.nodes[0].call("maintenance/status")["header"]["revision"])
 
@@ -88,18 +91,18 @@ async def many(site):
     begun = 0
     memory = []
     async with aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar()) as http:
-        for _ in range(10):
-            begun += sum(await for_each(range(10_000), begin))
+        for tenth in range(10):
+            begun += sum(await for_each(range(tenth, sessions, 10), begin))
             memory.append(round(sum(map(megabytes, site.workers)), 1))
     writes = revision() - before
     return [
-        (f"{begun} sessions have begun", begun == 100_000),
+        (f"{begun} sessions have begun", begun == sessions),
         (f"they have caused {writes} writes", writes == 0),
         (f"memory levels off: {memory} MB", memory[-1] - memory[4] <= 2),
     ]
 
 
-async def carts(site):
+async def carts(site, idle_seconds):
     async def add(item):
         return [await clients.add_to_cart(site.url, f"cart-{each}", item) for each in range(32)]
 
@@ -110,7 +113,7 @@ async def carts(site):
     # If the keys were released, this worker would get a third of them.
     await service.start(1)
     other = site.workers[-1]
-    await asyncio.sleep(600)
+    await asyncio.sleep(idle_seconds)
     expected = ["tea"]
     wrong = []
     for item in ("milk", "sugar"):
