@@ -11,68 +11,77 @@ permissions:
 
 jobs:
   tox:
-    name: ${{ matrix.environment }}
+    name: ${{ matrix.run || matrix.environment }}
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
-        environment:
-          - py311 # the quick and the slow tests, against the wheel
-          - oldest
-          - frameworks-oldest
-          - package
-          - docs
-          - docs-external
-          - tutorial
+        environment: [long]
+        run:
           - assignments
-          - celery
-          - contract
           - etcd-faults
           - examples
-          - existing-apps
           - failover
+          - faults
           - flood
-          - fuzz
+          - items
           - limits
           - mixed-workers
           - outbox
-          - items
           - partitions
-          - placement
+          - protections
           - quota
           - recipes
           - recovery
           - rings
-          - routers
           - schema
           - shop
-          - soak
+          - sim
+          - sim-jobs
+          - sim-rings
+          - sim-routers
+          - sim-sessions
           - trials
           - upgrade
           - upgrade-ring
           - watching
         include:
+          # Each night has new seeds.
+          - run: sim
+            arguments: --seeds 1000 --start ${{ github.run_number }}000
+          - run: sim-jobs
+            arguments: --seeds 2000 --start ${{ github.run_number }}0000
+          - run: sim-rings
+            arguments: --seeds 2000 --start ${{ github.run_number }}0000
+          - run: sim-routers
+            arguments: --seeds 2000 --start ${{ github.run_number }}0000
+          - run: sim-sessions
+            arguments: --seeds 2000 --start ${{ github.run_number }}0000
+          - run: faults
+            root: true
+          - run: protections
+            root: true
+          # Each of the other environments adds a job.
+          - environment: py311 # the quick and the slow tests, against the wheel
+          - environment: oldest
+          - environment: frameworks-oldest
+          - environment: package
+          - environment: docs
+          - environment: docs-external
+          - environment: tutorial
+          - environment: celery
+          - environment: contract
+          - environment: existing-apps
+          - environment: fuzz
+          - environment: placement
+          - environment: routers
+          - environment: soak
           - environment: frameworks-newest
             python: "3.13"
-          - environment: sim
-            # Each night has new seeds.
-            arguments: -- --seeds 1000 --start ${{ github.run_number }}000
-          - environment: sim-jobs
-            arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
-          - environment: sim-rings
-            arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
-          - environment: sim-routers
-            arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
-          - environment: sim-sessions
-            arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
           - environment: etcd-clients
             # The other scenarios need Kubernetes, Patroni or other projects' checkouts.
-            arguments: -- copying etcdctl
-          - environment: faults
-            root: true
-          - environment: protections
-            root: true
+            arguments: copying etcdctl
     steps:
       - uses: actions/checkout@v5
         with:
@@ -87,4 +96,5 @@ jobs:
       - name: Run tox
         run: >-
           ${{ matrix.root && 'sudo' || '' }} "$(command -v tox)"
-          -e ${{ matrix.environment }} ${{ matrix.arguments }}
+          -e ${{ matrix.environment }}
+          ${{ (matrix.run || matrix.arguments) && '--' || '' }} ${{ matrix.run }} ${{ matrix.arguments }}

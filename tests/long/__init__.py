@@ -1,1 +1,4 @@
-"""The simulator, and the runs that take minutes.  Each has an environment in tox.ini."""
+"""The simulator, and the runs that take minutes: ``tox -e long -- NAME``.
+
+Read ``catalog.py`` first.  ``runner.py`` has the command line and the report that the runs share.
+"""

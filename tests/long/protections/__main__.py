@@ -18,6 +18,7 @@ from tempfile import TemporaryDirectory
 
 from contrib import ROOT, SOURCE
 from tests.long.protections.proofs import BUGS, PROOFS
+from tests.long.runner import Parser
 from tests.long.sim.bugs import Edit
 
 
@@ -65,11 +66,14 @@ def prove(test: str) -> bool:
     return is_proven
 
 
-def main(word: str = "") -> int:
+def main() -> int:
+    parser = Parser(__doc__)
+    parser.add_argument("word", nargs="?", default="", metavar="WORD")
+    word = parser.parse_args().word
     results = [prove(test) for test in PROOFS if word in test]
     print(f"{sum(results)} of {len(results)} tests fail without their protections")
     return 0 if results and all(results) else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    sys.exit(main())

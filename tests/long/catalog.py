@@ -1,0 +1,53 @@
+"""The runs of ``tox -e long``.  A run that needs more packages has its own section in tox.ini."""
+
+from typing import NamedTuple
+
+
+class Run(NamedTuple):
+    command: str
+    """A module of this package, and the arguments that it always gets."""
+    description: str
+    defaults: str = ""
+    """The arguments that it gets if the user gives none."""
+
+    def python_arguments(self, given):
+        module, *fixed = self.command.split()
+        return ["-m", f"{__package__}.{module}", *fixed, *(given or self.defaults.split())]
+
+
+RUNS = {
+    "assignments": Run("assignments", "Serve changing items while workers are killed and paused"),
+    "conformance": Run("conformance", "Run the scripts of etcd's Raft library; needs its checkout"),
+    "etcd-faults": Run("etcd_faults", "Run recipes on three members of etcd under 2,000 faults"),
+    "examples": Run("examples", "Take locks in Flask, FastAPI and Celery while nodes are killed"),
+    "failover": Run("failover", "Compare failover times with their targets"),
+    "faults": Run("faults", "Inject faults into real nodes"),
+    "flood": Run("flood", "Flood one node of three while others use the cluster"),
+    "items": Run("items", "Add and remove items in database transactions, under faults"),
+    "limits": Run("limits", "Measure how long the largest legal requests delay others"),
+    "mixed-workers": Run(
+        "upgrade.mixed_workers", "Kill workers of several releases; needs git's history"
+    ),
+    "outbox": Run("outbox", "Change timers in database transactions, under faults"),
+    "partitions": Run("partitions", "Kill, pause and cut off workers that share partitions"),
+    "protections": Run(
+        "protections", "Check that each disk fault test fails without its protection; needs root"
+    ),
+    "quota": Run("quota", "Let 28,000 timers fail, and drain a full cluster after an outage"),
+    "recipes": Run("recipes", "Run schedules, locks and elections while processes are killed"),
+    "recovery": Run("recovery", "Take the cluster or PostgreSQL back in time, and repair it"),
+    "rings": Run("rings", "Add, remove and kill a ring's workers, and restore their cluster"),
+    "schema": Run("schema", "Check a real cluster against its OpenAPI description"),
+    "shop": Run("shop", "Kill the processes of the Django example; needs Redis and PostgreSQL"),
+    "sim": Run("sim", "Simulate clusters", "--seeds 1000"),
+    "sim-jobs": Run("sim --layer jobs", "Simulate jobs", "--seeds 2000"),
+    "sim-rings": Run("sim --layer rings", "Simulate ring workers", "--seeds 2000"),
+    "sim-routers": Run("sim --layer routers", "Simulate routers", "--seeds 2000"),
+    "sim-sessions": Run("sim --layer sessions", "Simulate session routers", "--seeds 2000"),
+    "trials": Run("trials", "Kill the workers of the FastAPI example; needs PostgreSQL"),
+    "upgrade": Run("upgrade", "Upgrade nodes from each release, and go back; needs git's history"),
+    "upgrade-ring": Run(
+        "upgrade.named_ring", "Upgrade a named ring from 0.10.1 under load; needs git's history"
+    ),
+    "watching": Run("watching", "Disconnect a subscriber while keys change and nodes are killed"),
+}
