@@ -18,6 +18,7 @@ from urllib.parse import unquote
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
+from tests.support.anchors import anchor_of
 
 ROOT = Path(__file__).parents[1]
 
@@ -54,12 +55,6 @@ def files_below(root):
     for folder, folders, names in os.walk(root):
         folders[:] = [] if "pyvenv.cfg" in names else kept(folders)
         yield from filter(Path.is_file, (Path(folder, name) for name in kept(names)))
-
-
-def anchor_of(heading):
-    """Return the anchor that git hosts and Sphinx give to a heading."""
-    plain = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", heading).lower()
-    return re.sub(r"[^\w\- ]", "", plain).strip().replace(" ", "-")
 
 
 @cache

@@ -18,10 +18,10 @@ from twisted.trial.unittest import SkipTest, TestCase
 
 from contrib.cluster import free_ports
 from tests.selection import slow
+from tests.support.package_index import NO_INDEX
 
 ROOT = Path(__file__).resolve().parent.parent
 PACKED = ("src", "pyproject.toml", "hatch_build.py", "README.md", "CHANGELOG.md", "LICENSE")
-NO_INDEX = ("No matching distribution found", "Could not find a version", "NewConnectionError")
 
 
 @slow

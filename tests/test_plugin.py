@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import ast
-import os
 import re
-import subprocess
-import sys
 
 from twisted.trial.unittest import TestCase
 
 from contrib import ROOT, SOURCE
 from tests.selection import slow
+from tests.support.python_process import run
 from uring.server.options import Options
 
 PLUGIN = SOURCE / "twisted" / "plugins" / "uring_plugin.py"
@@ -21,17 +19,6 @@ RUNNERS = {
 }
 LISTED = re.compile(r"^  (?:-\w,|   ) --([a-z-]+)", re.MULTILINE)
 """Matches the name of an option where the help describes it."""
-
-
-def run(code: str, *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-c", code, *words],
-        env={**os.environ, "PYTHONPATH": str(SOURCE)},
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
 
 
 class PluginTests(TestCase):

@@ -6,7 +6,7 @@ import threading
 from pathlib import Path
 from urllib.request import urlopen
 
-from tests.cli.test_schedules import CommandTestCase
+from tests.cli.base import CommandTestCase
 from tests.selection import slow
 from tests.support.waiting import wait_until
 

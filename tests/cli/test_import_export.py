@@ -7,8 +7,7 @@ import json
 
 from twisted.trial.unittest import TestCase
 
-from tests.client.partitions.test_partitions import TTL
-from tests.client.partitions.test_registration import RegistrationTestCase
+from tests.client.partitions.base import TTL, RegistrationTestCase
 from tests.selection import slow
 from uring.cli.commands.del_ import remove_all
 from uring.cli.commands.export import Export

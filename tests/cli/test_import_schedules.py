@@ -5,7 +5,7 @@ import json
 
 import msgspec
 
-from tests.client.jobs.test_schedules import SchedulesTestCase
+from tests.client.jobs.schedule_support import SchedulesTestCase
 from tests.selection import slow
 from tests.support.job_keys import call_keys, crashing_schedule, given_up_keys, timer_keys
 from tests.support.memory_cluster import MemoryCluster

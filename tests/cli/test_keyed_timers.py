@@ -8,7 +8,7 @@ import sys
 import threading
 from datetime import UTC, datetime, timedelta
 
-from tests.cli.test_schedules import CommandTestCase
+from tests.cli.base import CommandTestCase
 from tests.selection import slow
 from tests.support.older_release import older_source
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS

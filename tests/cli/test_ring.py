@@ -11,8 +11,8 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.cli.ring_support import summary_with, uring_ring
+from tests.client.named_rings.empty_storage import EmptyStorage
 from tests.selection import slow
-from tests.testing.test_rings import EmptyStorage
 from uring.cli import exit_codes, ring_wait
 from uring.cli.main import main
 from uring.client import RingNode

@@ -4,7 +4,7 @@ import json
 import sys
 from pathlib import Path
 
-from tests.cli.test_schedules import CommandTestCase
+from tests.cli.base import CommandTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from tests.support.router_keys import DRAINING, SESSIONS, TAG, router_keys

@@ -5,7 +5,7 @@ import os
 import subprocess
 from datetime import UTC, datetime, timedelta
 
-from tests.cli.test_schedules import CommandTestCase
+from tests.cli.base import CommandTestCase
 from tests.selection import slow
 from uring.client.sync import Client
 from uring.core.recipes.timers import TimerKeys, WorkerInfo

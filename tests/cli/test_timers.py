@@ -6,7 +6,7 @@ import subprocess
 import threading
 from datetime import UTC, datetime, timedelta
 
-from tests.cli.test_schedules import CommandTestCase
+from tests.cli.base import CommandTestCase
 from tests.selection import slow
 from tests.support.job_keys import call_keys, given_up_keys
 from tests.support.waiting import WAIT_SECONDS

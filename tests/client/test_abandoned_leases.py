@@ -2,7 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
-from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
+from tests.client.base import TTL, MemoryClusterTestCase
 from tests.selection import slow
 from uring.client import abandoned_leases, put_op
 from uring.client.key_calls import KeyCalls

@@ -16,14 +16,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import uring.client.asyncio
 import uring.client.sync
+from tests.client.typed_data import Hook
 from uring.client.data_types import DataType
 from uring.client.transport import json_text
-
-
-@dataclass
-class Hook:
-    tenant: int
-    url: str = ""
 
 
 @attrs.frozen

@@ -2,7 +2,7 @@
 
 from twisted.internet.defer import CancelledError, Deferred
 
-from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.client.partitions.base import TTL, PartitionsTestCase
 from uring.client import LockLost, compare, put_op
 from uring.client.fencing import FencedKey
 from uring.client.locks.lock import Lock

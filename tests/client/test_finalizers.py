@@ -2,7 +2,7 @@
 
 import textwrap
 
-from tests.client.test_hosts import HostTestCase
+from tests.client.host_programs import HostTestCase
 from tests.selection import slow
 from uring.client import Client
 

@@ -1,15 +1,12 @@
 """The reads for which the blocking client waits: the first ones of an object, and of a process."""
 
 from contrib.cluster import free_ports
-from tests.client import test_hosts
-from tests.end_to_end.base import ProcessTestCase
+from tests.client.host_programs import HostTestCase
 from tests.selection import slow
 
 
 @slow
-class FirstReadTests(ProcessTestCase):
-    check = test_hosts.HostTests.check
-
+class FirstReadTests(HostTestCase):
     async def test_settings_in_a_child(self):
         await self.check("""
             from uring.client.sync import Client

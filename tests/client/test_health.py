@@ -7,7 +7,7 @@ import pickle
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.client.jobs.test_timers import TimersTestCase
+from tests.client.jobs.timer_support import TimersTestCase
 from tests.selection import slow
 from uring.client.health import OUTAGE_SECONDS, Health, HealthProblem
 from uring.client.jobs.batching import RepeatableCalls

@@ -1,32 +1,8 @@
 """The client within programs that fork, get signals, or use gevent, uvloop, anyio or etcd."""
 
-import os
-import sys
-import textwrap
-from importlib.util import find_spec
-
-from twisted.internet.utils import getProcessOutputAndValue
-from twisted.trial.unittest import SkipTest
-
-from tests.end_to_end.base import ProcessTestCase
+from tests.client.host_programs import HostTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
-
-HEAD = """
-import os, signal, sys, time
-address = sys.argv[1]
-
-def in_child(check):
-    pid = os.fork()
-    if not pid:
-        try:
-            check()
-        except BaseException:
-            sys.excepthook(*sys.exc_info())
-            os._exit(1)
-        os._exit(0)
-    assert os.waitpid(pid, 0)[1] == 0
-"""
 
 EVERYTHING = """
     from uring.client.sync import Client
@@ -50,18 +26,6 @@ EVERYTHING = """
     assert not {"twisted.internet.reactor", "autobahn"} & sys.modules.keys()
     assert "twisted" not in sys.modules or address.startswith("etcd://")
 """
-
-
-class HostTestCase(ProcessTestCase):
-    async def check(self, script, needs=None, address=None):
-        """Run a program, which must end without an error or a warning."""
-        if needs and not find_spec(needs):
-            raise SkipTest(f"{needs} is not installed")
-        address = address or (await self.shared(1)).servers[0].address
-        words = ["-c", HEAD + textwrap.dedent(script), address]
-        warnings = {"PYTHONWARNINGS": "ignore::DeprecationWarning"}  # about forks beside threads
-        found = await getProcessOutputAndValue(sys.executable, words, env=os.environ | warnings)
-        self.assertEqual((found[1].decode(), found[2]), ("", 0))
 
 
 @slow

@@ -2,7 +2,7 @@
 
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
-from tests.client.jobs.test_bad_jobs import FleetTestCase
+from tests.client.jobs.fleet import FleetTestCase
 from tests.selection import slow
 from uring.client.problems import LOG_SECONDS, TTL, Problem
 from uring.core.diagnosis.findings import Kind

@@ -2,22 +2,17 @@
 
 from twisted.internet.defer import Deferred
 
-from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.client.partitions.base import TTL, PartitionsTestCase
+from tests.client.refusals import REFUSALS
 from tests.selection import slow
 from uring.client import put_op
 from uring.client.health import Health
 from uring.client.transport.failover import Transport
 from uring.errors import (
-    BadRequest,
     Forbidden,
-    InternalError,
-    NoLeader,
-    Overloaded,
     TooManyFailures,
     Unauthorized,
 )
-
-REFUSALS = BadRequest, Forbidden, InternalError, NoLeader, Overloaded, TooManyFailures, Unauthorized
 
 
 class RefusalTestCase(PartitionsTestCase):

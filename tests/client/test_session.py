@@ -1,6 +1,6 @@
 """A session that closes does not register again."""
 
-from tests.client.locks.test_locks import MemoryClusterTestCase
+from tests.client.base import MemoryClusterTestCase
 
 
 async def job(run):

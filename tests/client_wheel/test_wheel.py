@@ -3,66 +3,24 @@
 Needs pip to reach a package index.
 """
 
-import os
-import subprocess
-import sys
-import tempfile
 import tomllib
-import venv
 import zipfile
-from functools import cache
 from pathlib import Path
 
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 
 from contrib import ROOT
+from tests.client_wheel.installation import PROJECT, directory, installed, pip, run, wheel
 from tests.selection import slow
-from tests.test_packaging import NO_INDEX
 from uring.testing import start_node
 
-PROJECT = ROOT / "uring-client"
 PROGRAM = Path(__file__).parent / "program.py"
 FOR_SCHEDULES = ("cronsim", "tzdata")
-_ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
 
 
 def dependencies(project):
     return tomllib.loads((project / "pyproject.toml").read_text())["project"]["dependencies"]
-
-
-def run(*words):
-    done = subprocess.run(words, env=_ENVIRONMENT, cwd="/", capture_output=True, text=True)
-    if done.returncode and any(sign in done.stderr for sign in NO_INDEX):
-        raise SkipTest(f"pip cannot fetch packages here: {done.stderr.splitlines()[-1]}")
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
-
-
-def pip(*words):
-    return run(sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", *words)
-
-
-@cache
-def directory():
-    return tempfile.TemporaryDirectory(prefix="uring-client-")
-
-
-@cache
-def wheel(project):
-    place = Path(directory().name, project.name)
-    pip("wheel", "--no-deps", "--wheel-dir", place, project)
-    (found,) = place.glob("*.whl")
-    return found
-
-
-@cache
-def installed():
-    """Return the Python of an environment with nothing but the wheel and its dependencies."""
-    place = Path(directory().name, "environment")
-    venv.create(place)
-    pip("--python", place / "bin" / "python", "install", "--only-binary=:all:", wheel(PROJECT))
-    return place / "bin" / "python"
 
 
 def files(project):

@@ -9,7 +9,7 @@ from urllib.request import Request, urlopen
 import msgspec
 
 from contrib.cluster import free_ports
-from tests.end_to_end.test_partitions import WorkerTestCase
+from tests.end_to_end.partition_workers import WorkerTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from tests.support.job_keys import given_up_keys, timer_keys

@@ -7,7 +7,7 @@ from websockets.sync.client import connect
 
 from contrib.cluster import free_ports
 from tests.end_to_end.base import REQUEST_SECONDS
-from tests.end_to_end.test_partitions import WorkerTestCase
+from tests.end_to_end.partition_workers import WorkerTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from uring.client import Client

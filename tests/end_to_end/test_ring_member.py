@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.task import deferLater
 from twisted.logger import LogLevel, capturedLogs
 
-from tests.client.mring.test_member import Storage
+from tests.client.mring.recording_storage import Storage
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.nodes import form

@@ -9,8 +9,9 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.core.engine.base import EtcdTestCase
 from tests.core.engine.contract import EventRecorder, turn
-from tests.core.engine.test_engines import EtcdTestCase
+from tests.etcd_engine.scripted_channel import ScriptedChannel
 from tests.etcd_engine.secured import COMPACT
 from tests.selection import slow
 from tests.support.etcd import running_etcd
@@ -48,26 +49,6 @@ from uring.etcd_engine.grpc.errors import CallFailed, Refusal
 from uring.etcd_engine.health import Health
 from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.translation import Translation
-
-
-class ScriptedChannel:
-    """Answers when the test does."""
-
-    endpoints = ("a:1",)
-
-    def __init__(self):
-        self.calls = []
-
-    async def call(self, method, request, **options):
-        self.calls.append((method, request, Deferred()))
-        return await self.calls[-1][2]
-
-    def answer(self, method, revision=1, term=1, **fields):
-        """Answer the oldest call, and return its request."""
-        called, request, answer = self.calls.pop(0)
-        assert called is method, called
-        answer.callback(method.response(m.ResponseHeader(1, 1, revision, term), **fields))
-        return request
 
 
 class ScriptedTests(SynchronousTestCase):

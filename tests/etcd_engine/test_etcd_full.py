@@ -2,7 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
-from tests.core.engine.test_engines import EtcdTestCase
+from tests.core.engine.base import EtcdTestCase
 from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import (
     Compare,

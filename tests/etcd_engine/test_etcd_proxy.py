@@ -5,7 +5,7 @@ import subprocess
 from functools import partial
 
 from contrib.cluster import free_ports
-from tests.core.engine.test_engines import EtcdTestCase
+from tests.core.engine.base import EtcdTestCase
 from tests.selection import slow
 from tests.support.etcd import HOST
 from tests.support.programs import find

@@ -3,7 +3,7 @@
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.etcd_engine.test_etcd import ScriptedChannel
+from tests.etcd_engine.scripted_channel import ScriptedChannel
 from uring.core.keyspace.commands import GetLeases, Grant
 from uring.errors import OutcomeUnknown, Unavailable
 from uring.etcd_engine import idempotency

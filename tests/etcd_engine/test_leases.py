@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from tests.core.engine.test_engines import EtcdTestCase
+from tests.core.engine.base import EtcdTestCase
 from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import GetLeases, Grant, Put
 from uring.etcd_engine import leases

@@ -3,8 +3,8 @@
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.protocols import portforward
 
+from tests.core.engine.base import EtcdTestCase
 from tests.core.engine.contract import turn
-from tests.core.engine.test_engines import EtcdTestCase
 from tests.etcd_engine.secured import COMPACT
 from tests.selection import slow
 from uring.client import Client, compare, put_op

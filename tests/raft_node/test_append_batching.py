@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.raft_node.test_availability import ServingTestCase
-from tests.raft_node.test_membership import MembershipTestCase
+from tests.raft_node.membership_support import MembershipTestCase
+from tests.raft_node.scripted_leader import ServingTestCase
 from tests.support.commands import put
 from tests.support.node_harness import TICK
 from tests.support.watch_harness import Recorder

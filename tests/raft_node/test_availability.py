@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any, cast
 
 import msgspec
-from twisted.trial.unittest import SynchronousTestCase
 
-from tests.raft_node.test_membership import hello
+from tests.raft_node.membership_support import hello
+from tests.raft_node.scripted_leader import Follower, ServingTestCase, change
 from tests.support.commands import get, put, value, values
-from tests.support.node_harness import ELECTION, TICK, NodeHarness, make_harness
+from tests.support.node_harness import ELECTION, TICK, make_harness
 from tests.support.watch_harness import Recorder
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token
@@ -19,26 +19,17 @@ from uring.core.keyspace.keys import AUTH
 from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Watch
 from uring.errors import NotMember, Unauthorized, Unavailable
-from uring.raft_node.members.member import MemberRecord, encode_member
+from uring.raft_node.members.member import MemberRecord
 from uring.raft_node.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused, Report
-from uring.raft_node.raft.encoding import seal
-from uring.raft_node.raft.membership import encode_conf_change
-from uring.raft_node.raft.messages import Append, Heartbeat, Message, ReadIndex, ReadIndexResponse
+from uring.raft_node.raft.messages import Append, Heartbeat, ReadIndex
 from uring.raft_node.raft.types import (
-    ConfChange,
     ConfChangeKind,
-    ConfChangeSingle,
-    Entry,
     EntryKind,
 )
 from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.client_limits import Limits
 from uring.server.api.authentication import Authenticator
 
-OTHERS = {
-    1: MemberRecord("127.0.0.1:8081", b"1" * 16),
-    2: MemberRecord("127.0.0.1:8082", b"2" * 16),
-}
 ADMIN = Token("a" * 16, bytes(32), "admin", name="ops")
 READER = Token("b" * 16, bytes(32), "read")
 WRITER = Token("b" * 16, bytes(32), "write", name="app")
@@ -47,87 +38,6 @@ WRITER = Token("b" * 16, bytes(32), "write", name="app")
 def store(*tokens: Token) -> Put:
     """Return the command that replaces all tokens."""
     return Put(AUTH, msgspec.msgpack.encode(tokens))
-
-
-def change(kind: ConfChangeKind, node_id: int, member: MemberRecord | None = None) -> bytes:
-    context = b"" if member is None else encode_member(node_id, member)
-    return encode_conf_change(ConfChange((ConfChangeSingle(kind, node_id),), context=context))
-
-
-class Follower:
-    """Node 3 in a harness, and a leader, node 1, whose log the test writes."""
-
-    def __init__(self, path: str, **settings: Any) -> None:
-        self.harness: NodeHarness = make_harness(path, bootstrap=False, node_id=3, **settings)
-        self.node = self.harness.node
-        self.node.admission.clusters[1] = b"c" * 16
-        self.log: list[Entry] = []
-        self.sequence = 0
-        own = MemberRecord("127.0.0.1:8083", self.harness.directory.identity.instance_id)
-        for node_id, member in {**OTHERS, 3: own}.items():
-            self.write(change(ConfChangeKind.ADD_NODE, node_id, member), EntryKind.CONF_CHANGE_V2)
-
-    def write(self, data: bytes, kind: EntryKind = EntryKind.NORMAL) -> None:
-        """Append to the leader's log what is committed at once."""
-        self.log.append(seal(1, len(self.log) + 1, kind, data))
-
-    def do(self, *commands: Any, tokens: int = 0) -> None:
-        """Let another node's batch be in the log."""
-        self.sequence += 1
-        batch = Proposal(2, 1, self.sequence, self.sequence, list(commands), tokens)
-        self.write(encode(batch))
-
-    def receive(self, *messages: Message) -> None:
-        self.node.peers.receive(1, messages)
-        self.harness.settle()
-
-    def replicate(self, count: int | None = None) -> None:
-        """Send the log, or its first ``count`` entries, and say that so much is committed."""
-        count = len(self.log) if count is None else count
-        entries = tuple(self.log[self.node.raft.last_index : count])
-        last = self.node.raft.last_index
-        append = Append(
-            to=3, from_=1, term=1, prev_index=last, prev_term=min(last, 1), entries=entries
-        )
-        self.receive(append, Heartbeat(to=3, from_=1, term=1, commit=count))
-
-    def confirm(self) -> None:
-        """Answer what was asked for a read index."""
-        while self.harness.mesh.sent:
-            sent, self.harness.mesh.sent = self.harness.mesh.sent, []
-            for _, message in sent:
-                if isinstance(message, ReadIndex):
-                    context, index = message.context, len(self.log)
-                    answer = ReadIndexResponse(to=3, from_=1, term=1, index=index, context=context)
-                    self.receive(answer)
-
-    def serve(self) -> None:
-        """Let the node be a member that has caught up."""
-        self.replicate()
-        self.confirm()
-
-
-class ServingTestCase(SynchronousTestCase):
-    def follower(self, **settings: Any) -> Follower:
-        follower = Follower(self.mktemp(), **settings)
-        self.addCleanup(follower.harness.close)
-        return follower
-
-    def refused(self, follower: Follower, *parts: str) -> None:
-        """See that nothing is served, with a reason that has these parts."""
-        node = follower.node
-        answers = follower.harness.submit(put("k", "v"))
-        answers += follower.harness.query(get("k")) + follower.harness.query(get("k"), stale=True)
-        for serve in (
-            lambda: node.engine.watch(Watch(prefix=CLIENT), Recorder()),
-            node.engine.begin_backup,
-        ):
-            answers.append(self.assertRaises(Unavailable, serve))
-        self.assertEqual(len(answers), 5)
-        for answer in answers:
-            self.assertIsInstance(answer, Unavailable)
-            for part in parts:
-                self.assertIn(part, str(answer))
 
 
 class MemberTests(ServingTestCase):

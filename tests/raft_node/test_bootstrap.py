@@ -8,8 +8,8 @@ from twisted.internet import error
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.raft_node.membership_support import hello
 from tests.raft_node.peers.base import MeshHarness
-from tests.raft_node.test_membership import hello
 from tests.support.commands import put, values
 from tests.support.node_harness import make_core, make_harness
 from uring.errors import Unavailable

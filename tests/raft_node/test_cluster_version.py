@@ -7,9 +7,9 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.raft_node.test_membership import hello
+from tests.raft_node.membership_support import hello
 from tests.selection import slow
-from tests.server.test_options import parse
+from tests.server.command_line import parse
 from tests.support.node_harness import NodeHarness, make_harness
 from uring.core.keyspace.commands import Command, Compare, Range
 from uring.raft_node.fail_stop import ProgramTooOld

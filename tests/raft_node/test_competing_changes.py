@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 from twisted.internet.defer import CancelledError
 
-from tests.raft_node.test_availability import Follower, ServingTestCase, change
-from tests.raft_node.test_membership import MembershipTestCase
+from tests.raft_node.membership_support import MembershipTestCase
+from tests.raft_node.scripted_leader import Follower, ServingTestCase, change
 from tests.support.node_harness import make_harness
 from uring.errors import Conflict, NotFound, NotMember
 from uring.raft_node.members.member import MemberRecord, encode_member

@@ -1,6 +1,6 @@
 """A node that reaches no leader sends its clients on."""
 
-from tests.raft_node.test_node import NodeTestCase
+from tests.raft_node.base import NodeTestCase
 from tests.support.commands import get, put
 from tests.support.node_harness import ELECTION, TICK
 from uring.core.engine.callbacks import Retryable

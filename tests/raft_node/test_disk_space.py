@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import msgpack, structs
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.raft_node.test_node import NodeTestCase
+from tests.raft_node.base import NodeTestCase
 from tests.selection import slow
 from tests.support.commands import cas, delete, get, put, value, values
 from tests.support.memory_state import MemoryState

@@ -1,6 +1,6 @@
 """The early election after the process of the leader has ended."""
 
-from tests.raft_node.test_availability import ServingTestCase
+from tests.raft_node.scripted_leader import ServingTestCase
 from uring.raft_node.raft.messages import Vote, VoteResponse
 
 

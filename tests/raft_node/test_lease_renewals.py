@@ -4,13 +4,12 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from tests.raft_node.lease_support import RenewalTestCase
 from tests.selection import slow
 from tests.support.node_harness import ELECTION, TICK, make_harness
-from uring.core.keyspace import leases
 from uring.core.keyspace.commands import (
     Expire,
     ExpireInTerm,
-    GetLease,
     Grant,
     KeepAlive,
     Lease,
@@ -28,19 +27,6 @@ from uring.raft_node.requests.availability import ServingStatus
 from uring.raft_node.requests.lease_renewals import Pacing
 
 RENEWED = Lease(1, 2000, True)
-
-
-class RenewalTestCase(HarnessClusterTestCase):
-    def begin(self, size):
-        self.patch(leases, "RESERVED_IDS", 0)  # so that the lease has the ID 1
-        self.leader = self.found(size)
-        self.pass_time(0.5)
-        self.leader.submit(Grant(2000))
-        self.pass_time(0.3)
-
-    def is_alive(self):
-        found = self.leader.query(GetLease(1), stale=True)
-        return found[0][0].alive
 
 
 @slow

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from tests.raft_node.test_lease_renewals import RenewalTestCase
+from tests.raft_node.lease_support import RenewalTestCase
 from tests.selection import slow
 from uring.errors import NoLeader, Overloaded, Unavailable
 from uring.raft_node.peers.messages import LeaseTimeReply, LeaseTimeRequest

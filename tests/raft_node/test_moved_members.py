@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from tests.raft_node.test_membership import MembershipTestCase, hello
+from tests.raft_node.membership_support import MembershipTestCase, hello
 from uring.raft_node.members.member import MemberRecord, encode_member
 from uring.raft_node.peers.messages import Announce
 from uring.raft_node.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle

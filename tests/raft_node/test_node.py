@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from twisted.internet.defer import Deferred
-from twisted.trial.unittest import SynchronousTestCase
 
+from tests.raft_node.base import NodeTestCase
 from tests.selection import slow
 from tests.support.commands import get, put, values
 from tests.support.node_harness import ELECTION, TICK, NodeHarness, make_harness
@@ -30,21 +30,6 @@ from uring.raft_node.requests import queries
 from uring.raft_node.store.failures import StoreFailed
 from uring.raft_node.store.state import StateStore
 from uring.raft_node.store.state_writer import DatabaseWriter
-
-
-class NodeTestCase(SynchronousTestCase):
-    """Makes nodes that are closed after the test."""
-
-    def harness(self, **options: Any) -> NodeHarness:
-        harness = make_harness(self.mktemp(), **options)
-        self.addCleanup(harness.close)
-        return harness
-
-    def leader(self, **options: Any) -> NodeHarness:
-        harness = self.harness(**options)
-        harness.settle()
-        self.assertEqual(harness.node.engine.status()["role"], "Leader")
-        return harness
 
 
 class AnswerTests(NodeTestCase):

@@ -6,7 +6,7 @@ from typing import Any
 
 from attrs import evolve
 
-from tests.raft_node.test_membership import MembershipTestCase
+from tests.raft_node.membership_support import MembershipTestCase
 from tests.support.commands import put, values
 from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.errors import NotLeader, Overloaded

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.raft_node.test_availability import Follower
+from tests.raft_node.scripted_leader import Follower
 from uring.raft_node.raft.messages import Append, AppendResponse
 
 

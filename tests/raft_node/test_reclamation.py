@@ -1,6 +1,6 @@
 """When a node with a quota reclaims the space of deleted keys."""
 
-from tests.raft_node.test_node import NodeTestCase
+from tests.raft_node.base import NodeTestCase
 from tests.selection import slow
 from tests.support.commands import put
 from uring.core.keyspace.commands import Compact, DeleteRange

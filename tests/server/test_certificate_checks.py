@@ -2,7 +2,7 @@
 
 from twisted.internet.testing import MemoryReactorClock
 
-from tests.server.test_security import SecurityTestCase
+from tests.server.security_support import SecurityTestCase
 from uring.core.diagnosis.diagnose import diagnose_from_node
 from uring.server.certificate_checks import objections
 from uring.server.options import Options

@@ -5,14 +5,8 @@ from __future__ import annotations
 from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.server.command_line import parse
 from uring.core.mring.model import SIZE_MAX
-from uring.server.options import Options, Settings
-
-
-def parse(*words: str) -> Settings:
-    options = Options()
-    options.parseOptions(list(words))
-    return options.settings
 
 
 class DefaultTests(SynchronousTestCase):

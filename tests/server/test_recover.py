@@ -13,21 +13,16 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.raft_node.store.base import sync
 from tests.selection import slow
-from tests.support.commands import get, put, value
+from tests.server.survivor import OLD_CLUSTER, fill
+from tests.support.commands import get, value
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover as command
-from uring.core.keyspace.commands import Command, Grant, Lease
+from uring.core.keyspace.commands import Grant, Lease
 from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.core.keyspace.state_machine import StateMachine
-from uring.raft_node.members.member import MemberRecord, encode_member
-from uring.raft_node.raft.encoding import seal
-from uring.raft_node.raft.membership import encode_conf_change
+from uring.raft_node.members.member import MemberRecord
 from uring.raft_node.raft.types import (
-    ConfChange,
-    ConfChangeKind,
-    ConfChangeSingle,
     ConfState,
-    EntryKind,
     HardState,
 )
 from uring.raft_node.store.directory import DataDirectory, open_directory
@@ -36,41 +31,10 @@ from uring.server import new_cluster
 from uring.server.new_cluster import COUNTER_GAP, require_finished
 from uring.server.recover import apply_log, recover
 
-OLD_CLUSTER = b"c" * 16
-
 
 def main(words: list[str]) -> int:
     """Run ``uring recover``, and return its exit code."""
     return CliRunner().invoke(command, words).exit_code
-
-
-def fill(directory: DataDirectory) -> None:
-    """Make a survivor of three.
-
-    Its log has the changes that added the members, and two puts, of which only the first is known
-    to be committed.  Its state is behind the log.
-    """
-    directory.set_cluster_id(OLD_CLUSTER)
-    entries = []
-    for node in (1, 2, 3):
-        change = ConfChange(
-            changes=(ConfChangeSingle(ConfChangeKind.ADD_NODE, node),),
-            context=encode_member(node, MemberRecord(f"127.0.0.1:808{node}")),
-        )
-        entries.append(seal(1, node, EntryKind.CONF_CHANGE_V2, encode_conf_change(change)))
-    batches: list[list[Command]] = [[put("a", "1"), Grant(5000)], [put("b", "2")]]
-    for index, commands in enumerate(batches, 4):
-        proposal = Proposal(1, 1, index, 1, commands)
-        entries.append(seal(3, index, EntryKind.NORMAL, encode(proposal)))
-    batch = directory.log.prepare(HardState(term=3, vote=2, commit=4), entries)
-    batch.write()
-    batch.done()
-    transaction = directory.state.begin()
-    transaction.conf_state = ConfState(voters=(1, 2, 3))
-    transaction.addresses = {
-        node: MemberRecord(f"127.0.0.1:808{node}").line() for node in (1, 2, 3)
-    }
-    transaction.commit(3, 1)
 
 
 class RecoverTests(SynchronousTestCase):

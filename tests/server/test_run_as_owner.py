@@ -8,7 +8,7 @@ from pathlib import Path
 from click.testing import CliRunner
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from tests.server.test_recover import fill
+from tests.server.survivor import fill
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover
 from uring.raft_node.store.directory import open_directory

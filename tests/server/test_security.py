@@ -3,50 +3,18 @@
 from __future__ import annotations
 
 from functools import partial
-from pathlib import Path
 
 from twisted.internet.defer import Deferred
 from twisted.internet.testing import MemoryReactorClock
-from twisted.trial.unittest import SynchronousTestCase
 
-from contrib.certificates import Authority
+from tests.server.security_support import SECRET, SecurityTestCase
 from tests.support.fake_engine import FakeEngine
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token
 from uring.core.engine.requests import update
 from uring.server import security
 from uring.server.options import Options
-from uring.server.security import SECRET_VARIABLE, Security, secure
-
-SECRET = "a secret that is long enough"
-
-
-class SecurityTestCase(SynchronousTestCase):
-    """Certificates and secrets in a directory."""
-
-    def setUp(self) -> None:
-        self.directory = Path(self.mktemp()).absolute()
-        self.authority = Authority.create(self.directory)
-        self.path = self.authority.issue("node-1", "node-1.uring", "db.example")
-        self.key = self.path.with_suffix(".key")
-        files = ("--peer-ca", self.authority.path, "--peer-cert", self.path, "--peer-key", self.key)
-        self.peer_tls = tuple(map(str, files))
-        self.secret = self.directory / "secret"
-        self.secret.write_text(SECRET + "\n")
-        self.secret.chmod(0o600)
-
-    def secure(self, *words: str) -> Security:
-        options = Options()
-        options.parseOptions(list(words))
-        return secure(options.settings, MemoryReactorClock())
-
-    def ssl(self, interface: str) -> str:
-        return f"ssl:8443:interface={interface}:privateKey={self.key}:certKey={self.path}"
-
-    def refused(self, *words: str) -> str:
-        problem = str(self.assertRaises(ValueError, self.secure, *words))
-        self.assertNotIn("\n", problem)
-        return problem
+from uring.server.security import SECRET_VARIABLE, secure
 
 
 class ExposureTests(SecurityTestCase):

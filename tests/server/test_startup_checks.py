@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from contrib.certificates import Authority
 from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
-from tests.test_plugin import run
+from tests.support.python_process import run
 from uring.core.diagnosis.procfs import Machine, Process
 from uring.raft_node.store.directory import open_directory
 from uring.server.plugin import Options

@@ -2,22 +2,12 @@
 
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
+from tests.client.named_rings.empty_storage import EmptyStorage
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client as TwistedClient
 from uring.client.sync import Client, LockLost, NotFound
 from uring.testing import fresh_node, start_node
-
-
-class EmptyStorage:
-    def dump(self, vnode):
-        yield from ()
-
-    def load(self, vnode, piece):
-        pass
-
-    def drop(self, vnode):
-        pass
 
 
 @slow

@@ -4,7 +4,7 @@ import socket
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.client.transport.test_blocking import Server
+from tests.client.transport.threaded_server import Server
 from tests.support.waiting import WAIT_SECONDS
 from uring.cli.node_probe import probe_all, probe_jobs
 from uring.cli.settings import Settings

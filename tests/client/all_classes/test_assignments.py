@@ -3,6 +3,7 @@
 from queue import SimpleQueue
 
 from tests.client.all_classes.base import for_all_classes
+from tests.client.all_classes.on_etcd import OnEtcd
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import LockLost
@@ -48,3 +49,8 @@ class AssignmentTests:
         others.stop()
         taking_over.result(WAIT_SECONDS)
         self.flushLoggedErrors(ValueError)
+
+
+@for_all_classes(base=OnEtcd)
+class AssignmentOnEtcdTests(AssignmentTests):
+    pass

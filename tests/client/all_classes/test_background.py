@@ -3,6 +3,7 @@
 from queue import SimpleQueue
 
 from tests.client.all_classes.base import for_all_classes
+from tests.client.all_classes.on_etcd import OnEtcd
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
@@ -76,3 +77,10 @@ class BackgroundTests:
         self.assertRaises(ValueError, self.client.partitions, "jobs", worker="a", name="b")
         self.assertRaises(ValueError, self.client.partitions("jobs", 1).start, work, -1)
         self.assertRaises(ValueError, self.client.assignments("bots").start, work, max_items=0)
+
+
+@for_all_classes(base=OnEtcd)
+class BackgroundOnEtcdTests:
+    test_start = BackgroundTests.test_closing_the_client_stops_them
+    start_all = BackgroundTests.start_all
+    take = BackgroundTests.take

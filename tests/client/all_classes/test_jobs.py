@@ -8,6 +8,7 @@ from functools import partial
 from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
+from tests.client.all_classes.on_etcd import OnEtcd
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import GiveUp, LockLost, RateLimited, Snooze
@@ -164,3 +165,8 @@ class SteeringTests:
         self.assertEqual(self.keys(), [])
         self.assertRaises(NotFound, by_name.trigger)
         self.assertRaises(ValueError, by_name.start, self.flavour.work(print))
+
+
+@for_all_classes(base=OnEtcd)
+class TimerOnEtcdTests(TimerTests):
+    pass

@@ -3,6 +3,7 @@
 import threading
 
 from tests.client.all_classes.base import for_all_classes
+from tests.client.all_classes.on_etcd import OnEtcd
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.core.recipes.partitions import partition_number
@@ -80,3 +81,8 @@ class PartitionTests:
         """It is refused before the worker joins."""
         self.assertRaises(TypeError, self.client.partitions("jobs", 1).run, None)
         self.assertEqual(self.relay.connections, 0)
+
+
+@for_all_classes(base=OnEtcd)
+class PartitionOnEtcdTests:
+    test_producer = PartitionTests.test_producer

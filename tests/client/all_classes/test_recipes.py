@@ -8,6 +8,7 @@ from itertools import pairwise
 from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
+from tests.client.all_classes.on_etcd import OnEtcd
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout, delete_op, put_op
@@ -273,3 +274,12 @@ class GroupTests:
         with group.join("a:1") as member:
             self.client.delete(member.key)
             self.wait_until(lambda: group.members() == ["a:1"])
+
+
+@for_all_classes(base=OnEtcd)
+class RecipeOnEtcdTests(SeveralHoldersTests, ElectionRunTests, GroupTests):
+    test_schedule = ScheduleTests.test_each_time_once
+    test_lost_run = ScheduleTests.test_lost_run_is_repeated
+    test_many_schedules = ScheduleTests.test_many_schedules
+    test_settings = SettingsTests.test_follows
+    test_settings_together = SettingsTests.test_transaction_is_one_change

@@ -8,8 +8,8 @@ from uuid import uuid4
 
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.client.all_classes.flavours import Asyncio, Twisted
-from tests.client.all_classes.test_rings import ALL, Pieces, RingFixture
-from tests.client.test_recipe_watches import REFUSALS
+from tests.client.all_classes.ring_fixture import ALL, Pieces, RingFixture
+from tests.client.refusals import REFUSALS
 from tests.etcd_engine.secured import PASSWORD, SecuredEtcd
 from tests.selection import slow
 from tests.support.programs import killed

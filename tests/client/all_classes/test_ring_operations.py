@@ -1,7 +1,7 @@
 """An operator's changes to a named ring with running workers."""
 
 from tests.client.all_classes.base import for_all_classes
-from tests.client.all_classes.test_rings import ALL, Pieces, RingFixture
+from tests.client.all_classes.ring_fixture import ALL, Pieces, RingFixture
 from tests.support.waiting import WAIT_SECONDS
 
 

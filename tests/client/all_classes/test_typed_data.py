@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 
 from tests.client.all_classes.base import for_all_classes
-from tests.client.test_data_types import Hook
+from tests.client.typed_data import Hook
 from tests.selection import slow
 
 

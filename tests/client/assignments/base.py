@@ -6,7 +6,7 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.logger import formatEvent, globalLogPublisher
 
-from tests.client.locks.test_locks import MemoryClusterTestCase
+from tests.client.base import MemoryClusterTestCase
 from uring.core.partitions.keeper import SETTLE_SECONDS, Keeper
 
 TTL = 3.0
@@ -88,3 +88,10 @@ class AssignmentsTestCase(MemoryClusterTestCase):
 
         self.behaviours[name] = linger
         return finished
+
+
+def raising(error):
+    async def work(item):
+        raise error
+
+    return work

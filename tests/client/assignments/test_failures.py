@@ -5,7 +5,7 @@ from random import Random
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
 
-from tests.client.assignments.base import TTL, AssignmentsTestCase
+from tests.client.assignments.base import TTL, AssignmentsTestCase, raising
 from tests.selection import slow
 from tests.support.simulated_process import Process
 from uring.client import put_op
@@ -22,13 +22,6 @@ from uring.errors import Forbidden, Unavailable
 
 class Fatal(BaseException):
     pass
-
-
-def raising(error):
-    async def work(item):
-        raise error
-
-    return work
 
 
 class FailingWorkTests(AssignmentsTestCase):

@@ -3,8 +3,7 @@
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from tests.client.assignments.base import AssignmentsTestCase
-from tests.client.assignments.test_failures import raising
+from tests.client.assignments.base import AssignmentsTestCase, raising
 from tests.selection import slow
 from tests.support.waiting import until
 from uring.client import Client

@@ -7,13 +7,11 @@ from msgspec import Raw
 from msgspec.structs import replace
 from time_machine import travel
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.logger import LogLevel, formatEvent, globalLogPublisher
 
-from tests.client.jobs.test_bad_jobs import CRASH, SLEEP
-from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.client.jobs.fleet import CRASH, SLEEP
+from tests.client.jobs.timer_support import KEYS, ONCE, LoggingTestCase
 from tests.selection import slow
 from uring.client.configuration import TIMEOUT_SECONDS
-from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues import due_queue
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP
@@ -22,35 +20,7 @@ from uring.core.recipes.schedules.state import WorkerInfo as ScheduleWorker
 from uring.core.recipes.timers import ClaimInfo, Entry, Record, WorkerInfo
 from uring.errors import Unavailable
 
-ONCE = Timetable(None, None, "UTC")
 YEAR = 366 * 86400
-
-
-class LoggingTestCase(TimersTestCase):
-    def setUp(self):
-        super().setUp()
-        errors = self.errors = []
-
-        def observe(event):
-            if event["log_level"] == LogLevel.error:
-                errors.append(formatEvent(event))
-
-        globalLogPublisher.addObserver(observe)
-        self.addCleanup(globalLogPublisher.removeObserver, observe)
-
-    def store(self, name, record, claim=None):
-        changes = KEYS.changes(name, None, record, claim is not None)
-        changes |= {KEYS.run + name: claim.encode()} if claim else {}
-        self.done(self.admin.client.txn(then=as_operations(changes)))
-
-    def get(self, name):
-        return self.done(self.timers.get(name))
-
-    def names(self):
-        return [each.name for each in self.starts]
-
-    def assertLogged(self, text, count=1):
-        self.assertEqual(sum(text in each for each in self.errors), count, self.errors)
 
 
 class UnusableRecordTests(LoggingTestCase):

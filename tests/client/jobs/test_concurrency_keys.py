@@ -4,8 +4,8 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from tests.client.jobs.test_bad_jobs import SLEEP
-from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.client.jobs.fleet import SLEEP
+from tests.client.jobs.timer_support import KEYS, KeyedTestCase
 from tests.selection import slow
 from uring.client import Snooze, delete_op, put_op
 from uring.client.jobs.store import as_operations
@@ -14,25 +14,6 @@ from uring.client.jobs.timers.queues.backlogs import KEY_PAGE, SCAN_PAGE
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.keyed_timers import PERIOD_MS
 from uring.core.recipes.timers import Record
-
-
-class KeyedTestCase(TimersTestCase):
-    def fill(self, key, count, after=0.0):
-        """Set the timers KEY/0000 and so on, which are due in that order."""
-        timers = {
-            f"{key}/{number:04}": {"after": after, "concurrency_key": key}
-            for number in range(count)
-        }
-        self.done(self.timers.set_many(timers))
-
-    def names(self):
-        return [each.name for each in self.starts]
-
-    def runs_by_key(self):
-        return Counter(each.run.concurrency_key for each in self.starts)
-
-    def revision(self):
-        return self.done(self.admin.client.page("", None, 1)).revision
 
 
 class ArgumentTests(KeyedTestCase):

@@ -1,6 +1,6 @@
 """A history must not keep a full cluster full, and a worker says that it is stuck."""
 
-from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.client.jobs.timer_support import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client.jobs.timers import history_cleanup
 from uring.errors import DiskFull

@@ -4,8 +4,8 @@ from typing import NamedTuple
 
 from twisted.logger import formatEvent, globalLogPublisher
 
-from tests.client.jobs.test_bad_jobs import CRASH, HANG, SLEEP
-from tests.client.jobs.test_retries import RetriesTestCase
+from tests.client.jobs.fleet import CRASH, HANG, SLEEP
+from tests.client.jobs.timer_support import RetriesTestCase
 from tests.selection import slow
 from uring.client import GiveUp, Run
 from uring.client.internal import limit_shutdown

@@ -3,9 +3,8 @@
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
 
-from tests.client.jobs.test_bad_jobs import SLEEP
-from tests.client.jobs.test_concurrency_keys import KeyedTestCase
-from tests.client.jobs.test_timers import KEYS
+from tests.client.jobs.fleet import SLEEP
+from tests.client.jobs.timer_support import KEYS, KeyedTestCase
 from tests.selection import slow
 from uring.client import GiveUp
 from uring.client.jobs.timers.attempts import hanging_jobs

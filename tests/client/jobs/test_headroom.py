@@ -1,6 +1,6 @@
 """Lack of space uses none of a job's retries, and failures take little space."""
 
-from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.client.jobs.timer_support import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client import put_op
 from uring.client.jobs.timers.attempts.traceback_budget import BURST

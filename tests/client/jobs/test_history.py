@@ -1,6 +1,6 @@
 """The history of timers, and tracebacks, on a simulated clock."""
 
-from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.client.jobs.timer_support import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client.workers.error_text import TRACEBACK_LENGTH
 from uring.core.recipes.timer_history import EVENTS_MAX, TRACEBACKS_MAX

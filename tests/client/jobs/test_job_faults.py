@@ -11,7 +11,7 @@ from random import Random
 
 from twisted.internet.defer import CancelledError, Deferred
 
-from tests.client.jobs.test_bad_jobs import FleetTestCase, Unusual
+from tests.client.jobs.fleet import FleetTestCase, Unusual
 from tests.selection import slow
 from uring.client import compare, put_op
 from uring.client.jobs.schedules import runner

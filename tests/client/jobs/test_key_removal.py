@@ -2,8 +2,7 @@
 
 from msgspec.structs import replace
 
-from tests.client.jobs.test_concurrency_keys import KeyedTestCase
-from tests.client.jobs.test_timers import KEYS
+from tests.client.jobs.timer_support import KEYS, KeyedTestCase
 from tests.selection import slow
 from uring.client import delete_op, put_op
 from uring.client.jobs.store import as_operations

@@ -4,7 +4,7 @@ from twisted.internet.defer import FirstError
 from twisted.logger import capturedLogs, formatEvent
 from twisted.python.failure import Failure
 
-from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.client.jobs.timer_support import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client import GiveUp, RateLimited, Snooze, problems
 from uring.client.jobs import stalls

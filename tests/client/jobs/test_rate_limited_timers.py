@@ -5,8 +5,7 @@ from itertools import pairwise
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from tests.client.jobs.test_concurrency_keys import KeyedTestCase
-from tests.client.jobs.test_timers import KEYS
+from tests.client.jobs.timer_support import KEYS, KeyedTestCase
 from tests.selection import slow
 from uring.client import delete_op
 from uring.client.jobs.timers.queues import backlogs

@@ -4,35 +4,12 @@ from datetime import timedelta
 
 from twisted.internet.defer import Deferred
 
-from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from tests.client.jobs.timer_support import KEYS, RetriesTestCase
 from tests.selection import slow
 from uring.client import GiveUp, Snooze
 from uring.client.jobs.retry_options import Options
 from uring.core.recipes.timers import Record
 from uring.errors import UringError
-
-
-class RetriesTestCase(TimersTestCase):
-    def tearDown(self):
-        self.flushLoggedErrors(GiveUp)
-        super().tearDown()
-
-    def start_both(self, **options):
-        """Start the schedule "job", and a worker for timers; both are due after 100 s."""
-        process = self.process()
-        process.client.schedule("job", every=100, ttl=2, **options).start(self.job(process))
-        process.client.timers("set", ttl=2).start(self.job(process), **options)
-        self.set("timer", every=100)
-        return process
-
-    def fail_with(self, error):
-        self.behaviour = {"job": error, "timer": error}
-
-    def assertAttempts(self, expected):
-        self.assertEqual((self.attempts("job"), self.attempts("timer")), (expected, expected))
-
-    def runs(self, name):
-        return [each.run for each in self.starts if each.name == name]
 
 
 class BackoffTests(RetriesTestCase):

@@ -3,51 +3,13 @@
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 
-from tests.client.jobs.test_bad_jobs import SLEEP, FleetTestCase
+from tests.client.jobs.fleet import SLEEP
+from tests.client.jobs.timer_support import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client import Snooze, put_op
-from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues.due_queue import PAGE
 from uring.core.keyspace.commands import Compact
-from uring.core.recipes.due_times import Timetable
-from uring.core.recipes.problems import PREFIX, ProcessProblems
-from uring.core.recipes.timers import ClaimInfo, Entry, Record, TimerKeys
-
-KEYS = TimerKeys("set")
-
-
-class TimersTestCase(FleetTestCase):
-    def setUp(self):
-        super().setUp()
-        self.timers = self.admin.client.timers("set")
-
-    def worker(self, seconds=0.0, **options):
-        process = self.process()
-        process.client.timers("set", ttl=2).start(self.job(process, seconds), **options)
-        return process
-
-    def set(self, name, **arguments):
-        return self.done(self.timers.set(name, **arguments))
-
-    def set_many(self, names, seconds):
-        due, changes = round(seconds * 1000), {}
-        for name in names:
-            changes |= KEYS.changes(
-                name, None, Record(name, due, due, Timetable(None, None, "UTC"))
-            )
-        operations = as_operations(changes)
-        for first in range(0, len(operations), 128):
-            self.done(self.admin.client.txn(then=operations[first : first + 128]))
-
-    def problems_after(self, seconds, worker):
-        """Return what the doctor is told, and check that no probe would restart ``worker``."""
-        self.clock.run_for(seconds)
-        self.assertEqual(worker.client.health().problems, [])
-        items = self.done(self.admin.client.page(PREFIX, None, 10)).items
-        return [each.text for item in items for each in ProcessProblems.of(item).reports]
-
-    def stored(self):
-        return [key for key in self.keys(KEYS.prefix) if not key.startswith(KEYS.worker)]
+from uring.core.recipes.timers import ClaimInfo, Entry, Record
 
 
 class SettingTests(TimersTestCase):

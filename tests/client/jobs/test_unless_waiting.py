@@ -1,6 +1,6 @@
 """``replace="unless_waiting"`` always leads to a run that starts after the call."""
 
-from tests.client.jobs.test_timers import TimersTestCase
+from tests.client.jobs.timer_support import TimersTestCase
 from uring.integrations.sql.preparation import mark_duplicate
 
 MODE = {"replace": "unless_waiting"}

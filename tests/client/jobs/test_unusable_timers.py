@@ -1,7 +1,6 @@
 """A worker reports the timers that it cannot run, because nodes may take them for limited ones."""
 
-from tests.client.jobs.test_bad_timers import ONCE, LoggingTestCase
-from tests.client.jobs.test_timers import KEYS
+from tests.client.jobs.timer_support import KEYS, ONCE, LoggingTestCase
 from tests.selection import slow
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.due_times import Timetable

@@ -16,6 +16,7 @@ import uring.client.asyncio
 import uring.client.sync
 from tests.client.all_classes.base import for_all_classes
 from tests.client.all_classes.flavours import Asyncio, Sync
+from tests.client.all_classes.on_etcd import OnEtcd
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockTimeout, SelfDeadlock
@@ -294,3 +295,11 @@ class DecorationTests(SynchronousTestCase):
 
     def test_address_in_memory(self):
         self.assertRaises(InvalidValue, self.client.locked("{lock}")(refusal), object())
+
+
+@for_all_classes(base=OnEtcd)
+class BlockOnEtcdTests(Cases):
+    stream = GeneratorTests.stream
+    async_stream = GeneratorTests.async_stream
+    test_closed_generator = GeneratorTests.test_closing_a_generator_releases_its_locks
+    test_nested = NestingTests.test_within_own_block

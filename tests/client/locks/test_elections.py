@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
+from tests.client.base import TTL, MemoryClusterTestCase
 from uring.client import Leader, Leadership, LockLost
 from uring.client.transactions import put_op
 

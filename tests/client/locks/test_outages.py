@@ -1,6 +1,6 @@
 """The error of a wait for a lock tells an outage from a busy lock."""
 
-from tests.client.locks.test_locks import MemoryClusterTestCase
+from tests.client.base import MemoryClusterTestCase
 from uring.cli import exit_codes
 from uring.client import LockTimeout, LockUnavailable
 from uring.errors import Unavailable

@@ -10,6 +10,7 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.client.mring.recording_storage import Storage
 from uring.client import Client, Reply
 from uring.client.mring import member as member_module
 from uring.client.ring import RingMember
@@ -102,26 +103,6 @@ class LeaseTests(SynchronousTestCase):
         """A member goes on serving while its lease is valid."""
         self.wall_clock.rightNow += 3600
         self.assertTrue(self.member.serves(4))
-
-
-class Storage:
-    """Vnodes without data, which note what is called."""
-
-    def __init__(self) -> None:
-        self.calls: list[tuple[str, int]] = []
-        self.broken: set[int] = set()
-        """Vnodes that cannot be opened."""
-
-    async def opened(self, vnode: int) -> None:
-        if vnode in self.broken:
-            raise OSError("bad disk")
-        self.calls.append(("opened", vnode))
-
-    async def frozen(self, vnode: int) -> None:
-        self.calls.append(("frozen", vnode))
-
-    async def closed(self, vnode: int) -> None:
-        self.calls.append(("closed", vnode))
 
 
 class OwnershipTests(SynchronousTestCase):

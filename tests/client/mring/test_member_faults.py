@@ -11,7 +11,7 @@ from twisted.internet.task import deferLater
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.client.mring.test_member import Storage
+from tests.client.mring.recording_storage import Storage
 from tests.selection import slow
 from tests.support.memory_cluster import TICK, MemoryCluster
 from uring.client.mring import member as member_module

@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.client.named_rings.empty_storage import Empty
 from uring.client import Client
 from uring.client.named_rings.storage.storage import Storage, check_storage
 from uring.client.named_rings.worker import vnode_of
@@ -14,17 +15,6 @@ from uring.client.workers.channel import PIECE_BYTES_MAX
 from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import NAME_BYTES_MAX, VALUE_BYTES_MAX
 from uring.utils.runtime.twisted import TwistedRuntime
-
-
-class Empty:
-    async def dump(self, vnode):
-        yield b""
-
-    async def load(self, vnode, piece):
-        pass
-
-    async def drop(self, vnode):
-        pass
 
 
 def storage_with(**methods):

@@ -8,7 +8,7 @@ from pathlib import Path
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from tests.client.named_rings.test_arguments import Empty
+from tests.client.named_rings.empty_storage import Empty
 from uring.cli.init.certificates import issue, new_authority
 from uring.client import Client
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.client.partitions.test_partitions import PartitionsTestCase
+from tests.client.partitions.base import PartitionsTestCase
 from uring.client import Partition
 from uring.client.configuration import TIMEOUT_SECONDS
 

@@ -10,7 +10,7 @@ from unittest.mock import patch
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
-from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.client.partitions.base import TTL, PartitionsTestCase
 from tests.selection import slow
 from uring.client import Partition, TxnResult
 from uring.client.key_calls import KeyCalls

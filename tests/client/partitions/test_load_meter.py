@@ -6,7 +6,7 @@ from random import Random
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.client.partitions.test_partitions import PartitionsTestCase
+from tests.client.partitions.base import PartitionsTestCase
 from uring.client.partitions.load_meter import SAMPLE_SECONDS, LoadMeter
 
 

@@ -8,7 +8,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.client.partitions.base import TTL, PartitionsTestCase
 from uring.client import Client
 from uring.client.partitions.owner_lookup import OwnerMap
 from uring.client.watches import followed_keys

@@ -5,7 +5,7 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.client.partitions.base import TTL, PartitionsTestCase
 from tests.selection import slow
 from uring.client.health import Health, check_health
 from uring.client.key_calls import KeyCalls

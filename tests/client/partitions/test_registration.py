@@ -6,26 +6,9 @@ import json
 
 from twisted.internet.defer import Deferred
 
-from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.client.partitions.base import TTL, RegistrationTestCase
 from uring.client import Partition
-from uring.client.transactions import delete_op, put_op
 from uring.client.workers.restarts import PAUSE_SECONDS_MAX
-
-
-class RegistrationTestCase(PartitionsTestCase):
-    def stored(self, kind=""):
-        """Return the keys of one kind below the partitions."""
-        page = self.done(self.cluster.client().page(f"partitions/jobs/{kind}", None, 1000))
-        return {item.key: item for item in page.items}
-
-    def put(self, key, value, lease=0):
-        self.done(self.cluster.client().txn(then=[put_op(key, value, lease)]))
-
-    def delete(self, keys):
-        self.done(self.cluster.client().txn(then=[delete_op(key) for key in keys]))
-
-    def tokens(self):
-        return {number: part.token for number, (_, part) in self.working.items()}
 
 
 class RegistrationTests(RegistrationTestCase):

@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 
-from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.client.partitions.base import TTL, PartitionsTestCase
 from uring.client import Partition
 from uring.core.diagnosis.cluster_view import ProbeResult
 from uring.core.diagnosis.job_findings import check_work

@@ -11,8 +11,7 @@ from types import ModuleType
 from unittest import SkipTest, mock
 
 from contrib import ROOT
-from tests.client.rate_limits.test_rate_limits import RateLimitTestCase
-from tests.client.rate_limits.test_waiting import abandon
+from tests.client.rate_limits.base import RateLimitTestCase, abandon
 from tests.releases.catalog import BY_NAME
 from tests.selection import slow
 from uring.cli.commands.export import Export

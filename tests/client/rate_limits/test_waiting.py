@@ -5,14 +5,10 @@ from itertools import pairwise
 
 from twisted.internet.defer import CancelledError
 
-from tests.client.rate_limits.test_rate_limits import RateLimitTestCase
+from tests.client.rate_limits.base import RateLimitTestCase, abandon
 from tests.selection import slow
 from uring.client import RateLimited
 from uring.errors import UringError
-
-
-def abandon(asking):
-    asking.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
 
 
 class LeavingTests(RateLimitTestCase):

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.client.transport.test_transport import Response
+from tests.client.transport.fake_response import Response
 from tests.selection import slow
 from uring.client import Client, put_op
 from uring.errors import Conflict, NotFound, NotSupported, OutcomeUnknown, Unavailable

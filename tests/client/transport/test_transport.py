@@ -10,11 +10,9 @@ from twisted.internet import error
 from twisted.internet.defer import CancelledError, Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
-from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
-from twisted.web.client import ResponseDone
-from twisted.web.http_headers import Headers
 
+from tests.client.transport.fake_response import Response
 from uring.client import Client
 from uring.client.errors import TlsNotSpoken, Unreachable
 from uring.client.transport.failover import Limits, Transport
@@ -25,20 +23,6 @@ from uring.errors import NoLeader, OutcomeUnknown, Unavailable
 from uring.utils.runtime.twisted import TwistedRuntime
 
 Behaviour = Callable[[], Deferred[Any]]
-
-
-class Response:
-    """A response as treq returns it."""
-
-    def __init__(self, code: int, body: bytes = b"", **headers: str) -> None:
-        self.code = code
-        self.headers = Headers({name: [value] for name, value in headers.items()})
-        self._body = body or (b'{"code":"some_error"}' if code >= 400 else b"")
-        self.length = len(self._body)
-
-    def deliverBody(self, protocol: Any) -> None:
-        protocol.dataReceived(self._body)
-        protocol.connectionLost(Failure(ResponseDone()))
 
 
 class Stalled(Response):

@@ -9,10 +9,10 @@ from typing import Any, cast
 from autobahn.twisted.websocket import WebSocketServerFactory, WebSocketServerProtocol
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
+from tests.client.transport.refusing_server import Refusing
 from uring.client import Client, WebSocketSession
 from uring.client.watches import subscription as subscription_module
 from uring.errors import Conflict, OutcomeUnknown, Overloaded, Unauthorized, Unavailable, WrongHost
@@ -201,24 +201,6 @@ class Echo(WebSocketServerProtocol):  # type: ignore[misc]
         command = json.loads(payload)["As"]["cmd"]["Get"]
         reply = {"rid": command["rid"], "code": 200, "data": command["key"]}
         self.sendMessage(json.dumps(reply).encode())
-
-
-class Refusing(Factory):
-    """Answers whatever comes with one response."""
-
-    noisy = False
-
-    def __init__(self, response: bytes) -> None:
-        self.response = response
-
-    def buildProtocol(self, addr: Any) -> Protocol:
-        protocol = Protocol()
-        protocol.dataReceived = lambda data: self.answer(protocol)  # type: ignore[method-assign]
-        return protocol
-
-    def answer(self, protocol: Any) -> None:
-        protocol.transport.write(self.response)
-        protocol.transport.loseConnection()
 
 
 def listen(factory: Any) -> Any:

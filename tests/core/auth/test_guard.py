@@ -5,7 +5,7 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-from tests.core.auth.test_tokens import ADMIN, READER, TokenTestCase
+from tests.core.auth.token_support import ADMIN, READER, TokenTestCase
 from tests.support.commands import get, put, value
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token, digest

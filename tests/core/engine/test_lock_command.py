@@ -1,8 +1,8 @@
 """The commands Lock and Unlock of the WebSocket, with a real node and with etcd."""
 
-from tests.core.engine.test_engines import EtcdTestCase, NodeTestCase
+from tests.core.engine.base import EtcdTestCase, NodeTestCase
 from tests.selection import slow
-from tests.server.api.test_multiplexing import Peer
+from tests.server.api.multiplexed_peer import Peer
 from tests.support.waiting import until
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant, Put, Revoke

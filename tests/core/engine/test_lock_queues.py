@@ -2,7 +2,7 @@
 
 from threading import get_ident
 
-from tests.core.engine.test_engines import EtcdTestCase, NodeTestCase
+from tests.core.engine.base import EtcdTestCase, NodeTestCase
 from tests.selection import slow
 from uring.core.auth import tokens
 from uring.core.engine.requests import read, update, write

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.keyspace.base import KeyspaceTestCase
-from tests.core.keyspace.test_txn import COMMANDS
+from tests.core.keyspace.strategies import COMMANDS
 from tests.support.memory_state import MemoryState
 from tests.support.properties import examples
 from uring.core.keyspace.changes import Change, decode

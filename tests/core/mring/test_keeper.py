@@ -8,8 +8,7 @@ from unittest.mock import Mock, patch
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
-from tests.client.partitions.test_partitions import TTL
-from tests.client.partitions.test_registration import RegistrationTestCase
+from tests.client.partitions.base import TTL, RegistrationTestCase
 from uring.client.partitions.worker import Membership
 from uring.core.diagnosis.cluster_view import ProbeResult
 from uring.core.diagnosis.findings import Kind

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.core.watch.base import HubTestCase
 from tests.support.commands import cas, delete, put
 from tests.support.watch_harness import Recorder, Replica
 from uring.core.keyspace.commands import Compact, Put, Txn
@@ -14,22 +13,6 @@ from uring.core.watch import Notification, Watch, hub
 from uring.core.watch.hub import SNAPSHOTS_MAX
 from uring.core.watch.timeouts import STALL_SECONDS, WAIT_SECONDS
 from uring.errors import InternalError, Overloaded, Unavailable
-
-
-class HubTestCase(SynchronousTestCase):
-    def setUp(self) -> None:
-        self.replica = Replica()
-        self.sink = Recorder()
-
-    def puts(self, first: int, last: int) -> None:
-        """Store a key at each of these revisions; the first change ever has revision 2."""
-        for number in range(first, last + 1):
-            self.replica.do(put(f"k{number}", str(number)))
-
-    def pass_time(self, seconds: float) -> None:
-        self.replica.clock.advance(seconds)
-        self.replica.hub.sweep()
-        self.replica.settle()
 
 
 class LiveTests(HubTestCase):

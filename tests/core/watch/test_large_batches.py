@@ -7,9 +7,10 @@ from itertools import product
 
 from attrs import define
 
-from tests.core.watch.test_hub import HubTestCase
-from tests.server.api import test_watch as own_api
-from tests.server.api.etcd import test_watch as etcd_api
+from tests.core.watch.base import HubTestCase
+from tests.server.api.etcd.watch_support import FakeStream
+from tests.server.api.etcd.watch_support import WatchTestCase as EtcdWatchTestCase
+from tests.server.api.watch_support import Events, WatchTestCase
 from tests.support.commands import cas, delete, put
 from tests.support.watch_harness import Recorder
 from uring.core.etcd_protocol.encoding import decode, to_json
@@ -89,7 +90,7 @@ class HubTests(HubTestCase):
         self.assertEqual((len(self.batches), self.sink.resume), (2, 2))
 
 
-class OwnApiTests(own_api.WatchTestCase):
+class OwnApiTests(WatchTestCase):
     def setUp(self):
         use_small_parts(self)
         return super().setUp()
@@ -112,13 +113,13 @@ class OwnApiTests(own_api.WatchTestCase):
         client.write(b"GET /watch?channel=kv HTTP/1.1\r\nHost: localhost\r\n\r\n")
         await client.until(lambda data: b"subscribed" in data)
         self.change()
-        received = await client.until(lambda data: len(own_api.Events(data).events) >= 6)
-        ids = [number for _, number, _ in own_api.Events(received).events[1:]]
+        received = await client.until(lambda data: len(Events(data).events) >= 6)
+        ids = [number for _, number, _ in Events(received).events[1:]]
         self.assertEqual(ids, [None] * 4 + [2])
 
 
 @define(eq=False)
-class JsonForms(etcd_api.FakeStream):
+class JsonForms(FakeStream):
     """Keeps the responses with events in their JSON form, however they were encoded."""
 
     def send_encoded(self, response):
@@ -126,7 +127,7 @@ class JsonForms(etcd_api.FakeStream):
         self.sent.append(json.loads(text))
 
 
-class EtcdTests(etcd_api.WatchTestCase):
+class EtcdTests(EtcdWatchTestCase):
     def responses(self, is_json, **options):
         self.setUp()
         self.stream = JsonForms(is_json=is_json)

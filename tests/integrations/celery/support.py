@@ -12,6 +12,7 @@ from uring.integrations.celery import Scheduler
 from uring.testing.node import fresh_node
 
 START = datetime(2030, 1, 7, 12, 0, 30, tzinfo=UTC)
+NAME = "celery/shop/a"
 
 
 class Sent(NamedTuple):
@@ -105,3 +106,7 @@ class BeatTestCase(SynchronousTestCase):
 
     def listed(self):
         return {each["name"]: each for each in self.client.all_schedules()}
+
+
+def refuse():
+    raise OSError("the broker is down")

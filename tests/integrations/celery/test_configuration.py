@@ -6,7 +6,7 @@ from celery import Celery
 from celery.exceptions import ImproperlyConfigured
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.test_docs import ROOT
+from contrib import ROOT
 from uring.integrations.celery import Scheduler
 
 

@@ -13,8 +13,7 @@ from kombu.transport import memory
 from sentry_sdk.integrations.celery import CeleryIntegration
 from sentry_sdk.integrations.celery.beat import _wrap_beat_scheduler
 
-from tests.integrations.celery.support import BeatTestCase
-from tests.integrations.celery.test_scheduler import NAME, refuse
+from tests.integrations.celery.support import NAME, BeatTestCase, refuse
 from tests.selection import slow
 from uring.integrations.celery import Scheduler, scheduler_thread
 

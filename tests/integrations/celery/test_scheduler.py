@@ -4,20 +4,14 @@ from threading import Event, Thread
 
 from celery.schedules import BaseSchedule, crontab
 
-from tests.integrations.celery.support import START, BeatTestCase
+from tests.integrations.celery.support import NAME, START, BeatTestCase, refuse
 from tests.selection import slow
 from uring.integrations.celery import Scheduler
-
-NAME = "celery/shop/a"
 
 
 class Broken(BaseSchedule):
     def is_due(self, last_run_at):
         raise ValueError("no calendar")
-
-
-def refuse():
-    raise OSError("the broker is down")
 
 
 class SendingTests(BeatTestCase):

@@ -5,12 +5,13 @@ import os
 import subprocess
 import sys
 import tempfile
+from threading import Timer
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
-from tests.support.waiting import TEST_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 
 PROJECT = "tests.integrations.django.project"
 
@@ -46,3 +47,17 @@ class ProjectTestCase(SynchronousTestCase):
 
     def manage(self, *arguments, code=0, **options):
         return self.finish(self.start(*arguments, **options), code)
+
+
+def read_until(process, text):
+    lines = []
+    timeout = Timer(WAIT_SECONDS, process.kill)
+    timeout.start()
+    try:
+        for line in process.stdout:
+            if text in line:
+                return line
+            lines.append(line)
+    finally:
+        timeout.cancel()
+    raise AssertionError(f"no {text!r} in {''.join(lines)}")

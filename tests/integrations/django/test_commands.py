@@ -4,13 +4,12 @@ import signal
 import sqlite3
 from contextlib import closing
 from pathlib import Path
-from threading import Timer
 
 from contrib.cluster import free_ports
-from tests.integrations.django.manage import PROJECT, ProjectTestCase
+from tests.integrations.django.manage import PROJECT, ProjectTestCase, read_until
 from tests.selection import slow
 from tests.support.probes import probe
-from tests.support.waiting import WAIT_SECONDS, wait_until
+from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.testing.node import fresh_node
 
@@ -98,19 +97,6 @@ def announced(run):
     yield
     print("after", run.timer, flush=True)
 """
-
-
-def read_until(process, text):
-    lines, timeout = [], Timer(WAIT_SECONDS, process.kill)
-    timeout.start()
-    try:
-        for line in process.stdout:
-            if text in line:
-                return line
-            lines.append(line)
-    finally:
-        timeout.cancel()
-    raise AssertionError(f"no {text!r} in {''.join(lines)}")
 
 
 @slow

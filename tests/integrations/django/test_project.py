@@ -12,14 +12,10 @@ from unittest import SkipTest
 
 from tests.integrations.django import cases
 from tests.integrations.django.manage import PROJECT, ProjectTestCase
-from tests.manual.pages import ROOT, blocks
 from tests.selection import slow
 from tests.support.postgres import running_postgres
 from uring.client.sync import Client
 from uring.testing.node import fresh_node
-
-(README_TIMER,) = (it.text for it in blocks((ROOT / "README.md").read_text("utf-8")) if it.test)
-"""cases_testing.py runs this."""
 
 BEAT_TOPICS = {"beat", "database_beat", "locked_rows"}
 QUICK_TOPIC = "tracing"

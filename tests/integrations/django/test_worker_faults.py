@@ -6,8 +6,7 @@ from contextlib import closing
 from pathlib import Path
 
 from contrib.cluster import free_ports
-from tests.integrations.django.manage import PROJECT, ProjectTestCase
-from tests.integrations.django.test_commands import read_until
+from tests.integrations.django.manage import PROJECT, ProjectTestCase, read_until
 from tests.selection import slow
 from tests.support.waiting import wait_until
 from uring.client.sync import Client

@@ -12,8 +12,8 @@ from contrib.cluster import free_ports
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.integrations.sqlalchemy.support import Base, Effect
-from tests.integrations.sqlalchemy.test_health import probe
 from tests.selection import slow
+from tests.support.probes import probe
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.jobs.timers.attempts.release import OwnRelease
 from uring.client.sync import Client, GiveUp

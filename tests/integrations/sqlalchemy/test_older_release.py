@@ -1,47 +1,15 @@
 """The code of 0.5.1 writes and relays rows of the same table."""
 
-import os
-import subprocess
-import sys
-
-from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
+from tests.integrations.sqlalchemy.older_release_support import OlderReleaseTestCase
 from tests.selection import slow
 from tests.support.older_release import older_source
-from tests.support.waiting import TEST_SECONDS
-
-PROGRAM = """
-import sys, uring
-from sqlalchemy import MetaData, create_engine
-from sqlalchemy.orm import Session, sessionmaker
-from uring.client.sync import Client
-from uring.integrations.sqlalchemy import Database
-
-url, endpoint, source, statements = sys.argv[1:]
-assert uring.__file__.startswith(source)
-engine = create_engine(url)
-database = Database(Client(endpoint), sessionmaker(engine), MetaData())
-timers = database.timers("reminders")
-with engine.begin() as connection, Session(connection) as session:
-    exec(statements)
-    session.commit()
-"""
 
 
 @slow
-class OlderReleaseTests(OutboxTestCase):
+class OlderReleaseTests(OlderReleaseTestCase):
     def setUp(self):
         super().setUp()
         self.source = older_source(self)
-
-    def in_older_release(self, *statements):
-        """Run ``statements`` in a transaction whose rows are not relayed."""
-        arguments = self.url, self.node.endpoint, self.source, "\n".join(statements)
-        subprocess.run(
-            [sys.executable, "-c", PROGRAM, *arguments],
-            env=os.environ | {"PYTHONPATH": self.source},
-            check=True,
-            timeout=TEST_SECONDS,
-        )
 
     def leave_set(self, name, data, replace):
         self.leave_behind(self.timers.set, name, after=60, data=data, replace=replace)

@@ -9,7 +9,8 @@ from sqlalchemy import select, text
 from sqlalchemy.orm import Session, sessionmaker
 
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
-from tests.integrations.sqlalchemy.outbox_support import Killed, OutboxTestCase
+from tests.integrations.sqlalchemy.outbox_support import Killed
+from tests.integrations.sqlalchemy.reconcile_support import LATER, ReconcileTestCase, names
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, Effect
 from tests.selection import slow
 from tests.support.waiting import wait_until
@@ -18,32 +19,7 @@ from uring.integrations.application.reconciliation import repair
 from uring.integrations.sql.outbox_placeholders import Placeholders
 from uring.integrations.sqlalchemy import Database, Reconciliation
 
-LATER = {"after": 3600}
 NOON = datetime(2100, 1, 1, 12, tzinfo=UTC)
-
-
-def names(pairs):
-    return [name for _, name in pairs]
-
-
-class ReconcileTestCase(OutboxTestCase):
-    def setUp(self):
-        super().setUp()
-        self.wanted = {}
-        self.calls = 0
-        self.after_reading = {}
-        """What happens in the function's n-th call, once it has read the data."""
-        self.timers.expected(self.expected)
-
-    def expected(self, session):
-        self.calls += 1
-        snapshot = dict(self.wanted)
-        self.after_reading.get(self.calls, lambda: None)()
-        yield from snapshot.items()
-
-    def assert_agree(self):
-        self.assertEqual(self.database.reconcile(), Reconciliation())
-        self.assertEqual(self.sql("SELECT name FROM uring_outbox"), [])
 
 
 class ComparisonTests(ReconcileTestCase):

@@ -6,9 +6,9 @@ from unittest import mock
 
 from sqlalchemy import text
 
+from tests.integrations.sqlalchemy.divergence_support import DivergenceTestCase
 from tests.integrations.sqlalchemy.outbox_support import Killed, full_cluster
-from tests.integrations.sqlalchemy.test_divergence import DivergenceTestCase
-from tests.integrations.sqlalchemy.test_reconcile import LATER, ReconcileTestCase, names
+from tests.integrations.sqlalchemy.reconcile_support import LATER, ReconcileTestCase, names
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, Snooze

@@ -5,7 +5,7 @@ from unittest import mock
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from tests.client.test_data_types import Hook
+from tests.client.typed_data import Hook
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.selection import slow

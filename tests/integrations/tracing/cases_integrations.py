@@ -7,18 +7,15 @@ from kombu.exceptions import OperationalError
 from sqlalchemy import event
 
 from tests.integrations.celery.support import BeatTestCase
-from tests.integrations.sqlalchemy import test_older_release
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
-from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
+from tests.integrations.sqlalchemy.older_release_support import OlderReleaseTestCase
 from tests.integrations.tracing.sdks import Sdks, instrument, request, tracer
 from tests.support.older_release import older_source
 from tests.support.waiting import wait_until
 from uring.integrations.celery import delayed_sender, send_later
 
 
-class OutboxTests(OutboxTestCase):
-    in_older_release = test_older_release.OlderReleaseTests.in_older_release
-
+class OutboxTests(OlderReleaseTestCase):
     def setUp(self):
         super().setUp()
         self.sdks = Sdks()

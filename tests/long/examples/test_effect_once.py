@@ -14,7 +14,7 @@ from unittest.mock import patch
 from attrs import evolve
 from twisted.trial.unittest import SkipTest
 
-from tests.cli.test_schedules import CommandTestCase
+from tests.cli.base import CommandTestCase
 from tests.manual.pages import guide
 from tests.selection import slow
 from tests.support.postgres import running_postgres

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.raft_node.format1.test_directories import ConversionTestCase, convert, records
+from tests.raft_node.format1.conversion import ConversionTestCase, convert, records
 from tests.releases.catalog import FORMAT_1, FORMAT_2
 from tests.releases.fixture import unpack
 from tests.selection import slow

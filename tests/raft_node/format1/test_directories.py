@@ -9,13 +9,11 @@ from itertools import count
 from pathlib import Path
 from unittest.mock import DEFAULT, patch
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.raft_node.format1.conversion import JOURNAL_BYTES, ConversionTestCase, convert, records
 from tests.releases.catalog import FORMAT_1
-from tests.releases.fixture import files, recorded, unpack
+from tests.releases.fixture import files, unpack
 from tests.selection import slow
 from tests.support.disk import copy_live
-from uring.core.keyspace.records import KeyValue
 from uring.raft_node.format1 import directories, reader, state
 from uring.raft_node.raft.encoding import seal
 from uring.raft_node.raft.types import EntryKind
@@ -23,46 +21,9 @@ from uring.raft_node.store.directory import has_format_1, lock_directory, open_d
 from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.leveldb_binding import plyvel
 
-JOURNAL_BYTES = 1 << 20
-
-
-def convert(path, node_id=1):
-    directories.convert(path, node_id, JOURNAL_BYTES)
-
-
-def records(path, node_id=1):
-    with closing(open_directory(path, node_id)) as directory:
-        return dict(directory.state.iterate(b""))
-
 
 def entry_key(index):
     return b"\x02" + index.to_bytes(8)
-
-
-class ConversionTestCase(SynchronousTestCase):
-    def unpack(self, name):
-        return unpack(FORMAT_1.cluster_sample, name, Path(self.mktemp()).absolute())
-
-    def database(self, path):
-        return closing(plyvel.DB(str(path), compression=None))
-
-    def end_of_log(self, path):
-        """Return the last index, and the entries that the state lacks."""
-        with reader.opened(path, Path(self.mktemp())) as old:
-            return old.last_index, list(old.entries())
-
-    def assertWhole(self, path):
-        found = {
-            name[1:].decode(): (item.create_revision, item.mod_revision, item.lease or None)
-            for name, record in records(path).items()
-            if name[:1] == b"k" and (item := KeyValue(name, record))
-        }
-        keys = recorded(FORMAT_1.cluster_sample)["contents"]["keys"]
-        self.assertEqual(found, {k["key"]: (k["created"], k["revision"], k["lease"]) for k in keys})
-
-    def assertOriginalKept(self, path, before):
-        self.assertEqual(files(path / "format-1"), {k: v for k, v in before.items() if k != "LOCK"})
-        self.assertEqual(sorted(os.listdir(path)), ["LOCK", "db", "format-1", "journal", "log"])
 
 
 class ConversionTests(ConversionTestCase):

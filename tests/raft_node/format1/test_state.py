@@ -7,6 +7,7 @@ from pathlib import Path
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.raft_node.format1.memory_records import Records
 from tests.selection import slow
 from uring.core.keyspace.limits import TXN_OPERATIONS_MAX
 from uring.core.keyspace.records import KeyValue
@@ -17,18 +18,6 @@ from uring.raft_node.raft.types import Entry, EntryKind
 
 HISTORIES = Path(os.environ.get("FORMAT1_HISTORIES", Path(__file__).with_name("histories.xz")))
 """Written by record_histories.py."""
-
-
-class Records(dict):
-    """The records of the new database, in memory."""
-
-    put = dict.__setitem__
-
-    def delete(self, key):
-        self.pop(key, None)
-
-    def keys_with(self, prefix):
-        return sorted(key for key in self if key.startswith(prefix))
 
 
 def converted(records, entries=()):

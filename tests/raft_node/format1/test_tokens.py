@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.raft_node.format1.test_state import Records
+from tests.raft_node.format1.memory_records import Records
 from uring.core.auth.tokens import decode
 from uring.core.keyspace.keys import AUTH
 from uring.core.keyspace.records import KeyValue

@@ -4,7 +4,7 @@ from twisted.internet import error
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.peers.base import MeshHarness, hello
-from tests.raft_node.peers.test_shared_secret import NONCE, SECRET, frame
+from tests.raft_node.peers.greetings import NONCE, SECRET, frame
 from uring.raft_node.peers.hello import HelloRefused, Proof
 from uring.raft_node.raft.messages import Heartbeat
 

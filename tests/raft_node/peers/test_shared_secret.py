@@ -5,21 +5,15 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.peers.base import LIMIT, MeshHarness, Wire, hello
+from tests.raft_node.peers.greetings import NONCE, SECRET, frame
 from tests.utils.inputs.forms import saved_forms
 from uring.raft_node.peers.framing import encode_frame
-from uring.raft_node.peers.hello import MAGIC, Hello, HelloRefused, Proof, encode_hello
-from uring.raft_node.peers.shared_secret import NONCE_BYTES, Secret
+from uring.raft_node.peers.hello import MAGIC, Hello, HelloRefused, Proof
+from uring.raft_node.peers.shared_secret import Secret
 from uring.raft_node.raft.messages import Heartbeat
 
-SECRET = Secret(b"a secret of thirty-two bytes ...")
 OTHER = Secret(b"another secret of that length ..")
-NONCE = b"n" * NONCE_BYTES
 BEAT = Heartbeat(to=1, from_=2, term=3)
-
-
-def frame(greeting: Hello | HelloRefused | Proof) -> bytes:
-    """Return ``greeting`` as it is sent."""
-    return encode_frame(encode_hello(greeting), LIMIT)
 
 
 class PairTests(SynchronousTestCase):

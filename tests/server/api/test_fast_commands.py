@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.selection import slow
-from tests.server.api.test_session import SessionTestCase
+from tests.server.api.session_support import SessionTestCase
 from tests.support.properties import examples
 from uring.core.keyspace.commands import Put
 from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX

@@ -5,7 +5,7 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from tests.server.api.test_multiplexing import Peer
+from tests.server.api.multiplexed_peer import Peer
 from tests.support.fake_engine import FakeEngine
 from uring.core.keyspace.commands import DeleteRange, Put, Range, Revoke
 from uring.core.watch import hub

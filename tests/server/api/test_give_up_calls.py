@@ -1,6 +1,6 @@
 """What a node reports about the calls of ``on_give_up``."""
 
-from tests.server.api.test_timer_routes import TimerRoutesTestCase
+from tests.server.api.job_support import TimerRoutesTestCase
 from tests.support.job_keys import at, call_keys, given_up_keys, timer_keys
 from uring.core.diagnosis.jobs import check_calls
 from uring.core.engine.requests import write

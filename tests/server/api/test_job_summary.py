@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.server.api.test_jobs import JobsTestCase
+from tests.server.api.job_support import JobsTestCase
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from tests.support.job_keys import schedule_keys, timer_keys

@@ -1,10 +1,8 @@
 """The routes of schedules and timers, and the findings and metrics that follow from them."""
 
 import json
-import time
 
-from tests.support.commands import put
-from tests.support.http import SiteTestCase
+from tests.server.api.job_support import JobsTestCase
 from tests.support.job_keys import at, crashing_schedule, schedule_keys, timer_keys
 from uring.core.diagnosis.jobs import check_schedules, check_timers
 from uring.core.engine.requests import write
@@ -16,27 +14,6 @@ from uring.core.recipes.schedules.keys import CRASHES, RUN
 from uring.core.recipes.schedules.state import Attempt, Crashes, encode
 from uring.core.recipes.timers import ClaimInfo, TimerKeys
 from uring.request_handlers.timers import counts as timer_tasks
-
-
-class JobsTestCase(SiteTestCase):
-    async def setUp(self):
-        """Stop the wall clock, which the stored keys and the routes read, at a whole second."""
-        await super().setUp()
-        now = float(int(time.time()))
-        self.patch(time, "time", lambda: now)
-
-    async def store(self, keys, lease=0):
-        await write(self.engine, *(put(key, value, lease) for key, value in keys.items()))
-
-    async def read(self, path):
-        response = await self.request("GET", path)
-        self.assertEqual(response.code, 200, response.body)
-        return response.json()
-
-    async def assert_metrics(self, *lines):
-        text = (await self.request("GET", "/metrics")).body.decode()
-        for line in lines:
-            self.assertIn(f"uring_{line}.0\n", text)
 
 
 def ended(error=None, started=-2):

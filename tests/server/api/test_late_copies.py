@@ -1,6 +1,6 @@
 """Copies of requests that arrive after their call has ended, and after it was undone."""
 
-from tests.server.api.test_session import SessionTestCase
+from tests.server.api.session_support import SessionTestCase
 from uring.core.keyspace import idempotency
 from uring.core.keyspace.commands import Call, Step, Txn
 from uring.request_handlers.idempotent_tasks import run_once

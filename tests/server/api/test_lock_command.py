@@ -1,6 +1,6 @@
 """The command Lock of the WebSocket."""
 
-from tests.server.api.test_multiplexing import Peer, PeerTestCase
+from tests.server.api.multiplexed_peer import Peer, PeerTestCase
 from uring.core.keyspace import leases
 from uring.core.keyspace.commands import DeleteRange, Grant, Put, Revoke
 from uring.errors import NoLeader

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from tests.server.api.test_session import SessionTestCase
+from tests.server.api.session_support import SessionTestCase
 from tests.support.fake_engine import FakeEngine
 from tests.support.properties import examples
 from uring.core.keyspace.commands import KeepAlive, Revoke

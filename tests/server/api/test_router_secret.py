@@ -1,28 +1,15 @@
 """Who gets the secret of a router."""
 
-from functools import partial
-
 from tests.core.auth.permissions import ADMIN, NOBODY, READ, WRITE
-from tests.core.auth.test_permissions import AccessTestCase
+from tests.core.auth.protected_site import TokenTestCase
 from tests.support.commands import put
-from uring.core.auth import tokens
 from uring.core.auth.permissions import ROUTER_SECRETS, needed, refusal
 from uring.core.auth.tokens import Token, digest
-from uring.core.engine.requests import update
 from uring.core.keyspace.commands import DeleteRange, Put, Range, Txn
 from uring.core.keyspace.keys import after
 from uring.core.routers import secret
 
 SECRET = "/routers/chats/secret"
-
-
-class TokenTestCase(AccessTestCase):
-    async def add_token(self, role, *prefixes):
-        who = f"{len(self.tokens) + 10:016x}"
-        self.tokens[who] = f"{who}.password"
-        token = Token(who, digest("password"), role, prefixes, who)
-        await update(self.engine, tokens.QUERY, partial(tokens.add, token=token))
-        return who
 
 
 class SecretTests(TokenTestCase):

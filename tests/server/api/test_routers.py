@@ -3,8 +3,8 @@
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.core.auth.permissions import ADMIN, READ
+from tests.core.auth.protected_site import TokenTestCase
 from tests.selection import slow
-from tests.server.api.test_router_secret import TokenTestCase
 from tests.support.commands import put
 from tests.support.router_keys import DRAINING, SESSIONS, TAG, router_keys, worker_key
 from uring.core.keyspace.commands import Grant

@@ -2,7 +2,7 @@
 
 import time
 
-from tests.server.api.test_jobs import JobsTestCase
+from tests.server.api.job_support import JobsTestCase
 from tests.support.job_keys import timer_keys
 from uring.core.engine import timer_activity
 from uring.core.engine.timer_activity import KEPT_SECONDS, STEP_SECONDS

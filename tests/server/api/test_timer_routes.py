@@ -1,58 +1,23 @@
 """The routes that search, show and steer single timers."""
 
-from urllib.parse import quote, urlencode
+from urllib.parse import quote
 
 import msgspec
 
 from tests.selection import slow
-from tests.server.api.test_jobs import JobsTestCase
+from tests.server.api.job_support import DAY_MS, FAILED, KEYS, ODD, TimerRoutesTestCase
 from tests.support.job_keys import at, schedule_keys, timer_keys
-from uring.core.engine.requests import write
-from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
-from uring.core.recipes.timer_history import Event, SetOptions, add_event
-from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
+from uring.core.recipes.timer_history import Event, add_event
+from uring.core.recipes.timers import ClaimInfo, Record
 from uring.request_handlers.timers import actions as timer_actions
 from uring.request_handlers.timers import search as timer_search
 from uring.request_handlers.timers.store import EngineStore
-
-KEYS, DAY_MS = TimerKeys("mail"), 86_400_000
-FAILED = {"error": "OSError", "failed": True, "attempts": 1, "traceback": "line 7"}
-ODD = "../a b+%41\n\x1b[2J<b>é"
 
 
 def past(name, outcome, ago=5):
     event = Event(outcome, at(-ago), "UTC", 1, "host 1", at(-ago), at(-ago), 250)
     return add_event(KEYS, name, None, event, DAY_MS)
-
-
-class TimerRoutesTestCase(JobsTestCase):
-    async def setUp(self):
-        await super().setUp()
-        await self.store({KEYS.options: SetOptions(DAY_MS).encode()})
-
-    async def claim(self):
-        (lease,) = await write(self.engine, Grant(60_000))
-        await self.store({KEYS.worker_key(lease.id): ""}, lease.id)
-        return ClaimInfo("id", lease.id, "host 1", at(-1))
-
-    async def pages(self, **search):
-        pages, cursor = [], ""
-        while cursor is not None:
-            page = await self.read(f"/timers/mail/list?{urlencode({**search, 'cursor': cursor})}")
-            pages.append([each["name"] for each in page["timers"]])
-            cursor = page["cursor"]
-        return pages
-
-    async def names(self, **search):
-        return [name for page in await self.pages(**search) for name in page]
-
-    async def show(self, name):
-        return await self.read(f"/timers/mail/show?{urlencode({'timer': name})}")
-
-    async def steer(self, action, name, **headers):
-        body = {"timer": name}
-        return (await self.request("POST", f"/timers/mail/{action}", body, **headers)).code
 
 
 class SearchTests(TimerRoutesTestCase):

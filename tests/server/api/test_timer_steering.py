@@ -1,7 +1,7 @@
 """The routes that pause a set and cancel many timers, and the statuses of timers."""
 
 from tests.selection import slow
-from tests.server.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
+from tests.server.api.job_support import FAILED, KEYS, ODD, TimerRoutesTestCase
 from tests.support.job_keys import at, timer_keys
 from uring.core.diagnosis.jobs import check_timers
 from uring.core.engine.requests import write

@@ -4,39 +4,21 @@ from __future__ import annotations
 
 from typing import Any
 
-import msgspec
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
+from tests.server.api.watch_support import Events, WatchTestCase
 from tests.support.commands import cas, put
 from tests.support.fake_engine import FakeEngine
-from tests.support.http import RawClient, SiteTestCase, parse
-from uring.core.keyspace.commands import Command, Compact, Txn
+from tests.support.http import RawClient, parse
+from uring.core.keyspace.commands import Txn
 from uring.core.keyspace.records import CLIENT
 from uring.core.mring.plans import NewNode
 from uring.core.mring.rings import Rings
 from uring.core.watch.timeouts import WAIT_SECONDS
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.encoding.watch_events import CHANNELS, read_keys, read_ring
-
-
-class WatchTestCase(SiteTestCase):
-    def do(self, *commands: Command) -> None:
-        for command in commands:
-            self.engine.submit([command], lambda result: None)
-
-    def puts(self, first: int, last: int) -> None:
-        """Store a key at each of these revisions; the first change ever has revision 2."""
-        self.do(*[put(f"k{number}", str(number)) for number in range(first, last + 1)])
-
-    def compact(self, revision: int) -> None:
-        """Forget the changes before ``revision``."""
-        self.do(Compact(revision))
-
-    def sweep(self, seconds: float) -> None:
-        self.clock.advance(seconds)
-        self.engine.hub.sweep()
 
 
 class SocketTests(WatchTestCase):
@@ -199,31 +181,6 @@ class SocketTests(WatchTestCase):
                 {"Subscribe": {"rid": number, "channel": "kv", "prefix": f"p{number}"}}
             )
         self.assertEqual((reply["code"], self.engine.hub.count(CLIENT)), (400, 64))
-
-
-class Events:
-    """The parsed content of a stream."""
-
-    def __init__(self, received: bytes) -> None:
-        _, _, body = received.partition(b"\r\n\r\n")
-        text = b""
-        while body:
-            size, separator, rest = body.partition(b"\r\n")
-            if not separator or len(rest) < int(size, 16) + 2:
-                break
-            text += rest[: int(size, 16)]
-            body = rest[int(size, 16) + 2 :]
-        self.events = []
-        for block in text.decode().split("\n\n")[:-1]:
-            fields = dict(line.split(": ", 1) for line in block.split("\n"))
-            number = fields.get("id")
-            self.events.append(
-                (
-                    fields.get("event", "message"),
-                    None if number is None else int(number),
-                    msgspec.json.decode(fields["data"]),
-                )
-            )
 
 
 class StreamTests(WatchTestCase):

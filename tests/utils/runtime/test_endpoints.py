@@ -8,7 +8,7 @@ from twisted.internet import reactor as installed
 from twisted.internet.address import IPv4Address
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
-from tests.client.transport.test_websocket_frames import Refusing
+from tests.client.transport.refusing_server import Refusing
 from uring.client import Client
 from uring.errors import Unauthorized
 from uring.utils.runtime.endpoints import endpoint

@@ -10,9 +10,13 @@ from asgiref.sync import sync_to_async
 from django.db import connection, transaction
 from django.db.models import F
 
-from tests.integrations.django.project import cases_outbox
 from tests.integrations.django.project.jobs import reminders
 from tests.integrations.django.project.models import Effect, effects
+from tests.integrations.django.project.outbox_support import (
+    IS_POSTGRESQL,
+    OutboxTestCase,
+    not_relayed,
+)
 from tests.support.waiting import WAIT_SECONDS
 from uring.integrations.django import (
     health,
@@ -25,7 +29,7 @@ from uring.integrations.django.models import Outbox
 from uring.integrations.django.registry import registry
 
 
-class HealthTests(cases_outbox.OutboxTestCase):
+class HealthTests(OutboxTestCase):
     def test_timeout_does_not_lose_the_transaction_of_the_caller(self):
         answer = Event()
         self.addCleanup(answer.set)
@@ -51,7 +55,7 @@ class HealthTests(cases_outbox.OutboxTestCase):
     async def test_async_view_learns_of_a_stuck_outbox(self):
         @sync_to_async
         def leave_old_row():
-            with cases_outbox.not_relayed():
+            with not_relayed():
                 reminders.set("a", after=60)
             Outbox.objects.update(created=F("created") - 60_000)
 
@@ -59,7 +63,7 @@ class HealthTests(cases_outbox.OutboxTestCase):
         with mock.patch.object(project, "WAIT_SECONDS", WAIT_SECONDS):
             self.assertRegex(str(health().problems), "'default' is .* behind")
 
-    @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
+    @skipUnless(IS_POSTGRESQL, "SQLite has no server")
     def test_lost_connection_is_replaced(self):
         self.enterContext(mock.patch.object(project, "WAIT_SECONDS", WAIT_SECONDS))
         connection.ensure_connection()

@@ -10,14 +10,14 @@ from django.core.management import call_command
 from django.db import IntegrityError, transaction
 from django.test import TestCase, override_settings
 
-from tests.integrations.django.project.cases_outbox import (
+from tests.integrations.django.project.jobs import reminders
+from tests.integrations.django.project.models import Effect, effects
+from tests.integrations.django.project.outbox_support import (
     OutboxTestCase,
     commit,
     not_relayed,
     stored,
 )
-from tests.integrations.django.project.jobs import reminders
-from tests.integrations.django.project.models import Effect, effects
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import LockLost
 from uring.client.assignments.assignment import Assignment

@@ -12,7 +12,7 @@ from django.db import DatabaseError, IntegrityError, connection, connections, tr
 
 from tests.integrations.django.project.jobs import nightly, remind, reminders
 from tests.integrations.django.project.models import Effect, effects
-from tests.integrations.django.project.support import ThreadsTestCase, age_rows, refuse, start
+from tests.integrations.django.project.support import DUE, ThreadsTestCase, age_rows, refuse, start
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Run
 from uring.integrations.django import client, schedule
@@ -22,7 +22,6 @@ from uring.integrations.django.testing import run_job
 from uring.integrations.sql.atomic_jobs import UnfinishedHooks
 from uring.testing.node import fresh_node
 
-DUE = datetime(2030, 1, 1, 2, tzinfo=UTC)
 NEVER = "0 0 29 2 *"
 
 

@@ -8,9 +8,9 @@ from django.core.management import CommandError, call_command
 from django.db import connections, transaction
 from django.test import TestCase, override_settings
 
-from tests.integrations.django.project.cases_outbox import OutboxTestCase, stored
 from tests.integrations.django.project.jobs import reminders
 from tests.integrations.django.project.models import Effect
+from tests.integrations.django.project.outbox_support import OutboxTestCase, stored
 from uring.core.recipes.timers import ClaimInfo
 from uring.integrations.django import client, reconcile, timers
 from uring.integrations.django.registry import registry

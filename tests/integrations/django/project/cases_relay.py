@@ -12,9 +12,15 @@ from django.conf import settings
 from django.db import connection, connections
 from django.test import override_settings
 
-from tests.integrations.django.project import cases_outbox
-from tests.integrations.django.project.cases_outbox import commit, not_relayed, relay, stored
 from tests.integrations.django.project.jobs import reminders
+from tests.integrations.django.project.outbox_support import (
+    IS_POSTGRESQL,
+    OutboxTestCase,
+    commit,
+    not_relayed,
+    relay,
+    stored,
+)
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.errors import Unavailable
 from uring.integrations.django import backlog, client, start_relay, timers
@@ -24,7 +30,7 @@ from uring.integrations.django.registry import registry
 from uring.integrations.sql import outbox_problems, outbox_sweeper
 
 
-class RelayTests(cases_outbox.OutboxTestCase):
+class RelayTests(OutboxTestCase):
     def setUp(self):
         super().setUp()
         self.enterContext(mock.patch.dict(django_outbox._has_outbox, clear=True))
@@ -112,7 +118,7 @@ class RelayTests(cases_outbox.OutboxTestCase):
         commit(reminders.set_many, new, replace="unless_waiting")
         self.assertEqual(stored(), {"a": "old", "b": "new"})
 
-    @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no schemas")
+    @skipUnless(IS_POSTGRESQL, "SQLite has no schemas")
     def test_tenant_with_a_search_path_writes_to_the_shared_table(self):
         cursor = self.enterContext(connection.cursor())
         cursor.execute("CREATE SCHEMA acme")
@@ -124,7 +130,7 @@ class RelayTests(cases_outbox.OutboxTestCase):
         relay()
         self.assertEqual(stored(), {"a": None})
 
-    @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
+    @skipUnless(IS_POSTGRESQL, "SQLite has no server")
     def test_relay_does_not_use_the_read_only_connections_of_the_pool(self):
         def make_idle_connections_read_only():
             held = [connection.pool.getconn() for _ in range(connection.pool.max_size - 1)]
@@ -141,7 +147,7 @@ class RelayTests(cases_outbox.OutboxTestCase):
             start_relay()
             wait_until(stored)
 
-    @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
+    @skipUnless(IS_POSTGRESQL, "SQLite has no server")
     def test_direct_cancel_follows_a_waiting_set_after_its_connection_was_lost(self):
         with not_relayed():
             reminders.set("a", after=60)
@@ -150,7 +156,7 @@ class RelayTests(cases_outbox.OutboxTestCase):
         self.assertTrue(reminders.cancel("a"))
         self.assertEqual(backlog().size, 0)
 
-    @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
+    @skipUnless(IS_POSTGRESQL, "SQLite has no server")
     def test_check_of_a_silent_pooled_connection_leads_to_a_new_connection(self):
         pool = connection.pool
         self.enterContext(mock.patch.object(pool, "_check", pool.check_connection))

@@ -5,10 +5,9 @@ from datetime import UTC, datetime, timedelta
 from celery import Celery
 from django.test import override_settings
 
-from tests.integrations.django.project.cases_jobs import DUE, start
 from tests.integrations.django.project.jobs import flags, nightly, remind, reminders
 from tests.integrations.django.project.models import Effect, effects
-from tests.integrations.django.project.support import ThreadsTestCase, age_rows
+from tests.integrations.django.project.support import DUE, ThreadsTestCase, age_rows, start
 from tests.support.waiting import wait_until
 from uring.integrations.celery import Scheduler
 from uring.integrations.django import atomic_lock, client, schedule, timers

@@ -10,7 +10,7 @@ from django.test import TestCase, override_settings
 
 from tests.integrations.django.project.jobs import flags, nightly, remind, reminders
 from tests.integrations.django.project.models import Effect, effects
-from tests.integrations.django.test_project import README_TIMER
+from tests.integrations.django.readme_example import README_TIMER
 from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.integrations.django import atomic_lock, client

@@ -3,9 +3,8 @@
 from celery import Celery
 from django.db import transaction
 
-from tests.integrations.django.project.cases_jobs import start
 from tests.integrations.django.project.jobs import remind, reminders
-from tests.integrations.django.project.support import ThreadsTestCase
+from tests.integrations.django.project.support import ThreadsTestCase, start
 from tests.integrations.tracing.sdks import Sdks, request
 from tests.support.waiting import wait_until
 from uring.integrations.celery import send_later

@@ -1,7 +1,7 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from datetime import date
+from datetime import UTC, date, datetime
 
 from django.db import connections
 from django.test import TransactionTestCase
@@ -11,6 +11,8 @@ from uring.integrations.django import client
 from uring.integrations.django.models import Fence
 from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import UringMixin
+
+DUE = datetime(2030, 1, 1, 2, tzinfo=UTC)
 
 
 class ThreadsTestCase(UringMixin, TransactionTestCase):

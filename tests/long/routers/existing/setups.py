@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 from contrib.blocking_cluster import BlockingCluster
 from contrib.cluster import free_ports
-from tests.client_wheel.test_wheel import installed, pip
+from tests.client_wheel.installation import installed, pip
 from tests.support.etcd import running_etcd
 from tests.support.nodes import running_nodes
 from tests.support.older_release import extract_source

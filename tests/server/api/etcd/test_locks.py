@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.server.api.etcd.base import EtcdTestCase, b64
-from tests.server.api.etcd.test_watch import FakeStream
+from tests.server.api.etcd.watch_support import FakeStream
 from tests.support.commands import get
 from tests.support.fake_engine import FakeEngine
 from uring.core.engine.requests import read, write

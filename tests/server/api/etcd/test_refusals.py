@@ -3,7 +3,7 @@
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-from tests.core.auth.test_tokens import ADMIN, TokenTestCase
+from tests.core.auth.token_support import ADMIN, TokenTestCase
 from uring.core.etcd_protocol import messages as m
 from uring.core.keyspace import leases
 from uring.core.keyspace.limits import LEASE_TTL_MS_MAX

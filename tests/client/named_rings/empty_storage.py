@@ -1,0 +1,23 @@
+"""Storages without data, for tests in which a ring's contents do not matter."""
+
+
+class Empty:
+    async def dump(self, vnode):
+        yield b""
+
+    async def load(self, vnode, piece):
+        pass
+
+    async def drop(self, vnode):
+        pass
+
+
+class EmptyStorage:
+    def dump(self, vnode):
+        yield from ()
+
+    def load(self, vnode, piece):
+        pass
+
+    def drop(self, vnode):
+        pass

@@ -1,0 +1,11 @@
+"""Turns a node's command line into its settings."""
+
+from __future__ import annotations
+
+from uring.server.options import Options, Settings
+
+
+def parse(*words: str) -> Settings:
+    options = Options()
+    options.parseOptions(list(words))
+    return options.settings

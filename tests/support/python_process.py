@@ -1,0 +1,20 @@
+"""Runs Python code in a new process, with the uring that is being tested."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+from contrib import SOURCE
+
+
+def run(code: str, *words: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [sys.executable, "-c", code, *words],
+        env={**os.environ, "PYTHONPATH": str(SOURCE)},
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
