@@ -10,14 +10,14 @@ from typing import NamedTuple
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from contrib import SOURCE
+from contrib import ROOT, SOURCE
 from tests.selection import slow
 from uring.core.diagnosis.findings import Kind
 
 DEPLOYMENT = SOURCE / "uring" / "server" / "deployment"
 RULES = DEPLOYMENT / "prometheus" / "uring.rules.yml"
 ALERTS = set(re.findall(r"- alert: (\w+)", RULES.read_text()))
-METRICS = SOURCE.parent / "docs" / "reference" / "metrics.md"
+METRICS = ROOT / "docs" / "reference" / "metrics.md"
 MINUTES = 30
 DAY = 86400
 
@@ -352,7 +352,7 @@ class CoverageTests(SynchronousTestCase):
         self.assertEqual({name for case in CASES for name in case.silent.split()}, ALERTS)
 
     def test_each_alert_is_in_the_manual(self):
-        manual = (SOURCE.parent / "docs" / "operations" / "monitoring.md").read_text()
+        manual = (ROOT / "docs" / "operations" / "monitoring.md").read_text()
         self.assertEqual(set(re.findall(r"`(Uring\w+)`", manual)), ALERTS)
 
     def test_rules_and_panels_use_only_metrics_that_exist(self):
