@@ -33,6 +33,10 @@ class StorageRefused(OSError):
     """``FolderStorage`` refuses a call.  The message says why, so no traceback is logged."""
 
 
+class DamagedCopy(StorageRefused, ValueError):
+    """The files that have arrived are not those that the sender has."""
+
+
 class FilesInUse(StorageRefused):
     """A dump could be torn, because something still writes to the vnode's files."""
 

@@ -31,7 +31,7 @@ def load(folder, piece):
     for part in msgspec.msgpack.decode(piece, type=list[Part]):
         path = folder / os.fsdecode(part.path)
         if stat.S_ISDIR(part.mode):
-            path.mkdir()
+            path.mkdir(exist_ok=True)
             continue
         with path.open("r+b" if part.offset else "wb") as file:
             file.seek(part.offset)

@@ -186,8 +186,8 @@ class HoleTests(FolderTestCase):
 
     def test_a_file_without_holes_is_not_searched_to_learn_its_size(self):
         fill(self.source.path(2), {"dense": os.urandom(BLOCK_BYTES)})
-        extents = Mock(wraps=dumping._extents)
-        self.patch(dumping, "_extents", extents)
+        extents = Mock(wraps=dumping.find_extents)
+        self.patch(dumping, "find_extents", extents)
         list(self.source.dump(2))
         self.assertEqual(extents.call_count, 1)
 

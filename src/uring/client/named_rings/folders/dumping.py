@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import gc
 import math
 import os
@@ -11,13 +10,17 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from uring.client.named_rings.folders.checks import damaged, describe, split_checks
+from uring.client.named_rings.folders.extents import find_extents, is_dense
 from uring.client.named_rings.folders.pieces import (
     BLOCK_BYTES,
     END_OF_HOLE,
     PARTS_MAX,
     PIECE_BYTES,
+    Check,
     Header,
     Part,
+    add_manifest,
     encode,
     space_for,
 )
@@ -26,7 +29,6 @@ from uring.client.named_rings.folders.snapshot import Snapshot
 RECHECK_SECONDS = 0.25
 """How often a dump looks for changes, so that a futile one ends early."""
 _PAUSE_FACTOR = 20
-_STAT_BLOCK_BYTES = 512
 
 
 class _Throttled:
@@ -67,12 +69,16 @@ class Dumper:
 
 def _read_pieces(snapshot: Snapshot) -> Iterator[bytes]:
     entries = {path: it for path, it in snapshot.entries.items() if path != snapshot.folder}
+    if not entries:
+        return
     size = sum(_space_needed(path, status) for path, status in entries.items())
     header = Header(is_first=True, is_last=False, size=size, entries=len(entries))
     recheck = _Throttled(snapshot.check_unchanged, time.monotonic() + RECHECK_SECONDS)
     parts: list[Part] = []
     length = 0
+    checks: list[Check] = []
     for path in entries:
+        pending_checks = describe(snapshot, path)
         for part in _read_parts(snapshot, path):
             if length >= PIECE_BYTES or len(parts) >= PARTS_MAX:
                 recheck()
@@ -82,32 +88,53 @@ def _read_pieces(snapshot: Snapshot) -> Iterator[bytes]:
                 length = 0
             parts.append(part)
             length += len(part.data)
-    if parts:
-        snapshot.check_unchanged()  # the last piece makes the receiver publish the files
-        header.is_last = True
-        yield encode(header, parts)
+            # Keep pace with the parts, so that the data is still cached and no piece takes long.
+            checks += _take_until(pending_checks, part.offset + len(part.data))
+        checks += pending_checks
+    yield from _final_pieces(snapshot, header, parts, checks)
+
+
+def _take_until(checks: Iterator[Check], end: int) -> Iterator[Check]:
+    for check in checks:
+        yield check
+        if check.end >= end:
+            break
+
+
+def _final_pieces(
+    snapshot: Snapshot, header: Header, parts: list[Part], checks: list[Check]
+) -> Iterator[bytes]:
+    # A vnode without pieces counts as empty, so the loss of its only piece would go unnoticed.
+    if not parts:
+        raise damaged(checks[0].path, "was not sent")
+    pages = list(split_checks(checks))
+    if header.is_first:
+        pages.insert(0, [])
+    snapshot.check_unchanged()  # the manifest makes the receiver publish the files
+    yield from add_manifest(header, parts, pages)
 
 
 def _space_needed(path: str, status: os.stat_result) -> int:
     if stat.S_ISDIR(status.st_mode):
         return BLOCK_BYTES
-    if status.st_blocks * _STAT_BLOCK_BYTES >= status.st_size:
+    if is_dense(status):
         return space_for(status.st_size)
     # The file has holes, or its file system compresses it, which the receiver's might not.
     with open(path, "rb", buffering=0) as file:
-        return sum(space_for(end - start) for start, end in _extents(file.fileno(), status.st_size))
+        extents = find_extents(file.fileno(), 0, status.st_size)
+        return sum(space_for(end - start) for start, end in extents)
 
 
 def _read_parts(snapshot: Snapshot, path: str) -> Iterator[Part]:
     status = snapshot.entries[path]
     size = status.st_size
     name = os.fsencode(path.removeprefix(snapshot.folder + os.sep))
-    create_part = partial(Part, name, status.st_mode, status.st_mtime_ns)
+    create_part = partial(Part, name, status.st_mode, status.st_mtime_ns, has_manifest=True)
     if stat.S_ISDIR(status.st_mode) or not size:
         yield create_part()
         return
     with open(path, "rb", buffering=0) as file:
-        extents = list(_extents(file.fileno(), size))
+        extents = list(find_extents(file.fileno(), 0, size))
         begins_with_hole = not extents or extents[0][0] > 0
         ends_with_hole = not extents or extents[-1][1] < size
         if begins_with_hole:
@@ -121,18 +148,3 @@ def _read_parts(snapshot: Snapshot, path: str) -> Iterator[Part]:
                 offset += len(data)
         if ends_with_hole:
             yield create_part(size - 1, END_OF_HOLE)
-
-
-def _extents(descriptor: int, size: int) -> Iterator[tuple[int, int]]:
-    """Yield the start and the end of each range that is not a hole."""
-    end = 0
-    while end < size:
-        try:
-            start = os.lseek(descriptor, end, os.SEEK_DATA)
-            end = os.lseek(descriptor, start, os.SEEK_HOLE)
-        except (OSError, AttributeError) as error:
-            is_rest_a_hole = isinstance(error, OSError) and error.errno == errno.ENXIO
-            if not is_rest_a_hole:  # this system cannot find holes
-                yield end, size
-            return
-        yield min(start, size), min(end, size)

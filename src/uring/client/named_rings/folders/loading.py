@@ -1,8 +1,11 @@
-"""Stores the pieces of incoming vnodes, and publishes each vnode once it is complete.
+"""Stores the pieces of incoming vnodes, and publishes each vnode once it is complete and verified.
 
 A piece's header says how large the vnode is, and whether the piece is the last.  Pieces of 0.11
 have none.  Their size is checked as they arrive, and the worker says when they have ended.  If no
 worker is loading them, nobody would say so, and they are written in place.
+
+The files are read back after the last write, as the sender's manifest arrives.  Senders before 0.13
+have no manifest, so each of their pieces is compared with what was written for it.
 """
 
 from __future__ import annotations
@@ -13,7 +16,14 @@ from functools import partial
 from typing import NamedTuple
 
 from uring.client.named_rings.errors import StorageRefused
-from uring.client.named_rings.folders.pieces import Header, decode, path_within
+from uring.client.named_rings.folders.checks import damaged, describe_piece
+from uring.client.named_rings.folders.pieces import (
+    Header,
+    Part,
+    decode,
+    path_within,
+    remove_padding,
+)
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.space import NoSpace, Reservation
 from uring.client.named_rings.folders.staging import INCOMPLETE, Staging
@@ -41,20 +51,22 @@ class Loader:
     def load(self, vnode: int, piece: bytes) -> None:
         folder = self._root.folder(vnode)
         has_folder(folder)  # refuses a link
-        writer = PieceWriter(decode(piece))
-        for part in writer.parts:
+        parts = decode(piece)
+        _check_parts(piece, parts)
+        header = parts[0].header
+        parts = remove_padding(parts, header.page if header else None)
+        for part in parts:
             if part.is_last:  # a staged file's name is not used before then
                 path_within(folder, part.path)
-        header = writer.parts[0].header
         self._root.create()
         try:
             if header is not None:
-                self._load_with_header(vnode, writer, header)
+                self._load_with_header(vnode, piece, parts, header)
             elif links_loading(vnode):
-                self._load_without_header(vnode, writer)
+                self._load_without_header(vnode, piece, parts)
             else:
                 self._create_folder(vnode)
-                writer.write_in_place([path_within(folder, part.path) for part in writer.parts])
+                PieceWriter(parts).write_in_place([path_within(folder, it.path) for it in parts])
         except NoSpace:
             self.discard(vnode)
             raise
@@ -64,25 +76,31 @@ class Loader:
         self._release(vnode)
         self._staging(vnode).remove()
 
-    def _load_with_header(self, vnode: int, writer: PieceWriter, header: Header) -> None:
+    def _load_with_header(
+        self, vnode: int, piece: bytes, parts: list[Part], header: Header
+    ) -> None:
+        self._set_last_step(vnode, partial(self._check_published, vnode))
         if header.is_first:
             self.discard(vnode)
             self._reserve(vnode, is_exact=True).require(header.size, header.entries)
             self._staging(vnode).begin()
         elif vnode not in self._incoming:  # another object has loaded the earlier pieces
             self._reserve(vnode, is_exact=False)
-        self._stage(vnode, writer)
+        if parts:
+            self._stage(vnode, piece, parts)
+        if header.page is not None:
+            self._staging(vnode).verify_page(header.page)
+            if header.is_last:
+                self._staging(vnode).verify_names()
         if header.is_last:
             self._publish(vnode, header.entries)
-        else:
-            self._set_last_step(vnode, partial(self._check_published, vnode))
 
-    def _load_without_header(self, vnode: int, writer: PieceWriter) -> None:
+    def _load_without_header(self, vnode: int, piece: bytes, parts: list[Part]) -> None:
         if vnode not in self._incoming:
             self._begin_without_header(vnode)
         reservation = self._incoming[vnode]
         try:
-            self._stage(vnode, writer)
+            self._stage(vnode, piece, parts)
         except NoSpace:
             expires_at = time.monotonic() + REFUSAL_SECONDS
             self._refusals[vnode] = _Refusal(reservation.size, reservation.entries, expires_at)
@@ -105,12 +123,15 @@ class Loader:
         links[0].last_steps.setdefault(vnode, {})[self] = step
         return True
 
-    def _stage(self, vnode: int, writer: PieceWriter) -> None:
+    def _stage(self, vnode: int, piece: bytes, parts: list[Part]) -> None:
+        writer = PieceWriter(parts)
         reservation = self._incoming[vnode]
         size = reservation.used_size + writer.size
         entries = reservation.used_entries + writer.entries
         reservation.require(size, entries)  # other programs use the disk, too
         self._staging(vnode).add(writer)
+        if not parts[0].has_manifest:
+            self._staging(vnode).verify(describe_piece(piece))
         reservation.used_size = size
         reservation.used_entries = entries
 
@@ -136,3 +157,16 @@ class Loader:
     def _release(self, vnode: int) -> None:
         if vnode in self._incoming:
             self._incoming.pop(vnode).release()
+
+
+def _check_parts(piece: bytes, parts: list[Part]) -> None:
+    """Refuse damage that makes a piece unsafe to write, or would turn the verification off."""
+    first = parts[0]
+    for part in parts:
+        if len(part.data) >= len(piece):  # reading such a view could crash the process
+            raise damaged(part.path, "was decoded wrongly, as by msgspec 0.19")
+        if part.header is not None and part is not first:
+            raise damaged(part.path, "has arrived out of order")
+    header = first.header
+    if first.has_manifest and (header is None or (header.is_last and header.page is None)):
+        raise damaged(first.path, "has arrived without its header or its manifest")

@@ -62,13 +62,16 @@ class FolderStorage:
         Raises OSError if a file changes meanwhile, or if this process has one open for writing.
         """
         self.__root.check()
-        yield from self.__dumper.dump(self.__root.folder(vnode))
+        for piece in self.__dumper.dump(self.__root.folder(vnode)):
+            self.__root.check()
+            yield piece
         self.__root.check()
 
     def load(self, vnode: int, piece: bytes) -> None:
         """Store a piece.  The files appear, and are durable, once the last piece is stored.
 
         Raises OSError unless a twentieth of the disk, or 1 GB if that is less, would stay free.
+        Also raises OSError if a file that is read back lacks the sender's size or checksum.
         """
         self.__loader.load(vnode, piece)
 

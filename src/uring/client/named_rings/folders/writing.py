@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from itertools import groupby
 
 from uring.client.named_rings.directory.state_file import sync, sync_directory
+from uring.client.named_rings.folders.checks import damaged
 from uring.client.named_rings.folders.pieces import BLOCK_BYTES, END_OF_HOLE, Part, space_for
 
 SYNC_BYTES = 16 << 20
 """A large file is synced at such intervals, so that no single sync takes long."""
 _ZEROS = bytes(BLOCK_BYTES)
+_MISPLACED = (errno.ENOENT, errno.EINVAL, errno.EFBIG)
+"""The errors for a part whose file has no beginning, or whose offset is impossible."""
 
 
 def create_subfolder(path: str, mode: int) -> None:
@@ -36,12 +41,13 @@ class PieceWriter:
         complete = []
         for path, part, ranges in zip(paths, self.parts, self._ranges, strict=True):
             if not stat.S_ISDIR(part.mode):
-                _write_part(path, part, ranges)
+                with _naming_errors(part):
+                    _write_part(path, part, ranges)
                 if part.is_last:
-                    complete.append(path)
+                    complete.append((path, part))
         # Syncing after all writes lets the file system commit them together.
-        for path in complete:
-            with open(path, "rb", buffering=0) as file:
+        for path, part in complete:
+            with _naming_errors(part), open(path, "rb", buffering=0) as file:
                 sync(file.fileno())
 
     def write_in_place(self, paths: Sequence[str]) -> None:
@@ -52,6 +58,18 @@ class PieceWriter:
         self.write_files(paths)
         for parent in dict.fromkeys(map(os.path.dirname, paths)):
             sync_directory(parent)
+
+
+@contextmanager
+def _naming_errors(part: Part) -> Iterator[None]:
+    """Name the real file, because a staged file's name means nothing to the user."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno in _MISPLACED:
+            fault = f"cannot be written at byte {part.offset} ({error.strerror})"
+            raise damaged(part.path, fault) from error
+        raise
 
 
 def _sent_ranges(data: memoryview) -> Iterator[tuple[int, int]]:
@@ -76,9 +94,9 @@ def _write_part(path: str, part: Part, ranges: Sequence[tuple[int, int]]) -> Non
             file.seek(part.offset + start)
             file.write(part.data[start:end])
         file.flush()
+        if file.tell() < length:
+            file.truncate(length)
         if part.is_last:
-            if file.tell() < length:
-                file.truncate(length)
             os.fchmod(file.fileno(), part.mode & 0o777 | stat.S_IRUSR)
             os.utime(file.fileno(), ns=(part.modified_ns, part.modified_ns))
         elif length // SYNC_BYTES > part.offset // SYNC_BYTES:
