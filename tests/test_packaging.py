@@ -19,6 +19,7 @@ from twisted.trial.unittest import SkipTest, TestCase
 from contrib.cluster import free_ports
 from tests.selection import slow
 from tests.support.package_index import NO_INDEX
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 
 ROOT = Path(__file__).resolve().parent.parent
 PACKED = ("src", "pyproject.toml", "hatch_build.py", "README.md", "CHANGELOG.md", "LICENSE")
@@ -28,7 +29,7 @@ PACKED = ("src", "pyproject.toml", "hatch_build.py", "README.md", "CHANGELOG.md"
 class InstallTests(TestCase):
     """The ways to install."""
 
-    timeout = 600
+    timeout = TEST_SECONDS
 
     def setUp(self) -> None:
         self.place = Path(self.mktemp()).absolute()
@@ -127,10 +128,10 @@ class InstallTests(TestCase):
         port = free_ports(3)[0]
         options = {"cwd": self.place, "env": self.environment, "text": True}
         up = subprocess.Popen([uring, "up", f"--port={port}"], stdout=subprocess.PIPE, **options)
-        self.addCleanup(up.communicate, timeout=60)
+        self.addCleanup(up.communicate, timeout=WAIT_SECONDS)
         self.addCleanup(up.terminate)
         self.assertTrue(any(f"127.0.0.1:{port}" in line for line in up.stdout))
-        client = [uring, "--text", "--timeout=60", "-e"]
+        client = [uring, "--text", f"--timeout={WAIT_SECONDS}", "-e"]
         subprocess.run([*client, f"127.0.0.1:{port}", "put", "a", "1"], check=True, **options)
         found = subprocess.check_output([*client, f"127.0.0.1:{port + 2}", "get", "a"], **options)
         self.assertEqual(found, "1\n")

@@ -15,10 +15,11 @@ from bench.routing.servers import find_nginx
 from contrib import ROOT, SOURCE
 from tests.selection import slow
 from tests.support.postgres import find_programs
+from tests.support.waiting import TEST_SECONDS
 
 
 class RunTests(TestCase):
-    timeout = 900  # four benchmarks can share two CPUs
+    timeout = TEST_SECONDS
 
     async def bench(self, *words: str) -> tuple[str, str, int]:
         """Return the standard output, the messages and the exit code."""

@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import SOURCE
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.cli import exit_codes, output
 from uring.cli.commands import backup
 from uring.cli.commands.backup import by_progress
@@ -298,7 +299,7 @@ class ReactorTests(SynchronousTestCase):
                 "    await deferLater(reactor, 0)",
                 "    click.echo('clean')",
             )
-            self.assertEqual(process.communicate(timeout=60), (b"clean\n", b""), name)
+            self.assertEqual(process.communicate(timeout=WAIT_SECONDS), (b"clean\n", b""), name)
             self.assertEqual(process.returncode, exit_codes.INTERRUPTED)
 
     @slow
@@ -310,7 +311,7 @@ class ReactorTests(SynchronousTestCase):
         process.stdout.readline()
         process.stdout.close()
         self.assertEqual(process.stderr.read(), b"")
-        self.assertEqual(process.wait(60), 1)
+        self.assertEqual(process.wait(WAIT_SECONDS), 1)
 
 
 class BackupTests(SynchronousTestCase):

@@ -13,14 +13,17 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, TestCase
 
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.testing import start_node
 
-STUBBORN = "trap '' TERM; (sleep 50; :) & echo $$; wait"
+SLEEP = f"sleep {2 * WAIT_SECONDS:g}"
+"""Outlasts every wait, so that only a signal can end the command in time."""
+STUBBORN = f"trap '' TERM; ({SLEEP}; :) & echo $$; wait"
 
 
 @slow
 class KilledTests(TestCase):
-    timeout = 60
+    timeout = TEST_SECONDS
 
     async def holder(self, script):
         """Return the process of ``uring lock`` when its command has printed a line."""
@@ -37,7 +40,7 @@ class KilledTests(TestCase):
     async def assertEnds(self, process):
         """Check that the command ends long before its sleep; each process has the pipe open."""
         reading = deferToThread(process.stdout.read)
-        self.assertEqual(await reading.addTimeout(30, reactor), b"")
+        self.assertEqual(await reading.addTimeout(WAIT_SECONDS, reactor), b"")
 
     async def test_descendants(self):
         """All processes of the command end, even if they ignore SIGTERM."""
@@ -47,7 +50,7 @@ class KilledTests(TestCase):
 
     async def test_while_stopping(self):
         """Processes that were told to stop end, too, although their parent has ended already."""
-        orphan = "trap '' TERM; echo; while kill -0 $$; do sleep 0.1; done; echo; sleep 50"
+        orphan = f"trap '' TERM; echo; while kill -0 $$; do sleep 0.1; done; echo; {SLEEP}"
         process = await self.holder(f"({orphan}) 2> /dev/null & wait")
         process.terminate()
         await deferToThread(process.stdout.readline)
@@ -55,7 +58,7 @@ class KilledTests(TestCase):
         await self.assertEnds(process)
 
     async def test_signals_terminate_the_command_and_its_exit_code_is_passed_on(self):
-        process = await self.holder("trap 'exit 5' TERM; (echo; exec sleep 50) & wait")
+        process = await self.holder(f"trap 'exit 5' TERM; (echo; exec {SLEEP}) & wait")
         process.terminate()
         process.send_signal(signal.SIGHUP)
         await self.assertEnds(process)
@@ -64,7 +67,7 @@ class KilledTests(TestCase):
     async def test_signal_that_reaches_another_thread_terminates_the_command(self):
         if sys.platform != "linux":
             raise SkipTest("only Linux lets a process signal another one's thread")
-        process = await self.holder("echo; exec sleep 50")
+        process = await self.holder(f"echo; exec {SLEEP}")
         await deferLater(reactor, 0.5)  # until the main thread waits
         os.kill(max(map(int, os.listdir(f"/proc/{process.pid}/task"))), signal.SIGTERM)
         await self.assertEnds(process)

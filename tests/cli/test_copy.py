@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from tests.selection import slow
 from tests.server.api.etcd.base import b64
+from tests.support.waiting import TEST_SECONDS
 from uring.cli import exit_codes
 from uring.cli.commands.copy import Copy
 from uring.core.etcd_protocol.messages import KeyValue
@@ -78,7 +79,7 @@ class RepeatedCopyTests(SynchronousTestCase):
 
 
 class CopyTests(TestCase):
-    timeout = 60
+    timeout = TEST_SECONDS
 
     async def node(self) -> TestingNode:
         node = await start_node()

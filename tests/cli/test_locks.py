@@ -3,14 +3,13 @@
 import json
 import subprocess
 import sys
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import LockLost, LockTimeout
 from uring.client.sync import Client
 from uring.testing.node import fresh_node
@@ -36,9 +35,7 @@ class LocksTests(SynchronousTestCase):
         first, second = (self.client.lock("a/b", 600, value=who) for who in ("anna\n", "berta"))
         first.acquire()
         acquiring = self.threads.submit(second.acquire)
-        deadline = time.monotonic() + WAIT_SECONDS
-        while not self.client.lock_queue("a/b")["waiters"]:
-            self.assertLess(time.monotonic(), deadline)
+        wait_until(lambda: self.client.lock_queue("a/b")["waiters"], "a waiter")
         rows = [line.split()[:3] for line in self.uring("--text", "locks").splitlines()[1:]]
         self.assertEqual(rows, [["a/b", "holds", "anna\\n"], ["a/b", "waits", "berta"]])
         self.assertIn("held by 'anna\\n'", self.uring("lock", "--wait=0", "a/b", code=3))

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.cli.ring_support import summary_with, uring_ring
 from tests.client.named_rings.empty_storage import EmptyStorage
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.cli import exit_codes, ring_wait
 from uring.cli.main import main
 from uring.client import RingNode
@@ -309,7 +310,7 @@ class LiveRingTests(SynchronousTestCase):
         ring.create(4)
         self.assertIn("no running worker owns", self.ring("owner", "k", code=3))
         with ring.join(EmptyStorage(), worker="a", directory=self.mktemp(), value="there"):
-            self.ring("wait", "--timeout", "60")
+            self.ring("wait", "--timeout", str(WAIT_SECONDS))
             owner = json.loads(self.ring("owner", "k"))
             self.assertEqual((owner["vnode"], owner["worker"]), (ring.number("k"), "a"))
             self.assertEqual(json.loads(self.ring("upgrade"))["format"], 2)

@@ -9,10 +9,12 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest
 
 from tests.end_to_end.base import ProcessTestCase
+from tests.support.waiting import WAIT_SECONDS
 
-HEAD = """
+HEAD = f"""
 import os, signal, sys, time
 address = sys.argv[1]
+WAIT_SECONDS = {WAIT_SECONDS}
 
 def in_child(check):
     pid = os.fork()

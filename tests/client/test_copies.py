@@ -11,6 +11,7 @@ from twisted.trial.unittest import TestCase
 import uring.client
 import uring.client.asyncio
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS
 from uring.client import sync
 from uring.testing import start_node
 
@@ -18,7 +19,7 @@ COPIERS = (copy.copy, copy.deepcopy, lambda each: pickle.loads(pickle.dumps(each
 
 
 class CopyTests(TestCase):
-    timeout = 60
+    timeout = TEST_SECONDS
 
     async def setUp(self):
         self.node = await start_node()

@@ -9,7 +9,7 @@ from uring.client import Client
 HEAD = """
 import atexit, gc, threading
 from uring.client.sync import Client
-client = Client(address, timeout=60)
+client = Client(address, timeout=WAIT_SECONDS)
 
 class Job:
     def __init__(self, name):
@@ -86,7 +86,7 @@ class FinalizerTests(HostTestCase):
             gc.callbacks.append(collected)
             gc.set_threshold(1)
             while jobs:
-                with Client(address, timeout=60) as other:
+                with Client(address, timeout=WAIT_SECONDS) as other:
                     other.get("a")
             gc.set_threshold(700)
             while list(client.keys()):

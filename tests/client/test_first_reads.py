@@ -10,7 +10,7 @@ class FirstReadTests(HostTestCase):
     async def test_settings_in_a_child(self):
         await self.check("""
             from uring.client.sync import Client
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             client.put("forked/a", "1")
             started = client.settings("forked/", decode=int).start()
             lazy = client.settings("forked/", decode=int, lazy=True)
@@ -24,7 +24,7 @@ class FirstReadTests(HostTestCase):
     async def test_lazy_settings_after_close(self):
         await self.check("""
             from uring.client.sync import Client
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             lazy = client.settings("closed/", lazy=True)
             assert "a" not in lazy
             client.close()
@@ -37,7 +37,7 @@ class FirstReadTests(HostTestCase):
         await self.check("""
             from uring.client.sync import Client
             from uring.testing.node import fresh_node
-            client = Client(address, timeout=60).follow_test_node()
+            client = Client(address, timeout=WAIT_SECONDS).follow_test_node()
             client.put("tested/a", "real")
             started = client.settings("tested/").start()
             jobs = client.partitions("tested", count=2)
@@ -69,7 +69,7 @@ class FirstReadTests(HostTestCase):
             from uring.errors import Unavailable
             from uring.testing.node import fresh_node
             async def main(node):
-                client = Client(timeout=60)
+                client = Client(timeout=WAIT_SECONDS)
                 await client.put("config/a", "1")
                 lazy = Client(timeout=0.5).settings("config/", lazy=True)
                 with node.unreachable():
@@ -88,7 +88,7 @@ class FirstReadTests(HostTestCase):
     async def test_number_of_a_partition(self):
         await self.check("""
             from uring.client.sync import Client
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             jobs = client.partitions("first", count=1)
             assert jobs.number("user-7") == 0
             def read():

@@ -6,7 +6,7 @@ from tests.support.etcd import shared_etcd
 
 EVERYTHING = """
     from uring.client.sync import Client
-    with Client(address, timeout=60) as client:
+    with Client(address, timeout=WAIT_SECONDS) as client:
         with client.watch(prefix="k") as watch, client.lock("jobs") as lock:
             assert lock.put("k", b"\\xff") == next(watch).revision
         def use():
@@ -18,7 +18,7 @@ EVERYTHING = """
 
     import asyncio, uring.client.asyncio
     async def main():
-        async with uring.client.asyncio.Client(address, timeout=60) as client:
+        async with uring.client.asyncio.Client(address, timeout=WAIT_SECONDS) as client:
             async with client.lock("jobs"):
                 assert await client.get("part") == "done"
             assert (await client.status())["leader"]
@@ -41,7 +41,7 @@ class HostTests(HostTestCase):
         """A child holds nothing of its parent, releases nothing, and takes its own locks."""
         await self.check("""
             from uring.client.sync import Client, LockTimeout
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             def child():
                 assert not lock.is_held and lock.wait_lost()
                 lock.__exit__(None, None, None)
@@ -72,7 +72,7 @@ class HostTests(HostTestCase):
                 codes.append(child.exitcode)
                 os.kill(os.getpid(), signal.SIGTERM)
                 part.wait_lost()
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             client.partitions("jobs", 1).run(work)
             assert codes == [-signal.SIGTERM], codes
             assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
@@ -94,9 +94,9 @@ class HostTests(HostTestCase):
                 while sys._current_frames()[threading.main_thread().ident].f_code.co_name != "wait":
                     time.sleep(0.01)
                 signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
-            timers = Client(address, timeout=60).timers("signalled")
+            timers = Client(address, timeout=WAIT_SECONDS).timers("signalled")
             timers.set("now", after=0)
-            signal.alarm(60)
+            signal.alarm(int(WAIT_SECONDS))
             timers.run(signal_own_thread)
         """)
 
@@ -105,7 +105,7 @@ class HostTests(HostTestCase):
             import logging, threading, traceback
             from uring.client.sync import Client
             logging.disable()
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             timers = client.timers("threadless")
             timers.set("now", after=0)
             start = threading.Thread.start
@@ -140,7 +140,7 @@ class HostTests(HostTestCase):
                     for _ in range(int(run.timer)):
                         await asyncio.sleep(0)
                     returned.add(run.timer)
-                async with Client(address, timeout=60) as client:
+                async with Client(address, timeout=WAIT_SECONDS) as client:
                     timers = client.timers("cancelled", ttl=60)
                     await timers.set_many({str(it): {"after": 0} for it in range(20)})
                     worker = asyncio.create_task(timers.run(job, concurrency=20))
@@ -157,7 +157,7 @@ class HostTests(HostTestCase):
         await self.check("""
             import threading
             from uring.client.sync import Client
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             def interrupt():
                 while len(client.page("jobs/").items) < 2:
                     time.sleep(0.01)
@@ -182,7 +182,7 @@ class HostTests(HostTestCase):
             import itertools, warnings
             from uring.client.sync import Client
             warnings.simplefilter("ignore", RuntimeWarning)  # coroutines that were never awaited
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             def interrupt(frame, event, argument):
                 name = frame.f_code.co_name
                 if event == "call" and name not in ("__exit__", "_wait", "remove"):
@@ -211,7 +211,7 @@ class HostTests(HostTestCase):
         """As under gunicorn --preload: the client is used, and then a child patches the library."""
         script = """
             from uring.client.sync import Client
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             client.put("n", "0")
             def add():
                 with client.lock("jobs"):
@@ -236,7 +236,8 @@ class HostTests(HostTestCase):
                     connection_lost = lost.set_result
                 with socket.create_server(("127.0.0.1", 0)) as server:
                     endpoint = f"127.0.0.1:{server.getsockname()[1]}"
-                    stream = await AsyncioRuntime().network(None).connect(endpoint, Receiver, 60)
+                    network = AsyncioRuntime().network(None)
+                    stream = await network.connect(endpoint, Receiver, WAIT_SECONDS)
                     server.accept()[0].close()
                 await lost
                 stream.write(b"late")
@@ -252,7 +253,7 @@ class HostTests(HostTestCase):
             import logging.handlers, threading
             from uring.client.sync import Client
             logging.getLogger().addHandler(log := logging.handlers.BufferingHandler(10))
-            client = Client(address, timeout=60)
+            client = Client(address, timeout=WAIT_SECONDS)
             client.put("n", "0")
             def add():
                 with client.lock("jobs"):
@@ -277,7 +278,7 @@ class HostTests(HostTestCase):
             import asyncio, datetime, threading, freezegun, time_machine
             def blocking(name):
                 from uring.client.sync import Client, LockTimeout
-                with Client(address, timeout=60) as client, client.lock(name, ttl=3):
+                with Client(address, timeout=WAIT_SECONDS) as client, client.lock(name, ttl=3):
                     try:
                         Client(address).lock(name, wait=4).acquire()
                     except LockTimeout:
@@ -285,7 +286,8 @@ class HostTests(HostTestCase):
                     raise AssertionError("two holders")
             async def in_loop(name):
                 from uring.client.asyncio import Client
-                async with Client(address, timeout=60) as client, client.lock(name, ttl=3):
+                client = Client(address, timeout=WAIT_SECONDS)
+                async with client, client.lock(name, ttl=3):
                     await asyncio.to_thread(blocking, name + "-blocking")
             with freezegun.freeze_time("2030-01-01"):
                 asyncio.run(in_loop("freezegun"))
@@ -315,7 +317,7 @@ class HostTests(HostTestCase):
                 holder = subprocess.run([sys.executable, "app.pyz", address], cwd=folder)
                 assert holder.returncode == -signal.SIGKILL
                 from uring.client.sync import Client
-                with Client(address).lock("zipped", wait=30):
+                with Client(address).lock("zipped", wait=WAIT_SECONDS):
                     pass
         """)
 
@@ -324,7 +326,7 @@ class HostTests(HostTestCase):
         script = """
             import anyio, importlib.util
             from uring.client.asyncio import Client
-            client, steps = Client(address, timeout=60), []
+            client, steps = Client(address, timeout=WAIT_SECONDS), []
             def job(scope, loop):
                 loop.call_soon_threadsafe(scope.cancel)
                 time.sleep(0.2)
@@ -354,7 +356,8 @@ class HostTests(HostTestCase):
             async def main():
                 for use in (with_block, lambda lock: lock.run(block())):
                     try:
-                        async with Client(address, timeout=60).lock("jobs", ttl=2) as lock:
+                        client = Client(address, timeout=WAIT_SECONDS)
+                        async with client.lock("jobs", ttl=2) as lock:
                             await use(lock)
                     except LockLost:
                         continue

@@ -7,19 +7,20 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.errors import InvalidType
 from uring.client.transport.json_text import decode, encode
 
-PROGRAM = """
+PROGRAM = f"""
 import asyncio, sys
 from uring.client import asyncio as with_asyncio, sync
 
 async def main():
-    async with with_asyncio.Client(sys.argv[1], timeout=60) as client:
+    async with with_asyncio.Client(sys.argv[1], timeout={WAIT_SECONDS}) as client:
         await client.put("k", "v")
 
 asyncio.run(main())
-with sync.Client(sys.argv[1], timeout=60) as client:
+with sync.Client(sys.argv[1], timeout={WAIT_SECONDS}) as client:
     assert client.get("k") == "v"
 print(*sys.modules)
 """

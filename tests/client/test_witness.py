@@ -22,7 +22,7 @@ from twisted.web.server import Site
 
 from contrib.certificates import Authority
 from tests.selection import slow
-from tests.support.waiting import until
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 from uring.client import Client
 from uring.client.abandoned_leases import FormerLeases
 from uring.client.argument_checks import TTL_SECONDS_MAX
@@ -67,7 +67,7 @@ class ServeTests(TestCase):
 
 
 class WatcherTests(TestCase):
-    timeout = 30
+    timeout = WAIT_SECONDS  # well below the long TTLs, whose expiry must not pass a test
 
     async def setUp(self) -> None:  # type: ignore[override]
         from twisted.internet import reactor
@@ -92,7 +92,7 @@ class WatcherTests(TestCase):
 
     def watch(self, **options: Any) -> subprocess.Popen[bytes]:
         """Start a worker whose lease has just been renewed, and its watcher."""
-        worker = subprocess.Popen(["sleep", "60"])
+        worker = subprocess.Popen(["sleep", f"{TEST_SECONDS:g}"])
         self.addCleanup(worker.wait)
         self.addCleanup(worker.kill)
         order = {
@@ -229,7 +229,7 @@ class LateTimers:
 
 
 class WorkerTests(TestCase):
-    timeout = 30
+    timeout = TEST_SECONDS
 
     async def held(self, client: Client, reactor: Any) -> tuple[HeldLease, Deferred[str]]:
         class Calls:

@@ -1,6 +1,6 @@
 """Uses the installed client, without the parts of Python that another platform lacks.
 
-python program.py linux|darwin|win32 HOST:PORT
+python program.py linux|darwin|win32 HOST:PORT WAIT_SECONDS
 """
 
 import asyncio
@@ -111,7 +111,7 @@ def use_ring(endpoint):
     assert second == {0: b"zero", 1: b"one"}, second
 
 
-async def use_asyncio(endpoint):
+async def use_asyncio(endpoint, wait_seconds):
     from uring.client.asyncio import Client
 
     has_begun = asyncio.Event()
@@ -125,7 +125,7 @@ async def use_asyncio(endpoint):
             await lock.put("k", "w")
         assert await client.get("k") == "w"
         worker = asyncio.ensure_future(client.partitions("jobs", count=1).run(work))
-        await asyncio.wait_for(has_begun.wait(), 60)
+        await asyncio.wait_for(has_begun.wait(), wait_seconds)
         worker.cancel()
         await asyncio.wait([worker])
 
@@ -135,5 +135,5 @@ if __name__ == "__main__":
     imitate(sys.argv[1])
     use_blocking(sys.argv[2])
     use_ring(sys.argv[2])
-    asyncio.run(use_asyncio(sys.argv[2]))
+    asyncio.run(use_asyncio(sys.argv[2], float(sys.argv[3])))
     print("done")

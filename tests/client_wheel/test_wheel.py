@@ -13,6 +13,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 from contrib import ROOT
 from tests.client_wheel.installation import PROJECT, directory, installed, pip, run, wheel
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.testing import start_node
 
 PROGRAM = Path(__file__).parent / "program.py"
@@ -39,7 +40,7 @@ class DependencyTests(SynchronousTestCase):
 
 @slow
 class WheelTests(TestCase):
-    timeout = 600
+    timeout = TEST_SECONDS
 
     def test_files_are_those_of_the_whole_project(self):
         """Therefore, it does no harm to install both."""
@@ -77,7 +78,9 @@ class WheelTests(TestCase):
         python = installed()
         node = await start_node()
         self.addCleanup(node.stop)
-        output = await deferToThread(run, python, "-I", PROGRAM, platform, node.endpoint)
+        output = await deferToThread(
+            run, python, "-I", PROGRAM, platform, node.endpoint, str(WAIT_SECONDS)
+        )
         self.assertEqual(output, "done\n")
 
     def test_the_wheel_works_on_linux(self):

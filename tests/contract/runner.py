@@ -26,7 +26,7 @@ from tests.contract.guarantees.registry import GUARANTEES
 from tests.contract.scenarios import SCENARIOS
 from tests.contract.setups import SETUPS, applies
 from tests.contract.sites import expect, running_site
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS, TimedOut
 
 NO_FAULT = "none"
 FAULT_TIMEOUT_SECONDS = 2
@@ -55,6 +55,8 @@ class Result:
     missed: int = 0
     """Repetitions that did not send the statement, such as one of a periodic sweep."""
     failures: list[str] = Factory(list)
+    timeouts: int = 0
+    """How many of the failures are waits that ran out."""
     seconds: float = 0
 
     def fail(self, site, function, where=""):
@@ -63,6 +65,7 @@ class Result:
         output = site.worker.log.read_text()[-LOG_CHARACTERS:]
         error = traceback.format_exc(limit=-4)
         self.failures.append(f"{command}\n{where}{error}The end of the worker's log:\n{output}")
+        self.timeouts += isinstance(sys.exception(), TimedOut)
         log.info("%s: FAILED %s%s", self.setup, where, error)
         site.recover()
 

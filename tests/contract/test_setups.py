@@ -5,6 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.contract.runner import NO_FAULT, run
 from tests.contract.setups import SETUPS
 from tests.selection import slow
+from tests.support.waiting import TimedOut
 
 QUICK_SETUPS = ("django-sqlite",)
 SAMPLES = {
@@ -32,7 +33,8 @@ def add_test(case, name, setup, fault, **options):
     def test(self):
         result = run(setup, fault, **options)
         if result.failures:
-            self.fail("\n\n".join(result.failures))
+            error = TimedOut if result.timeouts == len(result.failures) else self.failureException
+            raise error("\n\n".join(result.failures))
         self.assertGreater(result.passed, 0)
 
     test.__name__ = name.replace("-", "_")

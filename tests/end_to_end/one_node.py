@@ -28,7 +28,7 @@ for word; do
 done
 exec cp "${words[@]}"
 """
-JOBS = """
+JOBS = f"""
 import threading
 
 from uring.client.sync import Client
@@ -38,7 +38,7 @@ with Client("https://db1:8080", ca="uring-cluster/admin/ca.pem", token=token) as
     client.timers("reminders").set("order-1", after=3600)
     ran = threading.Event()
     client.schedule("report", every=1).start(lambda run: ran.set())
-    assert ran.wait(30)
+    assert ran.wait({WAIT_SECONDS})
 """
 
 

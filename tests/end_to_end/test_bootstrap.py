@@ -13,13 +13,16 @@ from contrib.certificates import Authority
 from contrib.cluster import free_ports, wipe
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 
 
 class BootstrapTests(ProcessTestCase):
     """Real processes: what they say, and how they end."""
 
     async def get(self, server: UringServer, path: str) -> tuple[int, str]:
-        response = await treq.get(f"http://{server.address}{path}", timeout=5, persistent=False)
+        response = await treq.get(
+            f"http://{server.address}{path}", timeout=WAIT_SECONDS, persistent=False
+        )
         return response.code, await response.text()
 
     @slow

@@ -12,6 +12,7 @@ from contrib import SOURCE
 from contrib.cluster import free_ports
 from tests.end_to_end.base import CommandTestCase, Running
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client
 from uring.client.values import to_json
 from uring.errors import Unauthorized
@@ -271,7 +272,7 @@ class CommandTests(CommandTestCase):
         restored = self.server(7, port, [])
         restored.start()
         self.endpoints = restored.address
-        async with Client(restored.address, timeout=30.0) as client:
+        async with Client(restored.address, timeout=WAIT_SECONDS) as client:
             await client.status()  # the command line does not wait for a node that starts
         self.assertEqual(await self.uring("get", "beep"), "boop\n")
 

@@ -22,6 +22,7 @@ from contrib.cluster import free_ports
 from examples.counters.service import vnode_of
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS, TimedOut
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 SIZE = 24
@@ -125,7 +126,7 @@ class CountersTests(ProcessTestCase):
 
     async def ask_until_told(self, method: str, counter: str, body: bytes | None = None) -> int:
         """Ask one node after the other until one answers with a value."""
-        end = self.reactor.seconds() + 120
+        end = self.reactor.seconds() + WAIT_SECONDS
         order = sorted(self.nodes)
         place = vnode_of(counter, len(order))
         while True:
@@ -144,7 +145,8 @@ class CountersTests(ProcessTestCase):
                 last = told
                 if told.get("owner") in order:
                     place = order.index(told["owner"])
-            self.assertLess(self.reactor.seconds(), end, f"{counter} is served by nobody: {last}")
+            if self.reactor.seconds() >= end:
+                raise TimedOut(f"{counter} is served by nobody: {last}")
             await deferLater(self.reactor, 0.05)
 
     async def handed_over(self) -> bool:

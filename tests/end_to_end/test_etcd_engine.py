@@ -13,6 +13,7 @@ from tests.end_to_end.partition_workers import WorkerTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from tests.support.job_keys import given_up_keys, timer_keys
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, LockTimeout
 from uring.client.transactions import put_op
 from uring.testing import start_node
@@ -29,7 +30,7 @@ class EtcdEngineTests(WorkerTestCase):
         self.addresses = [f"127.0.0.1:{port}" for port in free_ports(count)]
         started = [self.start_daemon(place) for place in range(count)]
         for address in self.addresses:
-            async with Client(address, reactor=self.reactor, timeout=60) as client:
+            async with Client(address, reactor=self.reactor, timeout=WAIT_SECONDS) as client:
                 await client.get("a")
         return started
 

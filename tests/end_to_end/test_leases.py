@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client
 
 TTL = 3.0
@@ -14,7 +15,7 @@ class LeaseTests(ProcessTestCase):
     async def test_leader_is_killed(self) -> None:
         """A lease that is renewed outlives its leader; one that is not ends, never too early."""
         cluster = await self.formed(3)
-        client = Client(*(server.address for server in cluster.servers), timeout=30.0)
+        client = Client(*(server.address for server in cluster.servers), timeout=WAIT_SECONDS)
         self.addCleanup(lambda: client.close())
         kept, left = await client.grant(TTL), await client.grant(TTL)
         await client.store("kept", "1", lease=kept)

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred, gatherResults
 
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, LockLost, put_op
 from uring.errors import OutcomeUnknown
 
@@ -26,7 +27,7 @@ class LockTests(ProcessTestCase):
         addresses = [server.address for server in cluster.servers]
         self.tokens: list[int] = []
         self.holders = 0
-        clients = [Client(*addresses, timeout=30.0) for _ in range(4)]
+        clients = [Client(*addresses, timeout=WAIT_SECONDS) for _ in range(4)]
         for client in clients:
             self.addCleanup(client.close)
         first = clients[0].lock("jobs", TTL)

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from contrib import sandbox
 from tests.manual.pages import ROOT
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS
 
 
 @slow
@@ -16,5 +17,5 @@ class PageTests(SynchronousTestCase):
         if reason := sandbox.lacking():
             raise SkipTest(reason)
         words = [sys.executable, "-m", "tests.end_to_end.one_node"]
-        done = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, timeout=600)
+        done = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, timeout=TEST_SECONDS)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)

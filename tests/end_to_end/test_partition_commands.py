@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 
 from tests.end_to_end.base import CommandTestCase
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client
 from uring.errors import NotFound
 
@@ -49,7 +50,9 @@ class SteeringTests(CommandTestCase):
     async def test_drain_pause_resume_and_end_wait_take_effect(self):
         one, two = self.start_worker("one"), self.start_worker("two")
         await self.until_sizes((one, 4), (two, 4))
-        self.assertEqual(await self.steer("drain", "one", "--wait=60"), "one is drained\n")
+        self.assertEqual(
+            await self.steer("drain", "one", f"--wait={WAIT_SECONDS}"), "one is drained\n"
+        )
         self.assertEqual((one.now, one.is_drained), ([], True))
         await self.steer("drain", "two", "--wait=0", code=3, warns="keeps 8 partitions")
         await self.steer("undrain", f"{socket.gethostname()}:{os.getpid()}")

@@ -10,6 +10,7 @@ from tests.end_to_end.base import REQUEST_SECONDS
 from tests.end_to_end.partition_workers import WorkerTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client
 
 SESSION = """\
@@ -66,6 +67,6 @@ class PastedSessionTests(WorkerTestCase):
         address = f"127.0.0.1:{free_ports(1)[0]}"
         engine = f"--engine=etcd://{shared_etcd().endpoint}/pasted"
         self.start("-m", "twisted", "uring", engine, f"--endpoint={address}")
-        async with Client(address, reactor=self.reactor, timeout=60) as client:
+        async with Client(address, reactor=self.reactor, timeout=WAIT_SECONDS) as client:
             await client.get("ready")
         self.assertEqual(await deferToThread(paste, address), KEY_REPLIES + RING_REPLIES)

@@ -17,6 +17,7 @@ from contrib.certificates import Authority
 from contrib.cluster import free_ports
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 
 
 class ProtectionTestCase(ProcessTestCase):
@@ -128,7 +129,7 @@ class CertificateTests(ProtectionTestCase):
 
         def get() -> Any:
             url = f"https://localhost:{ports[0]}/status"
-            with urllib.request.urlopen(url, timeout=5, context=context) as response:
+            with urllib.request.urlopen(url, timeout=WAIT_SECONDS, context=context) as response:
                 return json.load(response)
 
         async def connected() -> bool:
@@ -142,7 +143,7 @@ class CertificateTests(ProtectionTestCase):
 
         def serial() -> str:
             with context.wrap_socket(socket.socket(), server_hostname="localhost") as client:
-                client.settimeout(5)
+                client.settimeout(WAIT_SECONDS)
                 client.connect(("127.0.0.1", ports[0]))
                 return str(client.getpeercert()["serialNumber"])  # type: ignore[index]
 

@@ -10,6 +10,7 @@ import ssl
 import subprocess
 from http.client import HTTPSConnection
 from pathlib import Path
+from random import Random
 from urllib.parse import quote
 
 from twisted.internet.threads import deferToThread
@@ -88,7 +89,7 @@ class ProxyTests:
             return response, response.read()
 
     def check_rest(self):
-        largest = os.urandom(VALUE_BYTES_MAX)
+        largest = Random(0).randbytes(VALUE_BYTES_MAX)
         for key in ("a//b %2F?", "é" * (KEY_BYTES_MAX // 2)):
             path = f"/kv/{quote(key)}"
             self.assertEqual(self.ask("PUT", path, largest)[0].status, 201)

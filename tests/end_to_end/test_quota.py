@@ -1,15 +1,15 @@
 """A cluster that has reached its quota stops producers, but not workers."""
 
 import contextlib
-import os
 import tempfile
 from pathlib import Path
+from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
 from tests.support.nodes import running_nodes
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 from uring.errors import DiskFull
 
@@ -23,10 +23,15 @@ class QuotaTests(SynchronousTestCase):
         client = self.enterContext(Client(*[each.address for each in nodes]))
         mails = client.timers("mails", keep=3600)
         runs = []
+        random = Random(0)
 
         def is_full():
-            names = [os.urandom(8).hex() for _ in range(20)]
-            options = {"after": 0, "data": os.urandom(4000).hex(), "concurrency_key": "tenant"}
+            names = [random.randbytes(8).hex() for _ in range(20)]
+            options = {
+                "after": 0,
+                "data": random.randbytes(4000).hex(),
+                "concurrency_key": "tenant",
+            }
             try:
                 mails.set_many(dict.fromkeys(names, options))
             except DiskFull:
@@ -41,7 +46,7 @@ class QuotaTests(SynchronousTestCase):
         waiting = {each.name for each in mails.list()}
         mails.pause()
         mails.resume()
-        with client.lock("report", wait=5):
+        with client.lock("report", wait=WAIT_SECONDS):
             client.rate_limit("crm", rate=10).acquire()
         client.schedule("tick", every=0.2).start(runs.append)
         wait_until(lambda: len(runs) > 1)

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 
 from twisted.trial.unittest import TestCase
@@ -16,7 +17,7 @@ from twisted.trial.unittest import TestCase
 from contrib import SOURCE
 from contrib.cluster import free_ports
 from tests.selection import slow
-from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, TimedOut
 
 
 class UpTests(TestCase):
@@ -82,11 +83,15 @@ class UpTests(TestCase):
             start_new_session=True,
         ) as process:
             # A watch that prints nothing is ended, too.
+            deadline = time.monotonic() + WAIT_SECONDS
             timer = threading.Timer(WAIT_SECONDS, os.killpg, (process.pid, signal.SIGKILL))
             timer.start()
             try:
                 assert process.stdout is not None
-                self.assertIn(text, next((line for line in process.stdout if text in line), ""))
+                found = next((line for line in process.stdout if text in line), "")
+                if time.monotonic() >= deadline:
+                    raise TimedOut(f"{command} has not printed {text!r}")
+                self.assertIn(text, found)
                 self.assertRaises(subprocess.TimeoutExpired, process.wait, 1)
             finally:
                 timer.cancel()
@@ -154,5 +159,5 @@ class UpTests(TestCase):
         for connection in connections:
             with connection:
                 # A node closes an idle connection after a minute, so this is less.
-                connection.settimeout(30)
+                connection.settimeout(WAIT_SECONDS)
                 self.assertEqual(connection.recv(1), b"")

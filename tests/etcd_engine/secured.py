@@ -8,7 +8,7 @@ from contextlib import ExitStack, suppress
 from contrib.certificates import Authority
 from tests.support.etcd import HOST, Certificates, running_etcd
 from tests.support.programs import find
-from tests.support.waiting import wait_until
+from tests.support.waiting import TEST_SECONDS, wait_until
 from uring.core.etcd_protocol import messages as m
 from uring.errors import UringError
 from uring.etcd_engine.address import parse
@@ -121,7 +121,7 @@ class SecuredEtcd(ExitStack):
             return self._ask(number, methods.RANGE, m.RangeRequest(b"a"))
 
         numbers = range(len(self.members))
-        wait_until(lambda: all(map(serves, numbers)), f"see {self.directory}", 300)
+        wait_until(lambda: all(map(serves, numbers)), f"see {self.directory}", TEST_SECONDS)
 
     def compact(self, physical=False):
         """Compact everything but the present revision, and return that."""
@@ -168,7 +168,7 @@ class SecuredEtcd(ExitStack):
                 attempt(_PROMOTE_MEMBER, m.MemberRequest(member.ID))
             return not member.isLearner
 
-        wait_until(is_voter, "promotion", 300)
+        wait_until(is_voter, "promotion", TEST_SECONDS)
 
     def _insist(self, method, request):
         def answer():

@@ -109,7 +109,7 @@ class LoginTests(SecuredTestCase):
             "from uring.client.asyncio import Client\n"
             "from uring.errors import UringError\n"
             "async def main():\n"
-            "    client = Client(sys.argv[1], timeout=120)\n"
+            f"    client = Client(sys.argv[1], timeout={WAIT_SECONDS})\n"
             "    await client.lock('killed', ttl=600, witness=True).acquire()\n"
             "    for ttl in (3, 10, 30, 90):\n"
             "        lock = client.lock(f'busy-{ttl}', ttl=ttl, witness=True)\n"
@@ -200,7 +200,7 @@ class LeaderTests(SynchronousTestCase):
         """A missing leader is reported.  With a paused member, calls go on at the others."""
         with (
             SecuredEtcd(Path(self.mktemp()).absolute(), 3) as etcd,
-            Client(etcd.address, timeout=60) as client,
+            Client(etcd.address, timeout=WAIT_SECONDS) as client,
         ):
             with client.watch(prefix="a") as watch:
                 etcd.pause(0)

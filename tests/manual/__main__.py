@@ -21,6 +21,7 @@ from tests.manual import websocat
 from tests.manual.pages import ROOT, blocks
 from tests.manual.reader import Reader
 from tests.support.browser import Browser
+from tests.support.waiting import WAIT_SECONDS
 
 INSTALLATION_SECONDS = 400.0
 KEPT = ("PIP_", "SSL_", "REQUESTS_", "HTTP", "http", "PYTHON_KEYRING")
@@ -69,7 +70,7 @@ def follow(page: str, home: Path) -> None:
             if KILLS_A_NODE in block.text and "kill" in block.text:
                 # A reactor cannot run twice, and would take over the signals of this process.
                 words = [sys.executable, "-m", __package__, "--dashboard"]
-                subprocess.run(words, check=True, cwd=ROOT, timeout=120)
+                subprocess.run(words, check=True, cwd=ROOT, timeout=WAIT_SECONDS)
         reader.finish()
 
 

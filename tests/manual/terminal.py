@@ -12,7 +12,7 @@ from pathlib import Path
 from threading import Condition, Thread
 
 from tests.manual.pages import WrongPage
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS, TimedOut
 
 _STYLE = re.compile(r"\x1b\[[\d;?]*[A-Za-z]")
 
@@ -58,12 +58,12 @@ class Terminal:
                     self.output += _STYLE.sub("", line)
                     self._changed.notify_all()
 
-    def _search(self, pattern: str, seconds: float) -> re.Match[str]:
+    def _search(self, pattern: str, seconds: float, error: type[Exception]) -> re.Match[str]:
         search = re.compile(pattern, re.MULTILINE).search
         with self._changed:
             found = self._changed.wait_for(lambda: search(self.output, self._position), seconds)
         if found is None:
-            raise WrongPage(f"no {pattern!r} at the end of:\n{self.output[-5000:]}")
+            raise error(f"no {pattern!r} at the end of:\n{self.output[-5000:]}")
         return found
 
     def type(self, line: str) -> None:
@@ -76,12 +76,13 @@ class Terminal:
         """Type a command, and wait for its end.  Raises WrongPage if it fails."""
         self.type(line)
         self._shell.stdin.write("printf '\\n[exit code %s]\\n' $?\n")
-        if self._search(r"^\[exit code (\d+)\]$", WAIT_SECONDS)[1] != "0":
+        if self._search(r"^\[exit code (\d+)\]$", WAIT_SECONDS, TimedOut)[1] != "0":
             raise WrongPage(f"{line} has failed:\n{self.output[-5000:]}")
 
     def until(self, pattern: str, seconds: float = WAIT_SECONDS) -> re.Match[str]:
         """Wait for a match after the last command, and after the last match.  Raises WrongPage."""
-        found = self._search(pattern, seconds)
+        # A missing line usually means wrong output, which a retry must not hide.
+        found = self._search(pattern, seconds, WrongPage)
         self._position = found.end()
         return found
 

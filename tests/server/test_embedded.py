@@ -16,6 +16,7 @@ from twisted.trial.unittest import TestCase
 from contrib import ROOT
 from contrib.cluster import free_ports
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client import Client
 from uring.errors import NodeFailure, Unavailable, stops_node_on_error
 from uring.raft_node.backup.directory import Archive
@@ -66,7 +67,7 @@ react(main)
 
 
 class EmbeddedNodeTests(TestCase):
-    timeout = 60
+    timeout = TEST_SECONDS
 
     def setUp(self):
         self.path = Path(self.mktemp()).absolute()
@@ -111,7 +112,7 @@ class EmbeddedNodeTests(TestCase):
             cwd=self.path,
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=WAIT_SECONDS,
         )
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout

@@ -21,6 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from contrib import SOURCE
 from tests.selection import slow
 from tests.support.properties import examples
+from tests.support.waiting import WAIT_SECONDS
 from uring.server.log_format import json_line, text_line
 
 
@@ -185,7 +186,7 @@ class InstallTests(TestCase):
             stdout=stdout,
             stderr=subprocess.PIPE,
             text=True,
-            timeout=60,
+            timeout=WAIT_SECONDS,
             check=True,
         )
         log = place / "to.log"

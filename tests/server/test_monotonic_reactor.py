@@ -5,6 +5,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
+from tests.support.waiting import TEST_SECONDS
 from uring.server.monotonic_clock import CANCELLED_MIN, MonotonicReactor
 
 
@@ -69,7 +70,7 @@ class TimerTests(SynchronousTestCase):
 
 
 class WallClockTests(TestCase):
-    timeout = 60
+    timeout = TEST_SECONDS
 
     async def test_set_back(self):
         """A call runs even if the timers of the reactor stand still."""

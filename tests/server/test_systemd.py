@@ -18,6 +18,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 
 from contrib import SOURCE
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.raft_node.peers.address import advertised
 from uring.server.options import Options
 from uring.server.security import secure
@@ -119,14 +120,14 @@ class FileTests(TestCase):
         text = (SOURCE.parent / "contrib" / "container" / "Containerfile").read_text()
         program = json.loads(text.split("    CMD ", 1)[1].splitlines()[0])[2]
         with socket.create_server(("127.0.0.1", 0)) as server:
-            server.settimeout(30)
+            server.settimeout(WAIT_SECONDS)
             environment = {**os.environ, "URING_HEALTH": f"127.0.0.1:{server.getsockname()[1]}"}
             process = subprocess.Popen([sys.executable, "-c", program], env=environment)
             connection, _ = server.accept()
             with connection:
                 connection.recv(4096)
                 connection.sendall(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")
-                self.assertEqual(process.wait(30), 0)
+                self.assertEqual(process.wait(WAIT_SECONDS), 0)
 
     def test_example_configuration(self) -> None:
         """The example file is one that a node takes."""

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from tests.raft_node.peers.base import MeshHarness
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS
 from uring.errors import NodeFailure, stops_node_on_error
 from uring.raft_node.fail_stop import ProgramTooOld
 from uring.raft_node.peers.mesh import SWEEP_SECONDS, Mesh
@@ -31,7 +32,7 @@ def fail(error: Exception) -> None:
 class UnhandledTests(TestCase):
     """Real errors in a real reactor."""
 
-    timeout = 20
+    timeout = TEST_SECONDS
 
     def setUp(self) -> None:
         from twisted.internet import reactor

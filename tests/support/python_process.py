@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 from contrib import SOURCE
+from tests.support.waiting import WAIT_SECONDS
 
 
 def run(code: str, *words: str) -> subprocess.CompletedProcess[str]:
@@ -15,6 +16,6 @@ def run(code: str, *words: str) -> subprocess.CompletedProcess[str]:
         env={**os.environ, "PYTHONPATH": str(SOURCE)},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=WAIT_SECONDS,
         check=False,
     )

@@ -8,10 +8,11 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client.sync import Client
 from uring.testing.node import fresh_node
 
-USED = """
+USED = f"""
 import pytest
 from uring.client.sync import Client, LockLost
 from uring.errors import Unavailable
@@ -29,7 +30,7 @@ def test_take_away(uring_node):
     with Client(uring_node.endpoint) as client:
         with pytest.raises(LockLost), client.lock("jobs") as lock:
             uring_node.take_away("jobs")
-            assert lock.wait_lost(30)
+            assert lock.wait_lost({WAIT_SECONDS})
 """
 SHOP = """
 import asyncio, multiprocessing, os, subprocess, sys
@@ -120,7 +121,7 @@ class PluginTests(SynchronousTestCase):
             env=os.environ | variables,
             capture_output=True,
             text=True,
-            timeout=180,
+            timeout=TEST_SECONDS,
         )
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 

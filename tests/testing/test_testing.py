@@ -11,23 +11,25 @@ import treq
 from twisted.trial.unittest import TestCase
 
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client import Client
 from uring.testing import start_node
 
-BLOCKING = """
+BLOCKING = f"""
 import json, urllib.request
 from uring.testing import running_node
 for _ in range(2):
     with running_node() as node:
-        body = json.dumps({"key": "YQ==", "value": "MQ=="}).encode()
-        response = urllib.request.urlopen(f"http://{node.etcd}/v3/kv/put", body, timeout=30)
+        body = json.dumps(dict(key="YQ==", value="MQ==")).encode()
+        url = f"http://{{node.etcd}}/v3/kv/put"
+        response = urllib.request.urlopen(url, body, timeout={WAIT_SECONDS})
         assert json.load(response)["header"]["revision"] in ("2", "3")
 print("good")
 """
 
 
 class NodeTests(TestCase):
-    timeout = 60
+    timeout = TEST_SECONDS
 
     async def test_reactor(self) -> None:
         """A node in the reactor of the test serves both APIs, and leaves nothing behind."""
@@ -59,7 +61,7 @@ class NodeTests(TestCase):
     def test_a_node_works_while_time_is_frozen(self) -> None:
         frozen = f"import freezegun; freezegun.freeze_time('2030-01-01').start(){BLOCKING}"
         done = subprocess.run(
-            [sys.executable, "-c", frozen], capture_output=True, text=True, timeout=50
+            [sys.executable, "-c", frozen], capture_output=True, text=True, timeout=WAIT_SECONDS
         )
         self.assertEqual((done.stdout, done.stderr), ("good\n", ""))
 
@@ -67,6 +69,6 @@ class NodeTests(TestCase):
     def test_thread(self) -> None:
         """A program without Twisted can start nodes one after the other, and ends by itself."""
         done = subprocess.run(
-            [sys.executable, "-c", BLOCKING], capture_output=True, text=True, timeout=50
+            [sys.executable, "-c", BLOCKING], capture_output=True, text=True, timeout=WAIT_SECONDS
         )
         self.assertEqual((done.stdout, done.stderr), ("good\n", ""))

@@ -15,7 +15,7 @@ from uring.utils.runtime.threaded import ThreadedRuntime
 
 
 class OutcomeTests(SynchronousTestCase):
-    def outcome(self, address, timeout=10.0):
+    def outcome(self, address, timeout=WAIT_SECONDS):
         (result,) = probe_all(Settings((address,), timeout), [address])
         return result.outcome
 

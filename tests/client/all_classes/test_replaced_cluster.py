@@ -18,6 +18,7 @@ from tests.support.etcd import HOST, running_etcd, wait_until_healthy
 from tests.support.nodes import running_nodes
 from tests.support.programs import Program, children, paused, python
 from tests.support.servers import is_listening
+from tests.support.waiting import WAIT_SECONDS
 from uring.errors import Conflict, NotFound
 
 TTL = 3
@@ -64,7 +65,7 @@ class OnNode(BlockingTestCase):
         self.server.kill()
         change_data()
         self.server.start()
-        with self.flavour.client(self.node, timeout=30) as other:
+        with self.flavour.client(self.node, timeout=WAIT_SECONDS) as other:
             other.get("ready")
 
     def restart_empty(self):

@@ -9,8 +9,9 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
-from tests.client.transport.threaded_server import SECONDS, Answer, Server
+from tests.client.transport.threaded_server import Answer, Server
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.errors import TlsFailed
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Limits
@@ -37,7 +38,8 @@ class BlockingTests(SynchronousTestCase):
     def transport(
         self, *endpoints: str, retry: bool = False, ca: str | None = None
     ) -> NodeTransport:
-        runtime, limits = ThreadedRuntime(), Limits(SECONDS, SECONDS, retry, True)
+        runtime = ThreadedRuntime()
+        limits = Limits(WAIT_SECONDS, WAIT_SECONDS, retry, True)
         network = runtime.network(ca)
         transport = NodeTransport(
             runtime, network, endpoints, limits, http=HttpClient(runtime, network)

@@ -9,7 +9,8 @@ import ssl
 import threading
 from collections.abc import Callable
 
-SECONDS = 30.0
+from tests.support.waiting import WAIT_SECONDS
+
 Answer = Callable[[bytes], bytes]
 """Returns the bytes to send for a request."""
 
@@ -46,7 +47,7 @@ class Server:
                 return
             self.connections += 1
             self._connection = connection
-            connection.settimeout(SECONDS)
+            connection.settimeout(WAIT_SECONDS)
             try:
                 if self._tls is not None:
                     connection = self._tls.wrap_socket(connection, server_side=True)
@@ -67,4 +68,4 @@ class Server:
         if self._connection is not None:
             with contextlib.suppress(OSError):  # it is closed, unless the client has kept it
                 self._connection.shutdown(socket.SHUT_RDWR)
-        self._thread.join(SECONDS)
+        self._thread.join(WAIT_SECONDS)

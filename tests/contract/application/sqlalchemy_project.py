@@ -14,6 +14,7 @@ from sqlalchemy.orm import (
 )
 
 from tests.contract.application import configuration
+from tests.support.waiting import WAIT_SECONDS
 
 values = configuration.load()
 IS_ASYNC = "async" in values.traits
@@ -39,7 +40,7 @@ def _engine(database):
     create = create_async_engine if IS_ASYNC else create_engine
     if "postgres" not in values.traits:
         driver = "aiosqlite" if IS_ASYNC else "pysqlite"
-        return create(f"sqlite+{driver}:///{database}", connect_args={"timeout": 60})
+        return create(f"sqlite+{driver}:///{database}", connect_args={"timeout": WAIT_SECONDS})
     driver = "asyncpg" if IS_ASYNC else "psycopg"
     return create(
         f"postgresql+{driver}://test@127.0.0.1:{database}/postgres",

@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from tests.selection import slow
-from tests.support.waiting import until
+from tests.support.waiting import TEST_SECONDS, until
 from tests.support.watch_harness import Recorder, read_names
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, write
@@ -63,7 +63,7 @@ class EngineContract:
     """A mixin of test cases, whose ``setUp`` sets ``engine``."""
 
     engine: Engine
-    timeout = 60
+    timeout = TEST_SECONDS
 
     assertEqual: Any
     assertIs: Any

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from tests.support.etcd import running_etcd
 from tests.support.memory_state import MemoryState
+from tests.support.waiting import WAIT_SECONDS
 from uring.core.keyspace.commands import (
     KEEP_LEASE,
     Command,
@@ -48,7 +49,6 @@ from uring.core.keyspace.state_machine import StateMachine
 KEYS = (b"a", b"b", b"b\xff", b"ba", b"c", b"\xff")
 VALUES = (b"", b"1", b"2", b"\xff")
 LEASES = (3, 4, 5)
-SECONDS = 30.0
 ALL_END = b"l"
 """The end of the range of all keys of clients; etcd spells it as a zero byte."""
 
@@ -57,7 +57,7 @@ class Etcd:
     """etcd's JSON API."""
 
     def __init__(self, port: int) -> None:
-        self._connection = HTTPConnection("127.0.0.1", port, timeout=SECONDS)
+        self._connection = HTTPConnection("127.0.0.1", port, timeout=WAIT_SECONDS)
 
     def ask(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """Return the answer to one call."""

@@ -11,6 +11,7 @@ from celery.beat import EmbeddedService
 from tests.integrations.celery.support import BeatTestCase
 from tests.manual.pages import guide
 from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
 from uring.cli.commands.token import PRESETS
 from uring.client.sync import Client
 
@@ -62,7 +63,7 @@ class ProgramTests(BeatTestCase):
         self.assertIsNone(stock()["last"]["error"])
         for each in beats:
             each.terminate()
-            output = each.communicate(timeout=30)[0]
+            output = each.communicate(timeout=WAIT_SECONDS)[0]
             self.assertEqual(each.returncode, 0, output)
             self.assertNotIn("Traceback", output)
         self.until(lambda: not self.client.all_leases())

@@ -5,13 +5,14 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from threading import Timer
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
-from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, TimedOut
 
 PROJECT = "tests.integrations.django.project"
 
@@ -50,7 +51,9 @@ class ProjectTestCase(SynchronousTestCase):
 
 
 def read_until(process, text):
+    """Return the first line of the process's output that contains ``text``."""
     lines = []
+    deadline = time.monotonic() + WAIT_SECONDS
     timeout = Timer(WAIT_SECONDS, process.kill)
     timeout.start()
     try:
@@ -60,4 +63,5 @@ def read_until(process, text):
             lines.append(line)
     finally:
         timeout.cancel()
-    raise AssertionError(f"no {text!r} in {''.join(lines)}")
+    error = TimedOut if time.monotonic() >= deadline else AssertionError
+    raise error(f"no {text!r} in {''.join(lines)}")

@@ -11,6 +11,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.postgres import running_postgres
+from tests.support.waiting import WAIT_SECONDS
 from uring.testing.node import fresh_node
 
 
@@ -39,7 +40,7 @@ class DatabaseTestCase(SynchronousTestCase):
         """Return the URL of an empty database."""
         if self.dialect.startswith("sqlite"):
             directory = self.enterContext(tempfile.TemporaryDirectory(prefix="uring-sqlalchemy-"))
-            return f"{self.dialect}:///{directory}/data?timeout=60"
+            return f"{self.dialect}:///{directory}/data?timeout={WAIT_SECONDS}"
         return _new_postgres_database().replace("postgresql", self.dialect, 1)
 
 

@@ -30,7 +30,7 @@ class LeftoverTests(AsyncTestCase):
 
     def assert_advances(self, node):
         self.assertTrue(self.sweepers)
-        node.advance(hours=1, timeout=5)
+        node.advance(hours=1, timeout=WAIT_SECONDS)
 
     def test_advance_ignores_the_outbox_of_an_event_loop_that_has_ended(self):
         asyncio.run(self.with_tables(self.commit_during_an_outage))

@@ -12,7 +12,7 @@ from sqlalchemy.orm import sessionmaker
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, Effect
 from tests.selection import slow
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.integrations.sql import backend, deadlines
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sqlalchemy import Database
@@ -89,7 +89,7 @@ class PostgresTests(OpenTransactionTests):
     dialect = "postgresql+psycopg"
 
     def use_pool_of_one(self):
-        engine = self.new_engine(self.url, pool_size=1, max_overflow=0, pool_timeout=5)
+        engine = self.new_engine(self.url, pool_size=1, max_overflow=0, pool_timeout=WAIT_SECONDS)
         self.use(engine)
         return engine
 

@@ -10,6 +10,7 @@ from contrib.cluster import free_ports
 from tests.long.shop.processes import SHOP, ask, environment, program, wait_for
 from tests.selection import slow
 from tests.support.programs import python
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.sync import Client
 
 
@@ -43,7 +44,7 @@ class ShopTests(SynchronousTestCase):
         def letters():
             return [each["subject"] for each in ask(port, "GET", "/customers/ada")[1]["letters"]]
 
-        with Client(f"127.0.0.1:{port + 1}", timeout=120) as client:
+        with Client(f"127.0.0.1:{port + 1}", timeout=WAIT_SECONDS) as client:
             client.put("shop/remind_after", "0")
             wait_for("the web server", lambda: ask(port, "GET", "/customers/ada"))
             self.assertEqual(ask(port, "POST", "/customers/ada/orders", "cents=5")[0], 201)

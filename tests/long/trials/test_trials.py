@@ -11,7 +11,7 @@ from tests.long.shop.processes import program, wait_for
 from tests.long.trials.service import TRIALS, ask, environment
 from tests.selection import slow
 from tests.support.programs import python
-from tests.support.waiting import TEST_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client.sync import Client
 
 
@@ -38,7 +38,7 @@ class TrialsTests(SynchronousTestCase):
         self.addCleanup(service.stop)
         acme = {"name": "acme", "report_at": "08:00", "zone": "UTC"}
         wait_for("the sign-up", lambda: ask(port, "POST", "/tenants", **acme)[0] == 201)
-        with Client(f"127.0.0.1:{port + 1}", timeout=120) as client:
+        with Client(f"127.0.0.1:{port + 1}", timeout=WAIT_SECONDS) as client:
             wait_for("the timer", lambda: client.timers("trials").get("acme"))
             client.timers("trials").set("acme", after=0)
         wait_for("the expiry", lambda: "expired" in ask(port, "GET", "/tenants/acme")[1])

@@ -19,7 +19,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from contrib.certificates import Authority
 from tests.raft_node.peers.base import LIMIT, hello
 from tests.support.http import RawClient
-from tests.support.waiting import until
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 from uring.raft_node.peers.address import client_endpoint
 from uring.raft_node.peers.framing import encode_frame
 from uring.raft_node.peers.hello import MAGIC, encode_hello
@@ -68,7 +68,7 @@ class Member:
 class TlsTestCase(TestCase):
     """Members on loopback ports."""
 
-    timeout = 30
+    timeout = TEST_SECONDS
 
     def setUp(self) -> None:
         from twisted.internet import reactor
@@ -330,7 +330,7 @@ class HttpsTests(TlsTestCase):
             context.set_ciphers("ALL:@SECLEVEL=0")
             context.minimum_version = ssl.TLSVersion.TLSv1
             context.maximum_version = ssl.TLSVersion.TLSv1_1
-            with socket.create_connection((host, int(port)), timeout=5) as plain:
+            with socket.create_connection((host, int(port)), timeout=WAIT_SECONDS) as plain:
                 try:
                     context.wrap_socket(plain, server_hostname="localhost").close()
                 except ssl.SSLError as error:

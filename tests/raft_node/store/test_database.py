@@ -13,6 +13,7 @@ from twisted.internet.task import Clock
 from tests.raft_node.store.base import DirectoryTestCase, commit, gather, merge, run, write
 from tests.selection import slow
 from tests.support.properties import examples
+from tests.support.waiting import WAIT_SECONDS
 from uring.raft_node.store import database
 from uring.raft_node.store.failures import StoreDamaged
 from uring.raft_node.store.leveldb import read, seek_all
@@ -80,7 +81,7 @@ class OldValueTests(DirectoryTestCase):
         self.addCleanup(may_end.set)
 
         def slow(db: Any, keys: list[bytes]) -> Iterator[bytes | None]:
-            may_end.wait(30)
+            may_end.wait(WAIT_SECONDS)
             steps.append("closed" if db.closed else "open")
             yield from ()
 

@@ -19,6 +19,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from tests.raft_node.store.base import DirectoryTestCase, run
 from tests.selection import slow
 from tests.support.disk import ManualDisk
+from tests.support.waiting import WAIT_SECONDS
 from uring.raft_node.store.disk_thread import DiskThread
 
 FULL_DISK = """
@@ -82,7 +83,7 @@ class DiskThreadTests(TestCase):
 
         def job() -> None:
             reactor.callFromThread(started.callback, None)  # type: ignore[attr-defined]
-            release.wait(10)
+            release.wait(WAIT_SECONDS)
 
         self.assertIsNone(disk.busy_since())
         disk.submit(job, lambda result: None)
@@ -100,10 +101,10 @@ class DiskThreadTests(TestCase):
         disk, results, release = DiskThread(reactor), list[Any](), threading.Event()
         self.addCleanup(disk.stop)
         disk.submit(lambda: "quick", results.append)
-        disk.wait(60)
+        disk.wait(WAIT_SECONDS)
         self.assertEqual((results, disk.pending), (["quick"], 0))
         slow = Deferred[bool]()
-        disk.submit(lambda: release.wait(60), slow.callback)
+        disk.submit(lambda: release.wait(WAIT_SECONDS), slow.callback)
         disk.wait(0.001)
         self.assertNoResult(slow)
         release.set()
@@ -117,7 +118,7 @@ class DiskThreadTests(TestCase):
         for number in range(2):
             disk.submit(partial(int, number), results.append)
         disk.stop()
-        first, *_ = [calls.get(timeout=60) for _ in range(3)]
+        first, *_ = [calls.get(timeout=WAIT_SECONDS) for _ in range(3)]
         first()
         self.assertEqual(results, [0])
 

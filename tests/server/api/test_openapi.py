@@ -15,6 +15,7 @@ from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, complete, has_code, has_head, parse
 from tests.support.job_keys import schedule_keys, timer_keys
 from tests.support.router_keys import router_keys
+from tests.support.waiting import TEST_SECONDS
 from uring.core.keyspace.commands import Grant
 from uring.core.mring.plans import NewNode
 from uring.core.mring.rings import Rings
@@ -300,7 +301,7 @@ CASES: dict[tuple[str, str], list[Case]] = {
 class ResponseTests(SiteTestCase):
     """The responses of a node."""
 
-    timeout = 60
+    timeout = TEST_SECONDS
 
     async def test_cases(self) -> None:
         """Each status is as expected, and each body as described."""

@@ -12,6 +12,7 @@ from twisted.trial.unittest import TestCase
 
 from contrib.certificates import Authority
 from tests.support.http import RawClient
+from tests.support.waiting import TEST_SECONDS
 from uring.raft_node.peers.tls import ClientTls, Files
 from uring.utils.reactor.sockets import write_now
 
@@ -35,7 +36,7 @@ class Speaker(Protocol):
 class WriteNowTests(TestCase):
     """Plain TCP connections, and connections with TLS."""
 
-    timeout = 20
+    timeout = TEST_SECONDS
 
     async def said(self, factory: Any) -> bytes:
         """Return the first bytes that a client receives."""

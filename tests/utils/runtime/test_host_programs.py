@@ -7,8 +7,9 @@ from importlib.util import find_spec
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 
-FORK = """
+FORK = f"""
 import contextlib, os, stat
 
 def sockets():
@@ -37,32 +38,32 @@ async def main(runtime):
     earlier = sockets()
     network = runtime.network(None)
     listener = await network.listen("127.0.0.1", 0, Peer)
-    stream = await network.connect(f"127.0.0.1:{listener.port}", Peer(), 60)
+    stream = await network.connect(f"127.0.0.1:{{listener.port}}", Peer(), {WAIT_SECONDS})
     await until_received(1)
     assert len(sockets() - earlier) == 3
     if not (pid := os.fork()):
         os._exit(len(sockets() - earlier))
     inherited = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    assert inherited == 0, f"the child has {inherited} sockets"
+    assert inherited == 0, f"the child has {{inherited}} sockets"
     stream.write(b"still open")
-    await network.connect(f"127.0.0.1:{listener.port}", Peer(), 60)
+    await network.connect(f"127.0.0.1:{{listener.port}}", Peer(), {WAIT_SECONDS})
     await until_received(3)
     listener.close()
 
 """
 
-GEVENT = """
+GEVENT = f"""
 import gevent.monkey
 gevent.monkey.patch_all(thread=False)
 import threading
 from uring.utils.runtime import thread_pool
 
-thread_pool.IDLE_SECONDS = 100
+thread_pool.IDLE_SECONDS = {TEST_SECONDS}
 pool = thread_pool.ReusedThreads(lambda run: threading.Thread(target=run, daemon=True).start())
 for _ in range(5):
     done = threading.Event()
     pool.run(done.set)
-    assert done.wait(10), "the idle thread did not wake up"
+    assert done.wait({WAIT_SECONDS}), "the idle thread did not wake up"
     gevent.monkey.get_original("time", "sleep")(0.05)
 """
 
@@ -70,7 +71,9 @@ for _ in range(5):
 @slow
 class HostProgramTests(SynchronousTestCase):
     def check(self, program):
-        done = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=120)
+        done = subprocess.run(
+            [sys.executable, "-c", program], capture_output=True, timeout=WAIT_SECONDS
+        )
         self.assertEqual(done.returncode, 0, (done.stdout + done.stderr).decode())
 
     def test_a_blocking_listeners_child_inherits_no_socket(self):

@@ -1,4 +1,5 @@
 from tests.contract.application import configuration
+from tests.support.waiting import WAIT_SECONDS
 
 _values = configuration.load()
 
@@ -12,7 +13,7 @@ class ReplicaRouter:
 
 
 def _sqlite(path):
-    options = {"transaction_mode": "IMMEDIATE", "timeout": 60}
+    options = {"transaction_mode": "IMMEDIATE", "timeout": WAIT_SECONDS}
     return {"ENGINE": "django.db.backends.sqlite3", "NAME": path, "OPTIONS": options}
 
 

@@ -6,6 +6,7 @@ import os
 from collections import defaultdict
 from contextvars import ContextVar
 
+from tests.support.waiting import WAIT_SECONDS
 from uring.integrations.asgi import Router
 
 WORKER = os.environ.get("WORKER")
@@ -24,7 +25,7 @@ def routed(app):
     if WORKER == "direct":
         return app
     certificate = {"cert": os.environ.get("CERT"), "cert_key": os.environ.get("CERT_KEY")}
-    return Router(app, "conformance", key="/k/{key}", timeout=120, **certificate)
+    return Router(app, "conformance", key="/k/{key}", timeout=WAIT_SECONDS, **certificate)
 
 
 def describe(scope):

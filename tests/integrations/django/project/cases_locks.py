@@ -1,6 +1,6 @@
 """atomic_lock, with real transactions."""
 
-import os
+from random import Random
 from unittest import mock, skipUnless
 
 from django.core.exceptions import ImproperlyConfigured
@@ -9,7 +9,7 @@ from django.test import Client
 
 from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.project.support import ThreadsTestCase, age_rows
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Lock, LockLost, LockTimeout
 from uring.integrations.django import atomic_lock, client
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection
@@ -66,7 +66,7 @@ class BlockTests(ThreadsTestCase):
             write("none", using="typo")
 
     def test_name_that_is_too_long_for_an_index(self):
-        name = os.urandom(2000).hex()
+        name = Random(0).randbytes(2000).hex()
         write("", name)
         write("", name)
         self.assertEqual(Fence.objects.count(), 1)
@@ -140,7 +140,7 @@ class WaitTests(ThreadsTestCase):
             write("1")
             other = self.in_thread(write, "3")
             wait_until(client.all_locks)
-            write("2", wait=60)
+            write("2", wait=WAIT_SECONDS)
         other.result()
         self.assertEqual(effects(), ["1", "2", "3"])
 

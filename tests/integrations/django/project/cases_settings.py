@@ -8,7 +8,7 @@ from django.test import override_settings
 from tests.integrations.django.project.jobs import flags, nightly, remind, reminders
 from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.project.support import DUE, ThreadsTestCase, age_rows, start
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.integrations.celery import Scheduler
 from uring.integrations.django import atomic_lock, client, schedule, timers
 from uring.integrations.django.models import Fence
@@ -37,7 +37,7 @@ class PrefixTests(ThreadsTestCase):
         self.assertEqual(names, ["staging.tests.integrations.django.project.jobs.nightly"])
 
     def test_lock_of_another_environment_is_no_obstacle(self):
-        with staging(), client.lock("a"), atomic_lock("a", wait=5) as lock:
+        with staging(), client.lock("a"), atomic_lock("a", wait=WAIT_SECONDS) as lock:
             self.assertEqual(lock.name, "staging.a")
 
     def test_live_settings_follow_the_prefix(self):

@@ -3,6 +3,8 @@
 import json
 import os
 
+from tests.support.waiting import WAIT_SECONDS
+
 
 def database(name):
     if "POSTGRES_PORT" in os.environ:
@@ -12,7 +14,7 @@ def database(name):
             "PORT": os.environ["POSTGRES_PORT"],
             "USER": "test",
             "NAME": "postgres",
-            "OPTIONS": {"pool": {"min_size": 1, "max_size": 4, "timeout": 20}},
+            "OPTIONS": {"pool": {"min_size": 1, "max_size": 4, "timeout": WAIT_SECONDS}},
             "TEST": {"NAME": f"test_{name}"},
         }
     path = os.path.join(os.environ["DIRECTORY"], name)
@@ -20,7 +22,7 @@ def database(name):
         "ENGINE": "django.db.backends.sqlite3",
         "NAME": path,
         "OPTIONS": {
-            "timeout": 60,
+            "timeout": 60,  # cases_locks.py checks that a lock restores this value
             "init_command": "PRAGMA synchronous = OFF",
             "transaction_mode": os.environ.get("TRANSACTION_MODE"),
         },
