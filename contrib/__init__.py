@@ -1,6 +1,9 @@
-"""A library for scripts that drive test clusters: start nodes, join them, talk to them, stop them.
+"""The library that the tests, the benchmarks and the scripts in ``bin`` use to run local clusters.
 
-Needs only the dependencies of uring: where uring is not installed, it is imported from ``src``.
+It is not part of the wheel.  ``README.md`` lists its files; read ``cluster.py`` first.
+
+It needs uring's dependencies, and PyYAML for ``bin/acceptance``.  If uring is not installed, it is
+imported from ``src``.
 """
 
 import sys

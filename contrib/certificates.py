@@ -1,4 +1,4 @@
-"""``bin/dev-ca``: an authority of one's own, and a certificate for each node of a cluster.
+"""A certificate authority for the tests of TLS, and the code of ``bin/dev-ca``.
 
 Meant for development and tests: the authority's key lies beside what it signs.
 """

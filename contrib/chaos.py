@@ -1,4 +1,4 @@
-"""``bin/fruitninja``: a console that is unkind to a cluster of real processes on this machine."""
+"""``bin/fruitninja``: a console that injects faults into a local cluster of real processes."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from twisted.internet.error import CannotListenError
 from twisted.internet.task import deferLater, react
 from twisted.logger import globalLogBeginner
 
+from contrib.chaos_commands import Commands, Refused
 from contrib.cluster import Cluster, Node, PortTaken
-from contrib.fruit import Commands, Refused
 from contrib.relay import Network
 from uring.cli.local_cluster.foreground import FAILED
 from uring.cli.local_cluster.server import NodeStopped

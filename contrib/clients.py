@@ -1,4 +1,4 @@
-"""A client for the demos: one node's REST routes and WebSocket commands under short names."""
+"""A client for scripts and tests: one node's REST routes and WebSocket commands, by short names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test clusters that are described in a file, with a client of clients.py for each node."""
+"""Local clusters with a ``RaftClient`` for each node, their JSON files, and free ports."""
 
 from __future__ import annotations
 

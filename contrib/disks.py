@@ -1,4 +1,4 @@
-"""Where the nodes keep their data: a file system of each node's own, if one can be mounted.
+"""File systems for the nodes of benchmarks and fault tests: one each, if they can be mounted.
 
 An ext4 in a loop device can be shut down without writing out what was not synced (the ioctl that
 xfstests calls "godown"): after it is mounted again it holds what a power cut leaves.  A tmpfs can

@@ -1,4 +1,4 @@
-"""Writing all the time, to see for how long nothing can be written."""
+"""A steady load of writes that measures the longest outage."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A network between nodes of this machine that can be cut: each node is dialled through a relay.
+"""Network partitions on one machine: each node is dialled through a relay that can drop traffic.
 
 A relay reads the hello that a connection of a peer begins with, so it knows between whom the
 connection is.  While those two are cut off from each other it takes what they send, new connections

@@ -1,4 +1,4 @@
-"""Namespaces of one run: its network, mounts and processes end with it, however it ends.
+"""Linux namespaces that isolate the network, mounts and processes of a test or benchmark.
 
 The run is the first process of a process namespace: when it is killed the kernel kills every node,
 and with the last process the interfaces, rules, mounts and loop devices are gone as well.

@@ -10,7 +10,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from contrib import ROOT, RaftClient
 from contrib.blocking_cluster import BlockingCluster
 from contrib.certificates import Authority
-from contrib.sight import Sight
+from contrib.cluster_status import ClusterStatus
 from tests.end_to_end.base import ProcessTestCase, free_ports
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
@@ -53,9 +53,9 @@ class LibraryTests(ProcessTestCase):
         self.assertEqual(await client.get("a"), "2")
         self.assertEqual((await client.kv_get("a")).data, "2")  # uses the WebSocket
         self.assertEqual(await client.delete("a"), "2")
-        sight = Sight(self.reactor, cluster)
-        self.addCleanup(sight.close)
-        await sight.clients[1].status()
+        cluster_status = ClusterStatus(self.reactor, cluster)
+        self.addCleanup(cluster_status.close)
+        await cluster_status.clients[1].status()
         expected = ["POST /kv/a", "POST /kv/a/cas", "GET /kv/a", "DELETE /kv/a", "GET /status"]
         self.assertEqual(self.sent, expected)
 

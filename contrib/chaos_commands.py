@@ -1,4 +1,4 @@
-"""The actions of bin/fruitninja on a cluster, one method for each command."""
+"""The commands of ``bin/fruitninja``, with one method for each."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
 
 from contrib.cluster import Cluster
+from contrib.cluster_status import ANSWER_SECONDS, PATIENCE_SECONDS, ClusterStatus
 from contrib.load import Load
 from contrib.relay import Network
 from contrib.rest_client import RestClient
-from contrib.sight import ANSWER_SECONDS, PATIENCE_SECONDS, Sight
 from uring.cli.local_cluster.server import UringServer
 from uring.client import Change, Client
 from uring.errors import UringError
@@ -37,7 +37,7 @@ class Commands:
         self, reactor: Any, cluster: Cluster, network: Network, say: Callable[[str], None]
     ) -> None:
         self.reactor, self.cluster, self.network, self.say = reactor, cluster, network, say
-        self.sight = Sight(reactor, cluster)
+        self.cluster_status = ClusterStatus(reactor, cluster)
         self._any = self._client(*(server.address for server in cluster.servers))
         self._chosen = self._any
         self._load: Load | None = None
@@ -63,7 +63,7 @@ class Commands:
             watch.cancel()
         for client in {self._any, self._chosen}:
             await client.close()
-        await self.sight.close()
+        await self.cluster_status.close()
 
     async def run(self, name: str, words: Sequence[str]) -> None:
         """Run one command.  Raises Refused, UringError, TimeoutError, ValueError."""
@@ -82,18 +82,20 @@ class Commands:
             self.say(f"node {server.node_id} ended by itself, {how}")
 
     def _node(self, word: str) -> UringServer:
-        server = self.sight.servers.get(int(word)) if word.isdecimal() else None
+        server = self.cluster_status.servers.get(int(word)) if word.isdecimal() else None
         if server is None:
-            raise Refused(f"no node {word!r}; there are {', '.join(map(str, self.sight.servers))}")
+            raise Refused(
+                f"no node {word!r}; there are {', '.join(map(str, self.cluster_status.servers))}"
+            )
         return server
 
     async def _nodes(self, words: Sequence[str]) -> list[UringServer]:
         found: list[UringServer] = []
         for word in words:
             if word == "all":
-                found.extend(self.sight.servers.values())
+                found.extend(self.cluster_status.servers.values())
             elif word == "leader":
-                found.append(self.sight.servers[await self.sight.leader()])
+                found.append(self.cluster_status.servers[await self.cluster_status.leader()])
             else:
                 found.append(self._node(word))
         if not found:
@@ -105,7 +107,7 @@ class Commands:
     async def do_kill(self, *nodes: str) -> None:
         """kill NODE...: as a power cut would end it"""
         for server in await self._nodes(nodes):
-            self.sight.paused.discard(server.node_id)
+            self.cluster_status.paused.discard(server.node_id)
             await self.network.down(server.node_id)
             await server.die()
             self.say(f"node {server.node_id} killed")
@@ -140,7 +142,7 @@ class Commands:
             if not server.running:
                 raise Refused(f"node {server.node_id} does not run")
             server.signal("STOP")
-            self.sight.paused.add(server.node_id)
+            self.cluster_status.paused.add(server.node_id)
             self.say(f"node {server.node_id} paused")
 
     async def do_resume(self, *nodes: str) -> None:
@@ -151,7 +153,7 @@ class Commands:
 
     def _wake(self, server: UringServer) -> None:
         server.signal("CONT")
-        self.sight.paused.discard(server.node_id)
+        self.cluster_status.paused.discard(server.node_id)
 
     # -- the network between them ------------------------------------------------------------------
 
@@ -162,7 +164,7 @@ class Commands:
         ]
         if sum(map(len, parts)) != len(set().union(*parts)):
             raise Refused("a node is in two groups")
-        rest = self.sight.servers.keys() - set().union(*parts)
+        rest = self.cluster_status.servers.keys() - set().union(*parts)
         parts = [*parts, set(rest)] if rest else parts
         if len(parts) < 2:
             raise Refused("that would be one group: name the nodes of at least one side")
@@ -202,22 +204,23 @@ class Commands:
 
     async def do_status(self) -> None:
         """status: how every node is, and whether they agree"""
-        statuses = await self.sight.statuses()
+        statuses = await self.cluster_status.statuses()
         for node, status in statuses.items():
-            address, how = self.sight.servers[node].address, self.sight.described(node, status)
+            address = self.cluster_status.servers[node].address
+            how = self.cluster_status.described(node, status)
             self.say(f"node {node}  {address}  {how}")
         if self._load is not None:
             self.say(str(self._load))
-        self.say("converged" if self.sight.agree(statuses) else "not converged")
+        self.say("converged" if self.cluster_status.agree(statuses) else "not converged")
 
     async def do_identify(self, node: str) -> None:
         """identify NODE: all that it says of itself"""
-        status = await self.sight.clients[self._node(node).node_id].status()
+        status = await self.cluster_status.clients[self._node(node).node_id].status()
         self.say(json.dumps(status, indent=2))
 
     async def do_leader(self) -> None:
         """leader: who leads"""
-        self.say(f"node {await self.sight.leader()} leads")
+        self.say(f"node {await self.cluster_status.leader()} leads")
 
     async def do_wait(self, what: str = "converged", seconds: str = "") -> None:
         """wait [converged [SECONDS] | leader | SECONDS]: until all agree (load ends), one leads"""
@@ -236,14 +239,14 @@ class Commands:
         if load is not None:
             load.stop()
             self.say(str(load))
-        await self.sight.converged(seconds)
+        await self.cluster_status.converged(seconds)
         self.say("converged")
 
     async def do_events(self, channel: str = "uring") -> None:
         """events [uring|kv|mring]: show events of a channel from now on, every node's of uring"""
         if channel not in ("uring", "kv", "mring"):
             raise Refused(usage(Commands.do_events))
-        clients = list(self.sight.clients.values()) if channel == "uring" else [self._any]
+        clients = list(self.cluster_status.clients.values()) if channel == "uring" else [self._any]
         for client in clients:
             watching = Deferred.fromCoroutine(self._show(client, channel))
             watching.addErrback(lambda failure: failure.trap(CancelledError, UringError) and None)
@@ -305,11 +308,13 @@ class Commands:
     async def do_storm(self, seconds: str = str(STORM_SECONDS), seed: str = "1") -> None:
         """storm [SECONDS] [SEED]: faults by chance, of a minority at a time; then all is mended"""
         chance, end = Random(int(seed)), self.reactor.seconds() + float(seconds)
-        few = max(1, (len(self.sight.servers) - 1) // 2)
+        few = max(1, (len(self.cluster_status.servers) - 1) // 2)
         while self.reactor.seconds() < end:
             nodes = [
                 str(node)
-                for node in chance.sample(sorted(self.sight.servers), chance.randint(1, few))
+                for node in chance.sample(
+                    sorted(self.cluster_status.servers), chance.randint(1, few)
+                )
             ]
             do, undo = chance.choice(
                 [

@@ -1,4 +1,4 @@
-"""A console's view of a cluster: the state of each node, the leader, and whether all agree."""
+"""Polls a cluster for ``bin/fruitninja``: each node's status, the leader, and whether all agree."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PATIENCE_SECONDS = 10.0
 Statuses = dict[int, dict[str, Any] | None]
 
 
-class Sight:
+class ClusterStatus:
     """Asks every node by itself."""
 
     def __init__(self, reactor: Any, cluster: Cluster) -> None:
