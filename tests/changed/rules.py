@@ -4,7 +4,7 @@ They follow no imports through uring itself, because almost every test reaches a
 
 A file selects the tests that import it, name it in a string, or are named after it or its package.
 If there are none, it selects its whole folder of tests.  A removed name selects the tests that
-still use it.
+still use it.  A module of uring also selects the few tests that share a fixture that imports it.
 """
 
 from collections.abc import Iterable, Iterator
@@ -29,6 +29,7 @@ DJANGO_CASES = "tests/integrations/django/project/cases_"
 DJANGO_RUNNER = "tests.integrations.django.test_project"
 DOCUMENT_CHECKS = ("tests/test_docs.py", "tests/test_links.py", "tests/test_reference.py")
 API_PAGE_CHECKS = ("tests/client/test_documents.py", "tests/test_api_pages.py")
+TEST_CHECKS = ("tests/test_conventions.py",)
 SOURCE_CHECKS = ("tests/test_layering.py",)
 EXAMPLES = "tests/manual/test_examples.py"
 EXAMPLE_TESTS = {
@@ -39,6 +40,9 @@ EXAMPLE_TESTS = {
 
 COMMON = 12
 """If more test modules use a name, such as ``close``, most of them mean another object's."""
+
+FEW = 3
+"""A helper with more users tends to import much of uring, and says little about what they test."""
 
 Reasons = dict[str, list[str]]
 """The names of tests, by the reason for running them."""
@@ -74,6 +78,8 @@ class Rules:
         checks = {}
         if any(path.startswith("src/") and path.endswith(".py") for path in paths):
             checks["checks all modules"] = SOURCE_CHECKS
+        if any(path.startswith("tests/") and path.endswith(".py") for path in paths):
+            checks["checks all tests"] = TEST_CHECKS
         if any(path.startswith("docs/") or path.endswith(".md") for path in paths):
             checks["checks all documents"] = DOCUMENT_CHECKS
         if any(path.startswith("docs/api/") for path in paths):
@@ -85,7 +91,6 @@ class Rules:
         folder, topics = self._mirror(path)
         namesakes = [] if path.startswith("tests/") else self._namesakes(folder, topics)
         if path.startswith("src/"):
-            # Helpers such as tests/support/nodes.py import much of uring, and serve most tests.
             users = self._referrers(path).intersection(self._tests)
         else:
             users = self._with_users(self._referrers(path))
@@ -96,6 +101,8 @@ class Rules:
         yield "uses it", users
         if not (namesakes or users or _is_test(path)):
             yield "in its folder of tests", self._tests_in(folder)
+        if path.startswith("src/"):
+            yield "uses it through a fixture", self._users_of_fixtures(path)
         for name in sorted(_removed_names(change)):
             yield f"uses the removed name {name}", self._users_of_name(name, folder)
 
@@ -158,6 +165,13 @@ class Rules:
                 found |= new
                 pending += new
         return found.intersection(self._tests)
+
+    def _users_of_fixtures(self, path: str) -> Iterator[str]:
+        """Yield the tests beside each helper that imports the file, if only a few use it."""
+        for helper in self._referrers(path).difference(self._tests):
+            users = self._referrers(helper).intersection(self._tests_in(_folder_of(helper)))
+            if len(users) <= FEW and not helper.startswith("tests/long/"):
+                yield from users
 
     def _users_of_name(self, name: str, folder: str | None) -> set[str]:
         users = {path for path, source in self._files.items() if source.uses(name)}

@@ -58,6 +58,18 @@ class RuleTests(SynchronousTestCase):
     def test_module_selects_its_importers_but_not_the_users_of_a_helper(self):
         self.assertEqual(self.chosen("src/uring/shop/stock.py"), {"test_import", "test_patch"})
 
+    def test_module_selects_the_users_of_a_fixture_only_if_they_are_few(self):
+        self.write("tests/other/shelf.py", "from uring.shop import stock")
+        for number in range(rules.FEW):
+            self.write(f"tests/other/test_{number}.py", "import tests.other.shelf")
+        self.assertIn("test_0", self.chosen("src/uring/shop/stock.py"))
+        self.write("tests/other/test_more.py", "import tests.other.shelf")
+        self.assertNotIn("test_0", self.chosen("src/uring/shop/stock.py"))
+
+    def test_changed_test_selects_the_checks_of_all_tests(self):
+        checks = Rules(self.root).checks_for([Change("tests/shop/test_cart.py")])
+        self.assertEqual(checks, {"checks all tests": ["tests.test_conventions"]})
+
     def test_module_without_tests_of_its_own_selects_its_folder(self):
         expected = {"test_cart", "test_empty_cart", "test_cartoons", "test_payments"}
         self.assertEqual(self.chosen("src/uring/shop/tax.py"), expected)
