@@ -9,6 +9,7 @@ from tests.long.limits.probe import probing
 from tests.long.limits.scenarios import KILLING, SCENARIOS, Target
 from tests.long.runner import Parser
 from tests.support.waiting import wait_until
+from uring.core.keyspace.limits import TXN_KEYS_MAX
 
 DELAY_SECONDS_MAX = 0.5
 RESTART_SECONDS_MAX = 15
@@ -61,7 +62,9 @@ def checks(site, asked):
 
 if __name__ == "__main__":
     parser = Parser(__doc__, ["rings", *SCENARIOS])
-    parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--keys", type=int, default=1_000_000, help=f"more than {TXN_KEYS_MAX}")
     parser.add_argument("--leases", type=int, default=100_000)
     asked = parser.parse_args()
+    if "reads" in asked.scenarios and asked.keys <= TXN_KEYS_MAX:
+        parser.error(f"--keys must exceed {TXN_KEYS_MAX}, so that transactions reach their limit")
     run_deployed(["limits"], lambda _, site: checks(site, asked))

@@ -117,7 +117,13 @@ def reads(node):
     last = {**everything, "sort_target": "MOD", "sort_order": "DESCEND", "limit": 1}
     yield "sort all keys", lambda: node.etcd("kv/range", last)
     yield "read the oldest revision", lambda: node.etcd("kv/range", old)
-    yield "count 4096 times", lambda: node.etcd("kv/txn", {"success": nested([count] * 4096)}, 429)
+    yield "count 4096 times", lambda: node.etcd("kv/txn", {"success": nested([count] * 4096)})
+    # A node caches counts by their first key, so only different ranges exhaust the work budget.
+    counts = [
+        {"request_range": {**everything, "key": b64(f"key/{n:07}"), "count_only": True}}
+        for n in range(4096)
+    ]
+    yield "count 4096 ranges", lambda: node.etcd("kv/txn", {"success": nested(counts)}, 429)
     ops = [{"request_put": {"key": b64("a")}}, count]
     yield "write and count", lambda: node.etcd("kv/txn", {"success": ops}, 429)
     yield "delete all keys", lambda: node.etcd("kv/deleterange", everything, 400)
