@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-import subprocess
+import multiprocessing
+import os
 import sys
 import tempfile
+from collections.abc import Callable
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from random import Random
@@ -44,26 +47,41 @@ def main() -> None:
     except ImportError:
         print("SKIPPED: atheris is not installed here; hypothesis fuzzes in the tests all the same")
         return
-    if asked.target:
-        _fuzz(atheris, asked.target, asked.seconds)
-        return
-    from tests.long.fuzz.targets import TARGETS
-
-    with Report() as report:
-        for name in TARGETS:
-            words = ["-m", "tests.long.fuzz", "--target", name, "--seconds", str(asked.seconds)]
-            # A process for each: libFuzzer ends its own.
-            run = subprocess.run([sys.executable, *words], capture_output=True, text=True)
-            said = [line for line in run.stderr.splitlines() if line.startswith("Done ")]
-            details = run.stdout + run.stderr if run.returncode else " ".join(said)
-            report.check([(f"{name}: {details}", not run.returncode)])
-
-
-def _fuzz(atheris: Any, name: str, seconds: int) -> None:
-    """Fuzz one target in this process, which atheris ends."""
     with atheris.instrument_imports(include=["uring"]):
         from tests.long.fuzz.targets import TARGETS
-    target, random = TARGETS[name], Random(1)
+    if asked.target:
+        _fuzz(atheris, TARGETS[asked.target], asked.seconds)
+        return
+    with Report() as report:
+        for name, target in TARGETS.items():
+            code, output = _run_forked(partial(_fuzz, atheris, target, asked.seconds))
+            summary = " ".join(line for line in output.splitlines() if line.startswith("Done "))
+            report.check([(f"{name}: {output if code else summary}", not code)])
+
+
+def _run_forked(function: Callable[[], None]) -> tuple[int | None, str]:
+    """Return the exit code and the output of a child process that calls ``function``.
+
+    Each target needs a process, because libFuzzer exits when it is done.  A fork inherits the
+    instrumented modules, which take longer to import than a target takes to fuzz.
+    """
+
+    def run() -> None:
+        for stream in (sys.stdout, sys.stderr):
+            os.dup2(output.fileno(), stream.fileno())
+        function()
+
+    with tempfile.TemporaryFile() as output:
+        child = multiprocessing.get_context("fork").Process(target=run, daemon=True)
+        child.start()
+        child.join()
+        output.seek(0)
+        return child.exitcode, output.read().decode(errors="replace")
+
+
+def _fuzz(atheris: Any, target: Any, seconds: int) -> None:
+    """Fuzz one target in this process, which atheris ends."""
+    random = Random(1)
     with tempfile.TemporaryDirectory() as corpus:
         for number, good in enumerate(target.good):
             for copy in range(20):
