@@ -191,6 +191,10 @@ class HoleTests(FolderTestCase):
         list(self.source.dump(2))
         self.assertEqual(extents.call_count, 1)
 
+    def test_data_beyond_a_range_is_not_among_its_extents(self):
+        with (self.source.path(1) / "2").open("rb") as file:
+            self.assertEqual(list(dumping.find_extents(file.fileno(), 0, PIECE_BYTES)), [])
+
     def test_files_arrive_from_a_system_that_cannot_find_holes(self):
         self.patch(os, "SEEK_DATA", 99)
         self.move({"zero": b"\0"})
