@@ -131,7 +131,7 @@ async def ring_disks(site):
             disks["worker-1"].fill(left=len(BALLAST) // 2)
             await ring.add(1)
             await asyncio.to_thread(
-                wait_until, lambda: "No space left" in site.workers[0].output, "the full disk"
+                wait_until, lambda: "must stay free" in site.workers[0].output, "the full disk"
             )
             await asyncio.sleep(5)
             kept = set(await asyncio.to_thread(ring.owners))
