@@ -73,6 +73,10 @@ def run_inside(module: str, arguments: Sequence[str]) -> int:
     sys.stdout.flush()
     words = ["setpriv", "--pdeathsig", "KILL", *_words(), sys.executable, "-m", module, *arguments]
     child = subprocess.Popen(words, env={**os.environ, INSIDE: "1"})
-    signal.signal(signal.SIGTERM, lambda *ignored: child.kill())
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    return child.wait()
+    on_sigterm = signal.signal(signal.SIGTERM, lambda *ignored: child.kill())
+    on_sigint = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        return child.wait()
+    finally:
+        signal.signal(signal.SIGTERM, on_sigterm)
+        signal.signal(signal.SIGINT, on_sigint)

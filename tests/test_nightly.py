@@ -2,6 +2,7 @@
 
 import io
 import re
+import signal
 import subprocess
 import sys
 import tempfile
@@ -12,7 +13,7 @@ from pathlib import Path
 import yaml
 from twisted.trial.unittest import SynchronousTestCase
 
-from contrib import ROOT
+from contrib import ROOT, sandbox
 from tests.long.catalog import RUNS
 from tests.long.runner import Report
 from tests.selection import slow
@@ -118,6 +119,18 @@ class CatalogTests(SynchronousTestCase):
         done = self.run_long("quota", "missing")
         self.assertEqual(done.returncode, 2)
         self.assertIn("there is no scenario missing", done.stderr)
+
+
+class SandboxTests(SynchronousTestCase):
+    @slow
+    def test_signals_stop_a_run_again_after_a_sandboxed_scenario(self):
+        if lacking := sandbox.lacking():
+            self.skipTest(lacking)
+        before = {each: signal.getsignal(each) for each in (signal.SIGINT, signal.SIGTERM)}
+        for number, handler in before.items():
+            self.addCleanup(signal.signal, number, handler)
+        self.assertEqual(sandbox.run_inside("keyword", []), 0)  # a module that prints nothing
+        self.assertEqual({each: signal.getsignal(each) for each in before}, before)
 
 
 class ReportTests(SynchronousTestCase):
