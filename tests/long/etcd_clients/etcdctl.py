@@ -117,6 +117,7 @@ STEPS = (
 _DIFFERENT = (
     (r'"(\w*id|raft_term|ID|leader|lease|hash|compact_revision)":\d+', r'"\1":N'),
     (r'"(RaftTerm|DBSize\w*|Leader|Lease|Hash|Raft\w*Index|\w*ID)" : \d+', r'"\1" : N'),
+    (r"cluster +[0-9a-f]+\b", "cluster ID"),  # etcdctl pads a short ID with spaces
     (r"(?m)^ *\d+ / \d+ .*\n|[+-]{9,}|  +| (?=\|)|(?<=\|) ", ""),
     (r"127\.0\.0\.1:\d+", "HOST"),
     (r"(HOST, |HOST\||jobs/|leader/|from |to )[0-9a-f]+\b", r"\1ID"),
