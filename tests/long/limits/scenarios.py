@@ -161,7 +161,8 @@ def watches(node):
 
     def delete(stream):
         node.etcd("kv/deleterange", prefix("watched/"))
-        assert len(stream.read(30_000_000)) == 30_000_000
+        data = stream.read(30_000_000)
+        assert len(data) == 30_000_000, f"the watch ends after {len(data)} bytes: {data[-300:]}"
 
     for name, watch in requests.items():
         node.fill("watched/", DELETED_KEYS_MAX, 3000)
