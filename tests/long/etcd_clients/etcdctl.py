@@ -66,7 +66,6 @@ STEPS = (
     Step("txn", "\nput a 1\nput a 2\n\n\n"),
     Step("txn -i", "\nput a 1\n\n\n"),
     Step("lease grant 100"),
-    Step("lease grant 1 -w fields"),
     Step("lease grant 100"),
     Step("put leased 1 --lease=LEASE"),
     Step("put leased 2 --ignore-lease"),
@@ -82,6 +81,7 @@ STEPS = (
     Step("lease revoke LEASE"),
     Step("lease revoke LEASE"),
     Step("get leased"),
+    Step("lease grant 1 -w fields"),  # after "lease list", which would race with its expiry
     Step("lock jobs echo held"),
     Step("lock jobs", seconds=1),
     Step("elect leader me", seconds=1),
