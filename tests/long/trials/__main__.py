@@ -22,7 +22,8 @@ from tests.long.trials.service import TRIALS, ask, environment
 from tests.support.programs import children, python
 from tests.support.waiting import wait_until
 
-TRIAL_SECONDS, REPORT_SECONDS, KILLS = 10, 15, 5
+TRIAL_SECONDS = 10
+KILLS = 5
 WRONG_ROWS = {
     "duplicate messages": "SELECT tenant FROM messages GROUP BY tenant, text HAVING count(*) > 1",
     "expired without a message": """
@@ -33,7 +34,7 @@ WRONG_ROWS = {
 }
 
 
-def sign_up(port, number):
+def sign_up(port, report_seconds, number):
     def until_done(path, make_body=dict):
         def is_done():
             return ask(port, "POST", path, **make_body())[0] in (200, 201, 409)
@@ -41,7 +42,7 @@ def sign_up(port, number):
         wait_until(is_done, path, ignoring=(OSError, HTTPException), interval=0.2)
 
     def form():
-        due = datetime.now(UTC) + timedelta(seconds=REPORT_SECONDS)
+        due = datetime.now(UTC) + timedelta(seconds=report_seconds)
         return {"name": name, "report_at": f"{due:%H:%M:%S}", "zone": "UTC"}
 
     name = f"{'paying' if number % 2 else 'trying'}-{number}"
@@ -55,7 +56,7 @@ def workers_of(web):
     return [pid for pid in found if b"spawn_main" in Path(f"/proc/{pid}/cmdline").read_bytes()]
 
 
-def checks(site, tenants):
+def checks(site, tenants, report_seconds):
     (port,), postgres = free_ports(1), site.start_postgres()
     site.client.put("trials/seconds", str(TRIAL_SECONDS))
     url = postgres.url.replace("postgresql", "postgresql+psycopg")
@@ -68,7 +69,7 @@ def checks(site, tenants):
         return postgres.count(rows) >= count
 
     with ThreadPoolExecutor(4) as callers:
-        signing_up = callers.map(partial(sign_up, port), range(tenants))
+        signing_up = callers.map(partial(sign_up, port, report_seconds), range(tenants))
         for kill in range(KILLS):
             wait_until(partial(has, tenants * (kill + 1) // (KILLS + 1), "tenants"), interval=0.1)
             victims = wait_until(partial(workers_of, web), ignoring=OSError)
@@ -83,5 +84,12 @@ def checks(site, tenants):
 if __name__ == "__main__":
     parser = Parser(__doc__)
     parser.add_argument("--tenants", type=int, default=500, help="that sign up [500]")
+    parser.add_argument(
+        "--report-seconds",
+        type=int,
+        default=15,
+        help="from a sign-up to its daily report.  It must exceed a worker's startup time, or a "
+        "request that waits for a new worker schedules its report for tomorrow [15]",
+    )
     asked = parser.parse_args()
-    run_deployed(["trials"], lambda _, site: checks(site, asked.tenants))
+    run_deployed(["trials"], lambda _, site: checks(site, asked.tenants, asked.report_seconds))
