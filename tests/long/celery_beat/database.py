@@ -179,8 +179,10 @@ def comparison(site):
         time.sleep(start.timestamp() + 28 - time.time())
         for name in processes:
             use_database(name)
-            disable("disabled-later")
-            add_row("added-later", interval=every(30), last_run_at=start - timedelta(hours=1))
+            # DatabaseScheduler can send a task twice if it reloads between these writes.
+            with transaction.atomic():
+                disable("disabled-later")
+                add_row("added-later", interval=every(30), last_run_at=start - timedelta(hours=1))
         end = start.timestamp() + 63
         end += 2 * (not 1 < end % 60 < 59)  # not while the crontab is due
         time.sleep(end - time.time())
