@@ -22,7 +22,7 @@ from contrib.cluster import free_ports as free_ports
 from tests.end_to_end import shared_clusters
 from tests.support.disk import directory_in_memory
 from tests.support.nodes import form
-from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, in_time, until
 from uring.client import delete_op
 
 START_SECONDS = WAIT_SECONDS
@@ -142,10 +142,7 @@ class Running(ProcessProtocol):
 
     def line(self) -> Deferred[str]:
         """Return the next line of the standard output."""
-        from twisted.internet import reactor
-
-        clock: Any = reactor
-        return self._lines.get().addTimeout(WAIT_SECONDS, clock)
+        return in_time(self._lines.get(), "a line of output")
 
     def signal(self, name: str) -> None:
         """Send a signal."""

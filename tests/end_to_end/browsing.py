@@ -8,7 +8,8 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from tests.end_to_end.base import ProcessTestCase
-from tests.support.browser import Browser, Page, find_browser
+from tests.support.browser import Page
+from tests.support.shared_browser import BrowserLoan
 from uring.client import Client, Lock
 
 PHONE, DESKTOP = (390, 844), (1440, 900)
@@ -22,19 +23,18 @@ addEventListener("unhandledrejection", (event) => errors.push(event.reason?.stac
 
 
 class BrowserTestCase(ProcessTestCase):
-    """Looks at nodes with a browser that ends with the test."""
+    """Looks at nodes with a browser, whose pages are closed after the test."""
 
     checks_findings = True
 
     def setUp(self) -> None:
-        find_browser()
         super().setUp()
+        self.browser = BrowserLoan(self.reactor)
+        self.addCleanup(lambda: Deferred.fromCoroutine(self.browser.give_back()))
 
     async def opened(self, address: str) -> Page:
         """Return the dashboard of the node at ``address``."""
-        browser = Browser(self.reactor, self.directory)
-        self.addCleanup(browser.kill)
-        page = await browser.open("about:blank")
+        page = await self.browser.open("about:blank")
         await page.look_like(*DESKTOP)
         await page.command("Page.enable")
         await page.command("Page.addScriptToEvaluateOnNewDocument", source=NOTE_ERRORS)

@@ -1,15 +1,9 @@
-"""Clusters that the tests of one process use in turn, because starting a node takes a second.
-
-Between two tests, the nodes are paused, and the reactor does not know their pipes: trial reports
-everything that a test leaves in the reactor.
-"""
+"""Clusters that the tests of one process use in turn.  Between two tests, the nodes are paused."""
 
 from __future__ import annotations
 
-import atexit
-import os
-
 from contrib import Cluster
+from tests.support.parking import park, unpark
 
 _paused: dict[int, Cluster] = {}
 """The clusters that no test is using, by their number of members."""
@@ -21,8 +15,7 @@ def take(count: int) -> Cluster | None:
     if cluster is not None:
         cluster.clients = [cluster.client_of(server) for server in cluster.servers]
         for server in cluster.servers:
-            for pipe in server.transport.pipes.values():
-                pipe.startReading()
+            unpark(server.transport)
             server.signal("CONT")
     return cluster
 
@@ -36,15 +29,5 @@ async def give_back(cluster: Cluster) -> None:
         await client.close()
     for server in cluster.servers:
         server.signal("STOP")
-        for pipe in server.transport.pipes.values():
-            pipe.stopReading()
+        park(server.transport)
     _paused[len(cluster.servers)] = cluster
-
-
-@atexit.register
-def _kill_all() -> None:
-    for cluster in _paused.values():
-        for server in cluster.servers:
-            if pid := server.pid():
-                server.signal("KILL")
-                os.waitpid(pid, 0)

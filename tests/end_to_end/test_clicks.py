@@ -4,7 +4,6 @@ from urllib.parse import quote
 
 from tests.end_to_end.browsing import BrowserTestCase
 from tests.selection import slow
-from tests.support.browser import Browser
 
 PAGE = """<!doctype html>
 <style>button { width: 100%; height: 50px; }</style>
@@ -20,9 +19,7 @@ const move = () => { other.hidden = false; };
 @slow
 class ClickTests(BrowserTestCase):
     async def clicks_after(self, script):
-        browser = Browser(self.reactor, self.directory)
-        self.addCleanup(browser.kill)
-        page = await browser.open(f"data:text/html,{quote(PAGE)}")
+        page = await self.browser.open(f"data:text/html,{quote(PAGE)}")
         await page.until("clicks.length === 0")
         await page.evaluate(script)
         await page.click("#wanted")

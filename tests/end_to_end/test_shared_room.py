@@ -10,7 +10,7 @@ from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
 from tests.end_to_end.browsing import BrowserTestCase
 from tests.selection import slow
-from tests.support.browser import Browser, BrowserFailed
+from tests.support.browser import BrowserFailed
 from tests.support.waiting import WAIT_SECONDS, until
 
 
@@ -27,8 +27,8 @@ class SharedRoomTests(BrowserTestCase):
         self.addCleanup(process.kill)
         return port, process.pid
 
-    async def visit(self, browser, port):
-        page = await browser.open("about:blank")
+    async def visit(self, port):
+        page = await self.browser.open("about:blank")
 
         async def has_loaded():
             await page.go(f"http://127.0.0.1:{port}/#käse & co")
@@ -46,9 +46,7 @@ class SharedRoomTests(BrowserTestCase):
         cluster = await self.formed(1)
         node = f"127.0.0.1:{cluster.servers[0].port}"
         workers = dict(self.start_worker(node) for _ in range(2))
-        browser = Browser(self.reactor, self.directory)
-        self.addCleanup(browser.kill)
-        pages = {pid: await self.visit(browser, port) for port, pid in workers.items()}
+        pages = {pid: await self.visit(port) for port, pid in workers.items()}
         for pid, page in pages.items():
             await page.until_text("käse & co", "2 here")
             await self.say(page, f"<b>from {pid}</b>")

@@ -1,12 +1,11 @@
 """Logins, certificates and alarms, with an etcd that has mutual TLS and no JSON gateway."""
 
-import atexit
 import json
 import os
 import subprocess
 import sys
 import time
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -16,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from contrib.certificates import Authority
 from tests.etcd_engine.secured import ALARM, PASSWORD, SecuredEtcd
 from tests.selection import slow
+from tests.support.leftovers import shared_fixture
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli import exit_codes
 from uring.cli.init.certificates import new_authority
@@ -27,13 +27,10 @@ from uring.errors import DiskFull, Unauthorized, Unavailable
 QUOTA = 4_000_000
 
 
-@cache
-def run_secured():
-    directory = TemporaryDirectory(prefix="uring-etcd-")
-    atexit.register(directory.cleanup)
-    etcd = SecuredEtcd(Path(directory.name), 1, f"--quota-backend-bytes={QUOTA}").__enter__()
-    atexit.register(etcd.close)
-    return etcd
+@shared_fixture
+def run_secured(stack):
+    directory = stack.enter_context(TemporaryDirectory(prefix="uring-etcd-"))
+    return stack.enter_context(SecuredEtcd(Path(directory), 1, f"--quota-backend-bytes={QUOTA}"))
 
 
 class SecuredTestCase(SynchronousTestCase):

@@ -17,7 +17,7 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SkipTest
 
-from tests.support.waiting import WAIT_SECONDS, TimedOut, until
+from tests.support.waiting import WAIT_SECONDS, TimedOut, in_time, until
 
 NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
 OPTIONS = (
@@ -78,7 +78,6 @@ class Browser(ProcessProtocol):
     def __init__(self, reactor: Any, directory: Path, *options: str) -> None:
         """Start it.  Raises SkipTest where there is none."""
         program = find_browser()
-        self.reactor = reactor
         self.ended: Deferred[None] = Deferred()
         self._said = b""
         self._received = b""
@@ -129,15 +128,14 @@ class Browser(ProcessProtocol):
         self.transport.writeToChild(  # type: ignore[union-attr]
             TO_BROWSER, json.dumps(words).encode() + b"\0"
         )
-        waiter.addTimeout(WAIT_SECONDS, self.reactor)
-        answer = await waiter
+        answer = await in_time(waiter, method)
         if "error" in answer:
             raise BrowserFailed(f"{method}: {answer['error']}")
         return answer["result"]
 
-    async def open(self, address: str) -> Page:
-        """Open a page."""
-        target = await self.command("Target.createTarget", url="about:blank")
+    async def open(self, address: str, **options: Any) -> Page:
+        """Open a page.  ``options`` are those of ``Target.createTarget``."""
+        target = await self.command("Target.createTarget", url="about:blank", **options)
         attached = await self.command(
             "Target.attachToTarget", targetId=target["targetId"], flatten=True
         )
@@ -173,14 +171,14 @@ class Page:
         return answer["result"].get("value")
 
     async def until(self, expression: str, seconds: float = WAIT_SECONDS) -> Any:
-        """Wait until ``expression`` is true; return what it was.  Raises BrowserFailed."""
+        """Wait until ``expression`` is true; return what it was.  Raises TimedOut."""
         try:
             # The page may just have been replaced.
             return await until(
                 lambda: self.evaluate(expression), expression, seconds, ignoring=BrowserFailed
             )
         except TimedOut as error:
-            raise BrowserFailed(f"{error}; the page says: {await self.text()}") from None
+            raise TimedOut(f"{error}; the page says: {await self.text()}") from None
 
     async def until_text(self, *parts: str) -> str:
         """Wait until the page shows all ``parts``; return all its text."""

@@ -1,10 +1,8 @@
 """Clusters of etcd, as processes on this machine."""
 
-import atexit
 import json
 import ssl
 from contextlib import ExitStack, contextmanager, suppress
-from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from urllib.request import urlopen
@@ -13,6 +11,7 @@ from attrs import frozen
 
 from contrib.certificates import Authority
 from contrib.cluster import free_ports
+from tests.support.leftovers import shared_fixture
 from tests.support.programs import Program, find
 from tests.support.waiting import wait_until
 
@@ -108,10 +107,8 @@ def running_etcd(directory, count, *options, tls=None):
         yield members
 
 
-@cache
-def shared_etcd():
+@shared_fixture
+def shared_etcd(stack):
     """Return the only member of a cluster that runs until this process exits."""
-    stack = ExitStack()
-    atexit.register(stack.close)
     directory = stack.enter_context(TemporaryDirectory(prefix="uring-etcd-"))
     return stack.enter_context(running_etcd(Path(directory), 1))[0]

@@ -7,13 +7,14 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from attrs import frozen
 from twisted.trial.unittest import SkipTest
 
 from contrib.cluster import free_ports
+from tests.support.leftovers import shared_fixture
 from tests.support.waiting import WAIT_SECONDS
 
 ACCOUNT = "nobody" if os.geteuid() == 0 else None
@@ -92,7 +93,7 @@ def find_programs() -> Path | None:
 def running_postgres(*settings: str) -> Iterator[Postgres]:
     """Run a server with ``settings`` such as ``max_connections=20``.  Raises SkipTest."""
     with _without_data(settings) as server:
-        server.run("initdb", "-D", "data", "-A", "trust", "-U", server.user, "-E", "UTF8", "-N")
+        subprocess.run(["cp", "-Rp", _empty_data(), server.directory], check=True)
         server.start()
         yield server
 
@@ -104,6 +105,14 @@ def running_standby(primary: Postgres) -> Iterator[Postgres]:
         server.run("pg_basebackup", "-D", "data", "-d", primary.url, "-c", "fast", "-N")
         server.follow(primary)
         yield server
+
+
+@shared_fixture
+def _empty_data(stack: ExitStack) -> Path:
+    """Return a new data directory.  Copying it is much cheaper than running initdb again."""
+    server = stack.enter_context(_without_data(()))
+    server.run("initdb", "-D", "data", "-A", "trust", "-U", server.user, "-E", "UTF8", "-N")
+    return server.directory / "data"
 
 
 @contextmanager

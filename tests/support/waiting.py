@@ -55,6 +55,16 @@ async def until(
         await deferLater(reactor, _pause(began, seconds, interval, what, last))
 
 
+def in_time(deferred, what):
+    """Return ``deferred``, which now fails with TimedOut unless it fires in time."""
+    from twisted.internet import reactor
+
+    def fail(result, seconds):
+        raise TimedOut(f"timeout after {seconds:g} s: {what}")
+
+    return deferred.addTimeout(WAIT_SECONDS, reactor, fail)
+
+
 def _pause(began, seconds, interval, what, last):
     """Return the time until the next attempt.  It is short at first, as most waits are."""
     waited = time.monotonic() - began

@@ -1,8 +1,6 @@
 """A small model, and a database and a node for each test."""
 
-import atexit
 import tempfile
-from contextlib import ExitStack
 from itertools import count
 
 from attrs import evolve
@@ -10,6 +8,7 @@ from sqlalchemy import select
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.support.leftovers import shared_fixture
 from tests.support.postgres import running_postgres
 from tests.support.waiting import WAIT_SECONDS
 from uring.testing.node import fresh_node
@@ -44,15 +43,16 @@ class DatabaseTestCase(SynchronousTestCase):
         return _new_postgres_database().replace("postgresql", self.dialect, 1)
 
 
-_servers, _numbers = [], count()
+_numbers = count()
+
+
+@shared_fixture
+def _shared_postgres(stack):
+    return stack.enter_context(running_postgres())
 
 
 def _new_postgres_database():
-    """The tests of a process share one server."""
-    if not _servers:
-        stack = ExitStack()
-        _servers.append(stack.enter_context(running_postgres()))
-        atexit.register(stack.close)
+    server = _shared_postgres()
     name = f"test_{next(_numbers)}"
-    _servers[0].psql(f"CREATE DATABASE {name}")
-    return evolve(_servers[0], database=name).url
+    server.psql(f"CREATE DATABASE {name}")
+    return evolve(server, database=name).url

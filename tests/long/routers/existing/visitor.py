@@ -11,6 +11,7 @@ from pathlib import Path
 from twisted.internet.task import react
 
 from tests.support.browser import Browser, BrowserFailed
+from tests.support.waiting import TimedOut
 
 ANSWER_SECONDS = 20
 # Gradio's page asks other hosts for fonts and scripts.
@@ -38,7 +39,7 @@ async def main(reactor, url, visits, folder):
         while len(outcomes) < int(visits) and not any(outcomes):
             try:
                 outcomes.append(await visit(browser, url))
-            except BrowserFailed as error:
+            except (BrowserFailed, TimedOut) as error:
                 outcomes.append(str(error))
     finally:
         await browser.kill()

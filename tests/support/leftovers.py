@@ -1,0 +1,118 @@
+"""Finds the threads and processes that a test leaves behind, which would disturb later tests.
+
+Processes are found in /proc, and so only on Linux.  They count if they descend from this process,
+or have inherited its :func:`marker`, which orphans keep.
+"""
+
+import atexit
+import os
+import signal
+import threading
+from contextlib import ExitStack, suppress
+from functools import cache, wraps
+from pathlib import Path
+
+from tests.support.waiting import TimedOut, wait_until
+
+GRACE_SECONDS = 30
+"""How long threads and processes may take to exit after their test."""
+SHARED_THREADS = (
+    "launcher",  # contrib.blocking_cluster
+    "PoolThread-",  # the reactor's pool
+    "uring-client",  # the event loop of all blocking clients
+    "uring-outbox",  # exits once it has been idle for a while
+)
+"""The prefixes of the names of threads that belong to no single test."""
+
+_MARKER = "TEST_PROCESS"
+_shared_pids = set()
+process_used = threading.Event()
+"""Set when a test starts a process, or uses a shared one."""
+
+
+class LeftBehind(AssertionError):
+    """A test has not stopped all of its threads and processes."""
+
+
+def marker():
+    return {_MARKER: str(os.getpid())}
+
+
+def share(*pids):
+    """Declare that this test uses processes that outlive it, together with their descendants."""
+    _shared_pids.update(pids)
+    process_used.set()
+
+
+def shared_fixture(create):
+    """Decorate a function that starts servers for all tests of a process.
+
+    It is called only once, with an ExitStack that is closed when the process exits.
+    """
+
+    @cache
+    def start():
+        stack = ExitStack()
+        atexit.register(stack.close)
+        baseline = Baseline()
+        return create(stack), baseline.new_processes()
+
+    @wraps(create)
+    def get():
+        fixture, pids = start()
+        share(*pids)
+        return fixture
+
+    return get
+
+
+class Baseline:
+    """The threads and processes that exist before a test."""
+
+    def __init__(self):
+        self._threads = set(threading.enumerate())
+        self._pids = _all_pids()
+
+    def new_threads(self):
+        threads = set(threading.enumerate()) - self._threads
+        return [each for each in threads if not each.name.startswith(SHARED_THREADS)]
+
+    def new_processes(self):
+        return [pid for pid in _all_pids() - self._pids if _is_ours(pid)]
+
+    def check(self, seconds=GRACE_SECONDS):
+        """Raise LeftBehind unless everything new exits in time.  Kill the remaining processes."""
+        with suppress(TimedOut):
+            wait_until(lambda: not self.new_threads() and not self.new_processes(), seconds=seconds)
+            return
+        found = [f"the thread {each.name}" for each in self.new_threads()]
+        for pid in self.new_processes():
+            with suppress(OSError):
+                command = _read(pid, "cmdline").replace("\0", " ")
+                found.append(f"the process {pid}: {command[:200]}")
+                os.kill(pid, signal.SIGKILL)
+        if found:
+            raise LeftBehind("\n".join(["the test has not stopped:", *found]))
+
+
+def _all_pids():
+    with suppress(FileNotFoundError):
+        return {int(name) for name in os.listdir("/proc") if name.isdigit()}
+    return set()
+
+
+def _read(pid, name):
+    return Path(f"/proc/{pid}/{name}").read_text(errors="replace")
+
+
+def _is_ours(pid):
+    """Return whether the process is alive, comes from this one, and is not shared."""
+    with suppress(OSError):
+        ancestor = pid
+        while ancestor not in (0, os.getpid()):
+            state, parent, *_ = _read(ancestor, "stat").rpartition(")")[2].split()
+            if state == "Z" or ancestor in _shared_pids:
+                return False
+            ancestor = int(parent)
+        return bool(ancestor) or f"{_MARKER}={os.getpid()}" in _read(pid, "environ").split("\0")
+    return False
