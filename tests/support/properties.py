@@ -26,12 +26,15 @@ def examples(count: int) -> int:
 def configure_hypothesis() -> None:
     # Each of trial's workers starts in an empty folder, and would spend seconds to fill its caches.
     set_hypothesis_home_dir(Path(__file__).absolute().parents[2] / ".hypothesis")
-    if os.environ.get(FEW_EXAMPLES_VARIABLE):
+    # In CI, a change must not fail because of a new example that has nothing to do with it.
+    is_repeatable = bool(os.environ.get("CI"))
+    if is_repeatable or os.environ.get(FEW_EXAMPLES_VARIABLE):
         _skip_search_for_constants()
     # How long an example takes says something about the machine, not about uring.
     settings.register_profile(
         "uring",
         max_examples=examples(100),
+        derandomize=is_repeatable,
         deadline=None,
         suppress_health_check=[HealthCheck.too_slow],
         print_blob=True,
@@ -47,6 +50,7 @@ def cache_characters() -> None:
 def _skip_search_for_constants() -> None:
     """Keep Hypothesis from parsing all of uring, which takes longer than the few examples.
 
+    The constants would also make a test's examples depend on what earlier tests have imported.
     No setting does this.  If a release renames these internals, the tests only become slower.
     """
     if providers := sys.modules.get("hypothesis.internal.conjecture.providers"):
