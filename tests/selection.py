@@ -28,6 +28,16 @@ def property_test(test):
     return test
 
 
+def real_starts(test):
+    """Mark a test, or a class of tests, whose processes must not be forked."""
+    test.real_starts = True
+    return test
+
+
+def needs_real_starts(test) -> bool:
+    return _has_mark(test, "real_starts")
+
+
 def is_slow(test) -> bool:
     return _has_mark(test, "slow")
 

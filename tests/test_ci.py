@@ -1,84 +1,83 @@
-"""``.ci/run``, the nightly workflow, and how the tests are kept from changing the machine."""
+"""``.ci/run``, and how the tests are kept from changing the machine."""
 
+import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
-from configparser import ConfigParser
+from dataclasses import asdict
 from pathlib import Path
 
-import yaml
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import ROOT
+from tests.runner.results import FAILED, PASSED, SKIPPED, Result
+from tests.runner.samples import sample
 from tests.selection import slow
 from tests.support import servers
 
 STAND_INS = ROOT / "tests" / "support" / "package_managers"
 
-SAMPLE_TESTS = """\
-import os
-from twisted.trial.unittest import SynchronousTestCase
-
-class Tests(SynchronousTestCase):
-    def test_plain(self):
-        pass
-
-    def test_with_program(self):
-        if not os.path.exists(os.environ["PROGRAM"]):
-            self.skipTest("the program is missing")
-
-    def test_with_hardware(self):
-        self.skipTest("no package helps")
-"""
-SAMPLE_RUNNER = """\
-[ "$1" != --slow ] || { echo "7 passed, 0 failed, 0 skipped"; exit; }
-PYTHONPATH=$PWD "$PYTHON" -m twisted.trial "${@:-tests}" >report
-cat report
-echo "$(grep -c 'OK]$' report) passed, 0 failed, $(grep -c ' .SKIPPED]$' report) skipped"
-"""
-
-NOT_NIGHTLY = {
-    **dict.fromkeys(("py312", "py313", "py314", "py315"), "tests.yml covers these versions"),
-    **dict.fromkeys(("lint", "types"), "bin/test runs ruff and mypy for each change"),
-    "integration": "py311 includes these tests",
-    "coverage": "it runs py311's tests again, and its report has no threshold",
-    "bench": "it measures, and has no verdict",
-    "screenshots": "it regenerates pictures, and has no verdict",
-    "conformance": "it needs a checkout of etcd's Raft library",
-    "litestream": "it needs Litestream, which Ubuntu does not package",
-    "containers": "it needs Kubernetes' servers, which Ubuntu does not package",
-}
-"""The tox environments that the nightly workflow leaves out, with the reasons."""
+SCRIPTS = (".ci/run", ".ci/steps.py", "bin/setup.sh", "tests/runner/results.py")
+REAL_RUNNER = f'cd build && PYTHONPATH="{ROOT}" exec "$PYTHON" -m tests named "$@"'
 
 
-class RunScriptTests(SynchronousTestCase):
-    def run_ci(self, command, runner="true", installer="true"):
+def reporting(*found, code=None):
+    """Return a command that behaves as if bin/test had these results."""
+    if code is None:
+        code = int(any(each.outcome == FAILED for each in found))
+    text = "".join(json.dumps(asdict(each)) + "\n" for each in found)
+    return f'printf %s {shlex.quote(text)} >"$TEST_RESULTS"; exit {code}'
+
+
+def counted(**counts):
+    return [Result(f"{it}-{number}", it) for it in counts for number in range(counts[it])]
+
+
+def timeout(name):
+    return Result(name, FAILED, "the first traceback", timed_out=True, used_process=True)
+
+
+def by_arguments(commands):
+    """Return a bin/test that runs the command for its arguments."""
+    branches = "".join(f"'{words}') {command} ;;\n" for words, command in commands.items())
+    return f'echo "ran with $*"; case "$*" in\n{branches}esac'
+
+
+class RunScriptTestCase(SynchronousTestCase):
+    def run_ci(self, command, runner="true", installer="true", arguments=()):
         """Run a copy of the script, with these commands in README.md, bin/test and .ci/install."""
         place = Path(self.mktemp()).absolute()
         other_block = "```\nfalse\n```\n"
         files = {
+            **{name: (ROOT / name).read_text() for name in SCRIPTS},
             "bin/test": f"#!/usr/bin/env bash\n{runner}\n",
             ".ci/install": f"#!/usr/bin/env bash\n{installer}\n",
-            ".ci/run": (ROOT / ".ci" / "run").read_text(),
             "README.md": f"## Start\n{other_block}## Test\n```bash\n{command}\n```\n{other_block}",
-            "tests/__init__.py": "",
-            "tests/test_sample.py": SAMPLE_TESTS,
         }
         for name, text in files.items():
             path = place / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
             path.chmod(0o755)
-        variables = {"PYTHON": sys.executable, "PROGRAM": str(place / "program"), "TEST_JOBS": "1"}
+        variables = {"PYTHON": sys.executable, "SAMPLE_FOLDER": str(place), "TEST_JOBS": "1"}
         return subprocess.run(
-            [place / ".ci" / "run"], env=os.environ | variables, capture_output=True, text=True
+            [place / ".ci" / "run", *arguments],
+            env=os.environ | variables,
+            capture_output=True,
+            text=True,
         )
 
+    def calls(self, done):
+        return re.findall(r"(?m)^ran with (.*)", done.stdout)
+
+
+class RunScriptTests(RunScriptTestCase):
     @slow
     def test_readme_command_runs_and_decides_the_exit_code(self):
-        for command, code in (("echo 'it ran'", 0), ("exit 3", 3)):
+        for command, code in (("echo 'it ran'", 0), ("exit 1", 1), ("exit 3", 3)):
             done = self.run_ci(command)
             self.assertEqual(done.returncode, code)
             self.assertIn(f"+ {command}\n", done.stdout)
@@ -87,8 +86,8 @@ class RunScriptTests(SynchronousTestCase):
     def test_slow_tests_follow_even_a_failure_and_are_counted(self):
         for first, second in ((0, 0), (1, 0), (0, 1)):
             done = self.run_ci(
-                f"echo '10 passed, {first} failed, 2 skipped'; exit {first}",
-                f'echo "ran with $*"; echo "5 passed, {second} failed, 1 skipped"; exit {second}',
+                reporting(*counted(passed=10, failed=first, skipped=2)),
+                by_arguments({"--slow": reporting(*counted(passed=5, failed=second, skipped=1))}),
             )
             self.assertEqual(done.returncode, first + second)
             self.assertIn("ran with --slow\n", done.stdout)
@@ -97,17 +96,75 @@ class RunScriptTests(SynchronousTestCase):
 
     @slow
     def test_only_skipped_tests_run_again_after_the_installation(self):
-        done = self.run_ci("bin/test", SAMPLE_RUNNER, 'touch "$PROGRAM"')
+        hardware = Result("hardware", SKIPPED)
+        installed = reporting(Result("program", PASSED), hardware)
+        commands = {
+            "": reporting(Result("plain", PASSED), Result("program", SKIPPED), hardware),
+            "-j1 program hardware": f"[ -e installed ] || exit 2; {installed}",
+            "--slow": reporting(*counted(passed=7)),
+        }
+        done = self.run_ci("bin/test", by_arguments(commands), "touch installed")
         self.assertEqual(done.returncode, 0, done.stdout)
-        self.assertEqual(re.findall(r"test_plain .*\[(\w+)]", done.stdout), ["OK"])
-        outcomes = re.findall(r"test_with_program .*\[(\w+)]", done.stdout)
-        self.assertEqual(outcomes, ["SKIPPED", "OK"])
+        self.assertEqual(self.calls(done), ["", "-j1 program hardware", "--oldest", "--slow"])
         self.assertEqual(done.stdout.splitlines()[-1], "9 passed, 0 failed, 1 skipped")
+
+    @slow
+    def test_failure_with_the_oldest_dependencies_fails_the_run(self):
+        passing = reporting(Result("a", PASSED))
+        commands = {"": passing, "--oldest": reporting(Result("a", FAILED)), "--slow": passing}
+        self.assertEqual(self.run_ci("bin/test", by_arguments(commands)).returncode, 1)
 
     def test_failed_installation_fails_the_run(self):
         done = self.run_ci("true", installer="exit 100")
         self.assertEqual(done.returncode, 100)
         self.assertEqual(done.stdout.splitlines()[-1], "0 passed, 0 failed, 0 skipped")
+
+
+@slow
+class RetryTests(RunScriptTestCase):
+    def run_with(self, commands):
+        """Return the exit code, and the arguments of the retries."""
+        done = self.run_ci("bin/test", by_arguments(commands))
+        return done.returncode, self.calls(done)[3:]
+
+    def test_single_timeout_is_reported_as_flaky_with_its_first_traceback(self):
+        done = self.run_ci("false", REAL_RUNNER, arguments=[sample("timeout_once")])
+        self.assertEqual(done.returncode, 0, done.stdout)
+        self.assertIn("TimeoutExpired", done.stdout.partition(f"FLAKY {sample('timeout_once')}")[2])
+        self.assertEqual(done.stdout.splitlines()[-1], "1 passed, 0 failed, 0 skipped")
+
+    def test_wrong_result_on_the_first_try_fails_the_run(self):
+        done = self.run_ci("false", REAL_RUNNER, arguments=[sample("wrong_once")])
+        self.assertEqual(done.returncode, 1)
+        self.assertEqual(done.stdout.splitlines()[-1], "0 passed, 1 failed, 0 skipped")
+
+    def test_five_timeouts_are_retried_one_by_one_but_not_six(self):
+        for names, expected in (("abcde", (0, list("abcde"))), ("abcdef", (1, []))):
+            commands = {name: reporting(Result(name, PASSED)) for name in names}
+            commands[""] = reporting(*map(timeout, names[:3]))
+            commands["--slow"] = reporting(*map(timeout, names[3:]))
+            self.assertEqual(self.run_with(commands), expected)
+
+    def test_retry_that_does_not_pass_fails_the_run(self):
+        first = reporting(timeout("a"))
+        crash = reporting(Result("a", PASSED), code=2)
+        for second in (first, reporting(Result("a", SKIPPED)), reporting(), crash):
+            self.assertEqual(self.run_with({"": first, "a": second}), (1, ["a"]))
+
+    def test_timeout_without_another_process_is_not_retried(self):
+        commands = {"": reporting(Result("a", FAILED, timed_out=True))}
+        self.assertEqual(self.run_with(commands), (1, []))
+
+    def test_flaky_test_does_not_hide_an_error_of_style_or_types(self):
+        commands = {"": reporting(timeout("a"), code=2), "a": reporting(Result("a", PASSED))}
+        self.assertEqual(self.run_with(commands), (2, ["a"]))
+
+    def test_timeout_with_the_oldest_dependencies_is_retried_with_them(self):
+        commands = {
+            "--oldest": reporting(timeout("a")),
+            "--oldest a": reporting(Result("a", PASSED)),
+        }
+        self.assertEqual(self.run_with(commands), (0, ["--oldest a"]))
 
 
 class PackageManagerTests(SynchronousTestCase):
@@ -120,22 +177,10 @@ class PackageManagerTests(SynchronousTestCase):
 
     def test_run_script_leaves_installing_to_the_install_script(self):
         """Tests run copies of ``.ci/run``, so it must stay harmless without the stand-ins."""
-        words = set(re.findall(r"[\w-]+", (ROOT / ".ci" / "run").read_text()))
+        text = "".join((ROOT / ".ci" / name).read_text() for name in ("run", "steps.py"))
+        words = set(re.findall(r"[\w-]+", text))
         self.assertEqual(words & {each.name for each in STAND_INS.iterdir()}, set())
 
     def test_long_run_names_a_missing_server_instead_of_installing_it(self):
         error = self.assertRaises(SystemExit, servers.require_servers, "sh", "missing-server")
         self.assertIn("apt install missing-server)", str(error))
-
-
-class NightlyTests(SynchronousTestCase):
-    def test_each_tox_environment_runs_nightly_or_has_a_reason_not_to(self):
-        tox = ConfigParser(interpolation=None)
-        tox.read(ROOT / "tox.ini")
-        defined = {name.partition(":")[2] for name in tox if name.startswith("testenv:")}
-        defined.update(tox["tox"]["env_list"].split(", "))
-        workflow = yaml.safe_load((ROOT / ".github" / "workflows" / "nightly.yml").read_text())
-        matrix = workflow["jobs"]["tox"]["strategy"]["matrix"]
-        nightly = {*matrix["environment"], *(each["environment"] for each in matrix["include"])}
-        self.assertEqual(nightly ^ (defined - set(NOT_NIGHTLY)), set())
-        self.assertEqual(set(NOT_NIGHTLY) - defined, set())

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred, DeferredList
 
 from contrib import RaftClient
 from tests.end_to_end.base import START_SECONDS, ProcessTestCase
-from tests.selection import slow
+from tests.selection import real_starts, slow
 from uring.errors import Conflict, NotFound
 
 
@@ -97,6 +97,7 @@ class MemberTests(ProcessTestCase):
     async def printed(self, output: object, text: str) -> bool:
         return text in output()  # type: ignore[operator]
 
+    @real_starts  # the members must agree although their hash seeds differ
     async def test_members_come_and_go_under_load(self) -> None:
         """Twenty changes while clients write leave one consistent membership and every value."""
         cluster = await self.formed(3)

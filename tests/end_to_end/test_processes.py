@@ -12,7 +12,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from contrib import SOURCE, RaftClient
 from contrib.cluster import free_ports
 from tests.end_to_end.base import ProcessTestCase
-from tests.selection import slow
+from tests.selection import real_starts, slow
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.nodes import form
 from uring.errors import OutcomeUnknown, Unavailable
@@ -49,6 +49,7 @@ RUNNERS = {
 }
 
 
+@real_starts
 class RefusalTests(ProcessTestCase):
     """Settings and directories with which a node refuses to start."""
 

@@ -16,10 +16,11 @@ from twisted.trial.unittest import TestCase
 
 from contrib import SOURCE
 from contrib.cluster import free_ports
-from tests.selection import slow
+from tests.selection import real_starts, slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, TimedOut
 
 
+@real_starts
 class UpTests(TestCase):
     timeout = TEST_SECONDS
 

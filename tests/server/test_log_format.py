@@ -19,7 +19,7 @@ from twisted.logger import FileLogObserver, Logger
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from contrib import SOURCE
-from tests.selection import slow
+from tests.selection import real_starts, slow
 from tests.support.properties import examples
 from tests.support.waiting import WAIT_SECONDS
 from uring.server.log_format import json_line, text_line
@@ -164,6 +164,7 @@ RUNNERS = {
 
 
 @slow
+@real_starts
 class InstallTests(TestCase):
     """Both of Twisted's runners, in processes of their own."""
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import real_starts
 from tests.support.disk import directory_in_memory
 from tests.support.programs import Program, environment, python
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -56,6 +57,7 @@ class Up(Program):
                 os.kill(pid, number)
 
 
+@real_starts
 class UpTestCase(SynchronousTestCase):
     def setUp(self):
         self.folder = Path(self.enterContext(directory_in_memory()))

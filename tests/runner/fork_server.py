@@ -1,0 +1,93 @@
+"""Imports modules once, and then forks a ``python -m`` process for each request.
+
+    python fork_server.py DESCRIPTOR MODULE ...
+
+A request is a JSON message on the socket DESCRIPTOR.  It carries the new process's standard streams
+and a pipe, to which that process writes its ID.  The server exits when the socket closes.
+"""
+
+import gc
+import json
+import os
+import pkgutil
+import runpy
+import socket
+import sys
+import threading
+from importlib import import_module
+
+REQUEST_BYTES_MAX = 1 << 20
+
+
+def preload(names):
+    """Import the modules.  A name such as ``package.*`` stands for all modules of a package."""
+    gc.disable()
+    for name in names:
+        module = import_module(name.removesuffix(".*"))
+        if name.endswith(".*"):
+            for each in pkgutil.walk_packages(module.__path__, f"{module.__name__}."):
+                import_module(each.name)
+    gc.freeze()  # a collection would copy every page in every fork
+    gc.enable()
+    if "twisted.internet.reactor" in sys.modules or threading.active_count() > 1:
+        sys.exit("an import has created a reactor or a thread, which forks cannot share")
+
+
+def fork_orphan():
+    """Fork a process for the client to adopt.  Return True in it, once it has been adopted."""
+    gate, gate_keeper = os.pipe()
+    if intermediate := os.fork():
+        os.waitpid(intermediate, 0)
+    elif os.fork():
+        os._exit(0)
+    os.close(gate_keeper)
+    if not intermediate:
+        os.read(gate, 1)
+    os.close(gate)
+    return not intermediate
+
+
+def serve(connection):
+    """Return a request and its descriptors, but only in the process that was forked for it."""
+    connection.send(b"ready")
+    while True:
+        message, descriptors, _, _ = socket.recv_fds(connection, REQUEST_BYTES_MAX, 4)
+        if not message:
+            os._exit(0)
+        if fork_orphan():
+            return json.loads(message), descriptors
+        for each in descriptors:
+            os.close(each)
+
+
+def run(request, descriptors):
+    *streams, reply = descriptors
+    for number, stream in enumerate(streams):
+        os.dup2(stream, number)
+        os.close(stream)
+    if request["has_own_session"]:
+        os.setsid()
+    os.chdir(request["directory"])
+    os.environ.clear()
+    os.environ.update(request["environment"])
+    sys.orig_argv = request["command"]
+    position = sys.orig_argv.index("-m")
+    module, *arguments = sys.orig_argv[position + 1 :]
+    sys.argv = ["-m", *arguments]
+    if "-P" not in sys.orig_argv[:position]:
+        sys.path.insert(0, os.getcwd())
+    os.write(reply, b"%d" % os.getpid())
+    os.close(reply)
+    runpy.run_module(module, run_name="__main__", alter_sys=True)
+
+
+def main():
+    del sys.path[0]  # this file's folder
+    preload(sys.argv[2:])
+    with socket.socket(fileno=int(sys.argv[1])) as connection:
+        request, descriptors = serve(connection)
+    run(request, descriptors)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,54 @@
+"""Tests with planted faults, which the tests of the runner and of ``.ci/run`` name one by one.
+
+Those that fail only on the first try remember it in the folder that ``SAMPLE_FOLDER`` names.
+"""
+
+import os
+import subprocess
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.waiting import wait_until
+
+
+class Samples(SynchronousTestCase):
+    def is_first_try(self):
+        mark = Path(os.environ["SAMPLE_FOLDER"], self.id())
+        is_first = not mark.exists()
+        mark.touch()
+        return is_first
+
+    def test_pass(self):
+        subprocess.run(["sleep", "0.1"])
+
+    def test_skip(self):
+        self.skipTest("the hardware is missing")
+
+    def test_wrong_once(self):
+        subprocess.run(["true"])
+        self.assertFalse(self.is_first_try(), "a wrong result")
+
+    def test_timeout_once(self):
+        if self.is_first_try():
+            subprocess.run(["sleep", "60"], timeout=0)
+
+    def test_timeout_without_process(self):
+        wait_until(lambda: False, seconds=0)
+
+    def test_timeout_and_wrong(self):
+        self.addCleanup(self.fail, "a wrong result")
+        wait_until(lambda: False, seconds=0)
+
+    def test_timeout_after_wrong(self):
+        try:
+            self.fail("a wrong result")
+        finally:
+            subprocess.run(["sleep", "60"], timeout=0)
+
+    def test_crash(self):
+        os._exit(0)
+
+
+def sample(name):
+    return Samples(f"test_{name}").id()

@@ -1,0 +1,83 @@
+"""Wraps each test, in the process that runs it: measures it, and checks what it leaves behind.
+
+trial has no hook for that, and its workers report only outcomes.  So this module patches
+``TestCase``, and appends its measurements to a file.
+"""
+
+import gc
+import json
+import os
+import subprocess
+import time
+from contextlib import nullcontext
+from functools import wraps
+
+from twisted.internet.process import Process, PTYProcess
+from twisted.python.failure import Failure
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.runner.forking import forked_starts
+from tests.runner.timeouts import TimeoutDetector
+from tests.selection import needs_real_starts
+from tests.support import leftovers
+from uring.testing.node import Host
+
+GC_THRESHOLDS = (10_000, 20, 20)
+"""With the defaults, a worker spends much of its time scanning the modules that it has imported."""
+
+
+def supervise_tests(measurements):
+    """Supervise all later tests of this process.  ``measurements`` is the path of the file."""
+    os.environ.update(leftovers.marker())
+    gc.set_threshold(*GC_THRESHOLDS)
+    for process_class in (subprocess.Popen, Process, PTYProcess):
+        _call_before(process_class, "__init__", lambda _: leftovers.process_used.set())
+    _call_before(Host, "ask", lambda host: leftovers.share(host._process.pid))
+    run = SynchronousTestCase.run
+
+    def run_supervised(test, result):
+        SynchronousTestCase.run = run  # for the tests that this one runs
+        try:
+            _supervise(test, TimeoutDetector(result), measurements)
+        finally:
+            SynchronousTestCase.run = run_supervised
+
+    SynchronousTestCase.run = run_supervised
+
+
+def _supervise(test, result, measurements):
+    baseline = leftovers.Baseline()
+    leftovers.process_used.clear()
+    began = time.monotonic()
+    cpu_before = _cpu_seconds()
+    with nullcontext() if needs_real_starts(test) else forked_starts():
+        SynchronousTestCase.run(test, result)
+    try:
+        baseline.check()
+    except leftovers.LeftBehind:
+        result.addError(test, Failure())
+    measurement = {
+        "name": test.id(),
+        "seconds": round(time.monotonic() - began, 3),
+        "cpu_seconds": round(_cpu_seconds() - cpu_before, 3),
+        "timed_out": result.timed_out,
+        "used_process": leftovers.process_used.is_set(),
+    }
+    with open(measurements, "a") as file:
+        file.write(json.dumps(measurement) + "\n")
+
+
+def _cpu_seconds():
+    """Return the CPU time of this process, and of the children that it has reaped."""
+    return sum(os.times()[:4])
+
+
+def _call_before(owner, name, function):
+    method = getattr(owner, name)
+
+    @wraps(method)
+    def wrapper(self, *arguments, **options):
+        function(self)
+        return method(self, *arguments, **options)
+
+    setattr(owner, name, wrapper)

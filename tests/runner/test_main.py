@@ -1,0 +1,68 @@
+"""``python -m tests`` records what has happened to each test."""
+
+import subprocess
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.runner import durations, results
+from tests.runner.results import FAILED, PASSED, SKIPPED, Result
+from tests.runner.samples import sample
+from tests.selection import slow
+from tests.support.programs import environment, python
+
+EXPECTED = {
+    sample("pass"): (PASSED, False, True),
+    sample("skip"): (SKIPPED, False, False),
+    sample("wrong_once"): (FAILED, False, True),
+    sample("timeout_once"): (FAILED, True, True),
+    sample("timeout_without_process"): (FAILED, True, False),
+    sample("timeout_and_wrong"): (FAILED, False, False),
+    sample("timeout_after_wrong"): (FAILED, False, True),
+}
+"""The outcome, whether only a timeout has caused it, and whether a process was used."""
+
+
+@slow
+class ResultTests(SynchronousTestCase):
+    def run_tests(self, *arguments):
+        folder = self.enterContext(TemporaryDirectory())
+        done = subprocess.run(
+            python("-m", "tests", "named", *arguments),
+            env=environment(folder, SAMPLE_FOLDER=folder, TEST_RESULTS="results"),
+            cwd=folder,
+            capture_output=True,
+        )
+        return done.returncode, {it.name: it for it in results.read(Path(folder, "results"))}
+
+    def test_outcomes_and_times_are_recorded_with_and_without_workers(self):
+        for options in ([], ["-j1"]):
+            code, found = self.run_tests(*options, *EXPECTED)
+            self.assertEqual(code, 1)
+            self.assertEqual(
+                {name: (it.outcome, it.timed_out, it.used_process) for name, it in found.items()},
+                EXPECTED,
+            )
+            self.assertGreaterEqual(found[sample("pass")].seconds, 0.1)
+            self.assertIn("a wrong result", found[sample("wrong_once")].details)
+
+    def test_a_test_that_kills_its_worker_fails(self):
+        code, found = self.run_tests("-j1", sample("crash"))
+        self.assertNotEqual(code, 0)
+        self.assertEqual(found[sample("crash")].outcome, FAILED)
+
+    def test_a_run_that_ends_early_has_its_own_exit_code(self):
+        code, _ = self.run_tests("--exitfirst", sample("timeout_once"), sample("pass"))
+        self.assertEqual(code, 2)
+
+
+class OrderTests(SynchronousTestCase):
+    def test_long_tests_start_first_and_the_others_keep_their_order(self):
+        table = Path(self.mktemp())
+        seconds = {"short": 1, "long": 100, "less short": 2, "longest": 200, "removed": 300}
+        durations.update([Result(name, PASSED, seconds=seconds[name]) for name in seconds], table)
+        self.assertEqual(
+            durations.longest_first(["short", "new", "long", "less short", "longest"], table),
+            ["longest", "long", "short", "new", "less short"],
+        )
