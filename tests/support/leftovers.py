@@ -24,6 +24,8 @@ SHARED_THREADS = (
 )
 """The prefixes of the names of threads that belong to no single test."""
 
+_WITNESS = "/witness/program.py\0"
+"""Ends a witness's command line.  It outlives its worker by design, for a limited time."""
 _MARKER = "TEST_PROCESS"
 _shared_pids = set()
 process_used = threading.Event()
@@ -108,6 +110,8 @@ def _read(pid, name):
 def _is_ours(pid):
     """Return whether the process is alive, comes from this one, and is not shared."""
     with suppress(OSError):
+        if _read(pid, "cmdline").endswith(_WITNESS):
+            return False
         ancestor = pid
         while ancestor not in (0, os.getpid()):
             state, parent, *_ = _read(ancestor, "stat").rpartition(")")[2].split()
