@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime, timedelta
 from unittest import mock
 
-from contrib import SOURCE
+from contrib import ROOT
 from tests.cli.base import CommandTestCase
 from tests.selection import slow
 from uring.cli.commands.token import PRESETS
@@ -84,6 +84,6 @@ class JobTokenTests(CommandTestCase):
         self.assertIn("--role", self.uring("token", "add", "app", code=2))
 
     def test_manual_lists_the_prefixes_of_the_preset(self):
-        manual = (SOURCE.parent / "docs" / "operations" / "tokens.md").read_text()
+        manual = (ROOT / "docs" / "operations" / "tokens.md").read_text()
         rows = "".join(re.findall(r"\|([^|]*)\| yes \|", manual))
         self.assertEqual(set(re.findall(r"`(.*?)`", rows)), set(PRESETS["jobs"]))

@@ -16,7 +16,7 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 
-from contrib import SOURCE
+from contrib import ROOT, SOURCE
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.raft_node.peers.address import advertised
@@ -117,7 +117,7 @@ class FileTests(TestCase):
     @slow
     def test_health_check_of_the_container(self) -> None:
         """A node that expects TLS answers the health check with an error, and is healthy."""
-        text = (SOURCE.parent / "contrib" / "container" / "Containerfile").read_text()
+        text = (ROOT / "contrib" / "container" / "Containerfile").read_text()
         program = json.loads(text.split("    CMD ", 1)[1].splitlines()[0])[2]
         with socket.create_server(("127.0.0.1", 0)) as server:
             server.settimeout(WAIT_SECONDS)
