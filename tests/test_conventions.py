@@ -57,7 +57,7 @@ class TimeoutTests(SynchronousTestCase):
         found = [
             f"{path.relative_to(ROOT)}:{line}"
             for path in (ROOT / "tests").rglob("*.py")
-            if TEST_MODULE.fullmatch(path.stem) and path.parent.name != "compat"
+            if TEST_MODULE.fullmatch(path.stem)
             for line in literal_timeouts(path.read_text("utf-8"))
         ]
         advice = "use WAIT_SECONDS or TEST_SECONDS, or name the time if it is the test's subject"

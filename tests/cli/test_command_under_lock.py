@@ -13,7 +13,7 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, TestCase
 
 from tests.selection import slow
-from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, in_time
 from uring.testing import start_node
 
 SLEEP = f"sleep {2 * WAIT_SECONDS:g}"
@@ -40,7 +40,7 @@ class KilledTests(TestCase):
     async def assertEnds(self, process):
         """Check that the command ends long before its sleep; each process has the pipe open."""
         reading = deferToThread(process.stdout.read)
-        self.assertEqual(await reading.addTimeout(WAIT_SECONDS, reactor), b"")
+        self.assertEqual(await in_time(reading, "the end of the output"), b"")
 
     async def test_descendants(self):
         """All processes of the command end, even if they ignore SIGTERM."""

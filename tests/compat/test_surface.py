@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from docs.generate.api.entries import all_entries
 from tests.compat import surface
 from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS
 from uring.server.limit_options import AllLimits
 from uring.testing import start_node
 
@@ -70,7 +71,7 @@ def python_problem(line):
 
 
 class SurfaceTests(TestCase):
-    timeout = 60
+    timeout = TEST_SECONDS
 
     def test_released_python_names_still_exist(self):
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):

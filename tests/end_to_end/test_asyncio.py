@@ -11,7 +11,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import in_time
 from uring.client import Client
 
 ROOT = Path(__file__).parents[2]
@@ -154,7 +154,7 @@ class AsyncioTests(ProcessTestCase):
         running = getProcessOutputAndValue(
             sys.executable, ["-X", "dev", *words], env=environment, path=str(self.directory)
         )
-        out, err, code = await running.addTimeout(WAIT_SECONDS, self.reactor)
+        out, err, code = await in_time(running, "the program's exit")
         # asyncio's debug mode also reports callbacks that take long, as all do on a busy machine.
         problems = [line for line in err.decode().splitlines() if not SLOW.match(line)]
         self.assertEqual((code, problems), (0, []), out.decode())

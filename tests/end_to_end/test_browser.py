@@ -15,7 +15,7 @@ from contrib.cluster import free_ports
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.browser import Browser, find_browser
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import in_time
 
 RESOLVE = "--host-resolver-rules=MAP evil.example 127.0.0.1"
 PAGE = """<!doctype html><title>page</title><iframe name="hidden"></iframe>
@@ -129,7 +129,7 @@ class BrowserTests(ProcessTestCase):
     async def visit(self, port: Any, pages: Pages) -> dict[str, str]:
         """Let the browser load the page; return what the page found out."""
         browser = self.browser()
-        pages.found.addTimeout(WAIT_SECONDS, self.reactor)
+        in_time(pages.found, "the page's report")
         await browser.open(f"http://evil.example:{port.getHost().port}/")
         found: dict[str, str] = await pages.found
         await browser.kill()
