@@ -30,6 +30,9 @@ OPTIONS = (
     "--disable-component-update",
     "--disable-sync",
     "--disable-extensions",
+    # Each window would prepare an address bar and a spare process, which cost more than its page.
+    "--disable-features=InitialWebUI,PreloadTopChromeWebUI,SpareRendererForSitePerProcess,"
+    "WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,WebUIOmniboxPopup,WebUIReloadButton",
     "--hide-scrollbars",
     "--remote-debugging-pipe",
 )
