@@ -66,7 +66,7 @@ class KeyedTimerTests(CommandTestCase):
         finish.set()
 
     def test_older_worker_runs_the_timers_after_their_keys_are_removed(self):
-        environment = os.environ | {"PYTHONPATH": older_source(self)}
+        environment = os.environ | {"PYTHONPATH": older_source()}
         for data in "12":
             self.client.timers("mail").set(data, after=0, data=data, concurrency_key="tenant")
         self.assertEqual(self.timers("remove-keys"), "2\n")

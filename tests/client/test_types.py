@@ -3,11 +3,11 @@
 import subprocess
 import sys
 from importlib.util import find_spec
-from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.selection import slow
+from tests.support.shared_folders import locked_folder
 
 PROGRAM = """
 from typing import Any, assert_type
@@ -170,9 +170,8 @@ class TypeTests(SynchronousTestCase):
         """With --strict, an expected error that is missing is an error as well."""
         if not find_spec("mypy"):
             raise SkipTest("mypy is not installed")
-        folder = Path(self.mktemp()).absolute()
-        folder.mkdir()
         command = [sys.executable, "-m", "mypy", "--config-file=", "--strict"]
         command += ["--follow-imports=silent", "-c", program]
-        found = subprocess.run(command, cwd=folder, capture_output=True, text=True)
+        with locked_folder("mypy") as folder:  # its cache saves most of the time
+            found = subprocess.run(command, cwd=folder, capture_output=True, text=True)
         self.assertEqual(found.returncode, 0, found.stdout + found.stderr)

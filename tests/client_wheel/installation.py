@@ -1,17 +1,15 @@
-"""Builds the client's wheel and installs it in a new environment, once for each process."""
+"""Builds the client's wheel and installs it in a new environment, once for each run."""
 
 import os
 import subprocess
 import sys
-import tempfile
 import venv
-from functools import cache
-from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
 from contrib import ROOT
 from tests.support.package_index import NO_INDEX
+from tests.support.shared_folders import built_once
 
 PROJECT = ROOT / "uring-client"
 _ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
@@ -29,23 +27,20 @@ def pip(*words):
     return run(sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", *words)
 
 
-@cache
-def directory():
-    return tempfile.TemporaryDirectory(prefix="uring-client-")
-
-
-@cache
 def wheel(project):
-    place = Path(directory().name, project.name)
-    pip("wheel", "--no-deps", "--wheel-dir", place, project)
-    (found,) = place.glob("*.whl")
+    def build(folder):
+        pip("wheel", "--no-deps", "--wheel-dir", folder, project)
+
+    name = "client-wheel" if project == PROJECT else "wheel"
+    (found,) = built_once(name, build).glob("*.whl")
     return found
 
 
-@cache
 def installed():
     """Return the Python of an environment with nothing but the wheel and its dependencies."""
-    place = Path(directory().name, "environment")
-    venv.create(place)
-    pip("--python", place / "bin" / "python", "install", "--only-binary=:all:", wheel(PROJECT))
-    return place / "bin" / "python"
+
+    def install(folder):
+        venv.create(folder)
+        pip("--python", folder / "bin" / "python", "install", "--only-binary=:all:", wheel(PROJECT))
+
+    return built_once("client-environment", install) / "bin" / "python"

@@ -11,7 +11,7 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 
 from contrib import ROOT
-from tests.client_wheel.installation import PROJECT, directory, installed, pip, run, wheel
+from tests.client_wheel.installation import PROJECT, installed, pip, run, wheel
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.testing import start_node
@@ -59,7 +59,7 @@ class WheelTests(TestCase):
             options = (
                 f"--platform={platform}",
                 "--only-binary=:all:",
-                f"--dest={directory().name}",
+                f"--dest={Path(self.mktemp()).absolute()}",
             )
             try:
                 pip("download", *options, wheel(PROJECT))

@@ -21,6 +21,7 @@ from tests.runner.durations import longest_first
 from tests.runner.recording import Recorder
 from tests.runner.supervision import supervise_tests
 from tests.selection import FEW_EXAMPLES_VARIABLE, all_tests, belongs_to
+from tests.support import shared_folders
 from tests.support.properties import cache_characters, configure_hypothesis
 
 PARTS = ("quick", "slow", "all")
@@ -52,6 +53,7 @@ def _isolate(scratch):
     os.environ["XDG_CONFIG_HOME"] = str(scratch / "config")
     os.environ["XDG_CACHE_HOME"] = str(scratch / "cache")
     os.environ["URING_UP_DIR"] = str(scratch / "up")
+    os.environ[shared_folders.VARIABLE] = str(scratch / "shared")
     for name in SETTINGS.split():
         os.environ.pop(f"URING_{name}", None)
 

@@ -9,7 +9,7 @@ from tests.support.older_release import older_source
 class OlderReleaseTests(OlderReleaseTestCase):
     def setUp(self):
         super().setUp()
-        self.source = older_source(self)
+        self.source = older_source()
 
     def leave_set(self, name, data, replace):
         self.leave_behind(self.timers.set, name, after=60, data=data, replace=replace)

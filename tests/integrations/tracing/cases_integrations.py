@@ -61,7 +61,7 @@ class OutboxTests(OlderReleaseTestCase):
         self.assertEqual(len({it["trace_id"] for it in self.sdks.sentry_spans("reminders")}), 3)
 
     def test_older_release_relays_and_runs_traced_timers(self):
-        self.source = older_source(self)
+        self.source = older_source()
         with request():
             self.commit(self.timers.set, "a", after=0)
             self.leave_behind(self.timers.set, "b", after=0)

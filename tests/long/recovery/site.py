@@ -14,7 +14,7 @@ from tests.long.recovery import LISTS, TIMERS
 from tests.long.runner import none_of
 from tests.support.etcd import running_etcd, wait_until_healthy
 from tests.support.nodes import running_nodes
-from tests.support.older_release import extract_source
+from tests.support.older_release import older_source
 from tests.support.programs import killed, python
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS, TimedOut, wait_until
@@ -54,7 +54,7 @@ class Site(Deployment):
 
     def path_of(self, release):
         """Return the PYTHONPATH with which the program runs on a release."""
-        return f"{extract_source(release, self.directory)}{os.pathsep}{ROOT}"
+        return f"{older_source(release)}{os.pathsep}{ROOT}"
 
     def start_application(self, name="", **variables):
         """Start a worker and a web process, and wait until they are at work."""

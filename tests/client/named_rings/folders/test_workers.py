@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from tests.client.named_rings.folders import worker_program
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill, write_sparse
 from tests.selection import slow
-from tests.support.older_release import extract_source
+from tests.support.older_release import older_source
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.asyncio import Client as AsyncioClient
 from uring.client.named_rings.folders import checks, writing
@@ -104,7 +104,7 @@ class ReleaseTests(WorkersTestCase):
         command = [sys.executable, worker_program.__file__, self.endpoint, self.base]
         older = subprocess.Popen(
             [*command, str(WAIT_SECONDS)],
-            env=os.environ | {"PYTHONPATH": extract_source(version, self.base)},
+            env=os.environ | {"PYTHONPATH": older_source(version)},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,

@@ -7,7 +7,7 @@ from contrib.cluster import free_ports
 from tests.client_wheel.installation import installed, pip
 from tests.support.etcd import running_etcd
 from tests.support.nodes import running_nodes
-from tests.support.older_release import extract_source
+from tests.support.older_release import older_source
 
 
 def one_node(directory):
@@ -23,7 +23,7 @@ def etcd(directory):
 
 @contextmanager
 def older_nodes(directory):
-    source = extract_source("0.11.0", directory)
+    source = older_source("0.11.0")
     cluster = BlockingCluster(directory, free_ports(3))
     servers = [each.server for each in cluster.nodes]
     for server in servers:
