@@ -17,6 +17,7 @@ from tests.support.waiting import TimedOut, wait_until
 GRACE_SECONDS = 30
 """How long threads and processes may take to exit after their test."""
 SHARED_THREADS = (
+    "AnyIO worker thread",  # one pool serves all event loops
     "launcher",  # contrib.blocking_cluster
     "PoolThread-",  # the reactor's pool
     "uring-client",  # the event loop of all blocking clients
