@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
@@ -39,6 +41,9 @@ class ReplacementTests(ProcessTestCase):
                 # Without a pause, the writes would take the processors from the starting nodes.
                 await deferLater(self.reactor, 0.02)
 
+        def has_written(count: int) -> bool:
+            return len(acknowledged) > count
+
         writing = Deferred.fromCoroutine(write())
         try:
             for old, port in zip(sorted(clients), free_ports(5), strict=True):
@@ -55,6 +60,7 @@ class ReplacementTests(ProcessTestCase):
                 await self.change(clients[new], "remove", old)
                 members.remove(old)
                 await servers[old].stop()
+                await self.until(partial(has_written, len(acknowledged) + 20))
         finally:
             busy = False
             await writing
