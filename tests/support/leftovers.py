@@ -7,12 +7,14 @@ or have inherited its :func:`marker`, which orphans keep.
 import atexit
 import os
 import signal
+import sys
 import threading
 from contextlib import ExitStack, suppress
 from functools import cache, wraps
 from pathlib import Path
 
 from tests.support.waiting import TimedOut, wait_until
+from uring.utils.runtime import thread_pool
 
 GRACE_SECONDS = 30
 """How long threads and processes may take to exit after their test."""
@@ -78,7 +80,7 @@ class Baseline:
 
     def new_threads(self):
         threads = set(threading.enumerate()) - self._threads
-        return [each for each in threads if not each.name.startswith(SHARED_THREADS)]
+        return [each for each in threads if not _is_shared(each)]
 
     def new_processes(self):
         return [pid for pid in _all_pids() - self._pids if _is_ours(pid)]
@@ -96,6 +98,13 @@ class Baseline:
                 os.kill(pid, signal.SIGKILL)
         if found:
             raise LeftBehind("\n".join(["the test has not stopped:", *found]))
+
+
+def _is_shared(thread):
+    # The client's pool keeps idle threads for a second, but one that still runs a job counts.
+    frame = sys._current_frames().get(thread.ident)
+    is_idle = frame is not None and frame.f_globals is vars(thread_pool)
+    return is_idle or thread.name.startswith(SHARED_THREADS)
 
 
 def _all_pids():
