@@ -238,7 +238,11 @@ class DoctorTests(CommandTestCase):
         found = await self.found()
         self.assertIn("node 2", found["slow-disk"]["subject"])
         self.assertIn("node 3", found["clock-far-off"]["subject"])
-        self.assertIn("3600", found["clock-far-off"]["text"])
+
+        async def names_the_offset() -> bool:  # a delayed response makes it a little smaller
+            return "3600" in (await self.found())["clock-far-off"]["text"]
+
+        await self.until(names_the_offset)
         self.endpoints = cluster.servers[0].address
         self.assertEqual(set(await self.found()), {"slow-disk", "clock-far-off"})
 
