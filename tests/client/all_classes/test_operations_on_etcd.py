@@ -2,7 +2,7 @@
 
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.selection import slow
-from tests.support.etcd import shared_etcd
+from tests.support.etcd import running_etcd
 from uring.errors import UringError
 
 VARYING = {"id", "token", "created", "seconds", "exact", "lease", "key", "keys", "plan", "revision"}
@@ -86,7 +86,8 @@ class WithOwnNode(BlockingTestCase):
 @for_all_classes(base=WithOwnNode)
 class OperationTests:
     def test_etcd_gives_the_same_outcomes_as_a_node(self):
-        server = shared_etcd()
+        # Leases have no prefix, so a shared etcd would also list those of other tests.
+        (server,) = self.enterContext(running_etcd(self.directory / "etcd", 1))
         on_etcd = outcomes(self.new_client(f"etcd://{server.endpoint}/{type(self).__name__}"))
         for direct, by_node in zip(on_etcd, outcomes(self.new_client()), strict=True):
             self.assertEqual(direct, by_node)
