@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.runner import results
 
 TABLE = Path(__file__).with_suffix(".tsv")
-LONG_SECONDS = 20
+LONG_SECONDS = 60
 """Shorter tests keep their order, in which neighbors share fixtures."""
 
 
