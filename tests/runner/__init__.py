@@ -1,4 +1,4 @@
-"""What ``bin/test`` adds to trial.  Start with ``main.py``.
+"""The test runner of ``bin/test``, which extends trial.  Start with ``main.py``.
 
 - In the main process, ``durations.py`` orders the tests, and ``recording.py`` collects their
   outcomes in the format of ``results.py``.

@@ -1,6 +1,6 @@
 """Tests with planted faults, which the tests of the runner and of ``.ci/run`` name one by one.
 
-Those that fail only on the first try remember it in the folder that ``SAMPLE_FOLDER`` names.
+A test that fails only on its first try records that try in the folder ``SAMPLE_FOLDER``.
 """
 
 import os

@@ -16,7 +16,7 @@ class ReconcileTestCase(OutboxTestCase):
         self.wanted = {}
         self.calls = 0
         self.after_reading = {}
-        """What happens in the function's n-th call, once it has read the data."""
+        """Callbacks by call number, which ``expected`` runs after it has read the data."""
         self.timers.expected(self.expected)
 
     def expected(self, session):

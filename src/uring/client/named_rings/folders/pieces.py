@@ -41,7 +41,7 @@ class Check(msgspec.Struct, array_like=True, gc=False):
 
 
 class Page(msgspec.Struct, array_like=True):
-    """As much of the manifest as the receiver verifies in one step."""
+    """A section of the manifest, which the receiver verifies in one step."""
 
     number: _Count
     checks: list[Check]
