@@ -9,7 +9,6 @@ gone, although all three keep some of what the well-behaved have written meanwhi
 from __future__ import annotations
 
 import resource
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +21,7 @@ from contrib import ROOT, Cluster, RaftClient, UringServer
 from tests.long.flood.attackers import Attack
 from tests.long.runner import Parser, Report, none_of
 from tests.support.nodes import running_cluster
+from tests.support.programs import python
 from uring.errors import UringError
 
 PAUSE_SECONDS = 0.05
@@ -75,10 +75,11 @@ class Flood:
 
     def attack(self, port: int, seconds: float) -> list[Deferred[int]]:
         """Start a process for each kind of attack, and return their ends."""
-        words = ["-m", "tests.long.flood.attackers", str(port), str(seconds)]
+        # At normal priority, even their imports would take the CPUs from the measured nodes.
+        words = ["-n19", *python("-m", "tests.long.flood.attackers", str(port), str(seconds))]
         variables = {"PYTHONPATH": f"{ROOT / 'src'}:{ROOT}", "PATH": "/usr/bin:/bin"}
         return [
-            getProcessValue(sys.executable, [*words, kind], variables, str(ROOT))
+            getProcessValue("nice", [*words, kind], variables, str(ROOT))
             for kind, _ in Attack.KINDS
         ]
 

@@ -1,7 +1,6 @@
 """Floods: ``python -m tests.long.flood.attackers PORT SECONDS KIND``, one process each.
 
-Plain sockets in threads: what a script of a stranger would be.  They run at the lowest priority, so
-that on a small machine they compete with the node that they attack, not with everybody.
+They use plain sockets in threads, as a stranger's script would.
 """
 
 from __future__ import annotations
@@ -167,7 +166,6 @@ def drain(connection: socket.socket, size: int) -> None:
 
 def main(port: str, seconds: str, kind: str) -> None:
     """Attack, then say how often."""
-    os.nice(19)
     attack = Attack(int(port), float(seconds))
     threads = [
         threading.Thread(target=attack.again, args=[getattr(attack, kind)], daemon=True)
