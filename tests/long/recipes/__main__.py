@@ -16,7 +16,7 @@ from itertools import cycle, pairwise
 from tests.long.deployment import run_deployed
 from tests.long.recipes import rate_limits, start_worker, wait_ready
 from tests.long.recipes.keyed_timers import keyed_timers
-from tests.long.recipes.timers import timers
+from tests.long.recipes.timers import SECONDS_MIN, timers
 from tests.long.runner import Parser, spread
 from tests.support.programs import paused, python
 from tests.support.waiting import wait_until
@@ -232,6 +232,8 @@ def main():
     parser.add_argument("--seconds", type=int, default=40, help="the duration of calls at a limit")
     parser.add_argument("--minutes", type=float, default=2, help="keyed_timers: the duration")
     given = parser.parse_args()
+    if "timers" in given.scenarios and given.timers < given.rate * SECONDS_MIN:
+        parser.error(f"--timers must be at least {SECONDS_MIN} times --rate, to cover each fault")
     run_deployed(given.scenarios, lambda name, site: runs[name](site, given))
 
 

@@ -25,6 +25,8 @@ WAITING_EVERY = 100
 """One of so many timers has a job that waits until the timer is replaced."""
 LEADER_PAUSE_SECONDS = 3
 DRAIN_SECONDS = 600
+SECONDS_MIN = 25
+"""Timers must fall due for this long, so that the leader is both killed and paused meanwhile."""
 
 
 class Attempt(NamedTuple):
