@@ -1,5 +1,6 @@
 """A dump fails unless its copy is consistent, and it keeps holes."""
 
+import errno
 import gc
 import mmap
 import os
@@ -8,6 +9,8 @@ import sqlite3
 from contextlib import closing
 from functools import partial
 from itertools import islice
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -92,6 +95,35 @@ class ChangeTests(FolderTestCase):
         self.patch(snapshot, "time", SimpleNamespace(time=lambda: changed_at, sleep=pauses.append))
         list(self.source.dump(1))
         self.assertEqual(len(pauses), 1)
+
+
+class ForeignMappingTests(FolderTestCase):
+    def test_a_write_to_a_page_that_is_already_dirty_fails_the_dump(self):
+        # Unlike self.base, this is usually on a disk.
+        source = FolderStorage(self.enterContext(TemporaryDirectory()))
+        path = Path(source.path(1), "mapped")
+        path.write_bytes(bytes(3 * PIECE_BYTES))
+        file = self.enterContext(path.open("r+b"))
+        mapping = self.enterContext(mmap.mmap(file.fileno(), 0))
+        mapping[0] = 1
+        mapping.flush()
+        os.utime(path, (0, 0))
+        mapping[0] = 2
+        if not path.stat().st_mtime:
+            raise SkipTest("this file system does not record writes through a mapping")
+        self.patch(snapshot, "find_open_file", lambda files: None)  # as for another process
+        pieces = source.dump(1)
+        self.load([next(pieces)])
+        mapping[0] = 3
+        self.assert_fails(FilesInUse, "1/mapped has changed", self.load, pieces)
+
+    def test_files_can_leave_a_disk_that_cannot_sync(self):
+        fill(self.source.path(1), {"a": b"a"})
+        failing = self.patch(os, "fsync", Mock(side_effect=OSError(errno.EROFS, "read-only")))
+        pieces = list(self.source.dump(1))
+        failing.restore()
+        self.load(pieces)
+        self.assertEqual(content(self.target.path(1)), {"a": b"a"})
 
 
 class OpenFileTests(FolderTestCase):

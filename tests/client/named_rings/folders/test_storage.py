@@ -174,7 +174,11 @@ class SyncTests(FolderTestCase):
 
     def test_a_large_file_is_synced_in_steps(self):
         self.patch(writing, "SYNC_BYTES", 2 * PIECE_BYTES)
-        self.move({"large": bytes(5 * PIECE_BYTES)})
+        fill(self.source.path(1), {"large": bytes(5 * PIECE_BYTES)})
+        pieces = list(self.source.dump(1))
+        self.sizes.clear()  # the sender syncs, too
+        self.load(pieces)
+        self.assertEqual(content(self.target.path(1)), content(self.source.path(1)))
         self.assertEqual(self.sizes, [each * PIECE_BYTES for each in (2, 4, 5)])
 
     def test_a_drop_is_synced(self):

@@ -24,7 +24,7 @@ from uring.client.named_rings.folders.pieces import (
     encode,
     space_for,
 )
-from uring.client.named_rings.folders.snapshot import Snapshot
+from uring.client.named_rings.folders.snapshot import Snapshot, expose_mapped_writes
 
 RECHECK_SECONDS = 0.25
 """How often a dump looks for changes, so that a futile one ends early."""
@@ -134,6 +134,7 @@ def _read_parts(snapshot: Snapshot, path: str) -> Iterator[Part]:
         yield create_part()
         return
     with open(path, "rb", buffering=0) as file:
+        expose_mapped_writes(file.fileno())
         extents = list(find_extents(file.fileno(), 0, size))
         begins_with_hole = not extents or extents[0][0] > 0
         ends_with_hole = not extents or extents[-1][1] < size

@@ -95,6 +95,15 @@ class _Watch:
         return not (previous.find_change(self._latest) or self._latest.find_open_file())
 
 
+def expose_mapped_writes(descriptor: int) -> None:
+    """Make the next write through any process's mapping of a file change its timestamps.
+
+    Only the first write to a clean page does so, and a sync makes all pages clean.
+    """
+    with suppress(OSError):  # files must still be able to leave a failing disk
+        os.fsync(descriptor)
+
+
 def find_open_file(files: Mapping[str, os.stat_result]) -> str | None:
     """Return one of ``files`` that this process can change through a descriptor or a mapping."""
     # Open none of them: closing a file releases all of the process's POSIX locks on it.
