@@ -4,6 +4,7 @@ import asyncio
 import json
 import logging
 import re
+from concurrent.futures import CancelledError
 from contextlib import AsyncExitStack, asynccontextmanager, closing, contextmanager
 from uuid import uuid4
 
@@ -101,7 +102,10 @@ async def gradio_api(url):
     def use():
         with closing(gradio_client.Client(url, verbose=False, analytics_enabled=False)) as client:
             for expected in ("Hello!", "Hello!!", "Hello!!!"):
-                text = client.submit(api_name="/louder").result(ANSWER_SECONDS)
+                try:
+                    text = client.submit(api_name="/louder").result(ANSWER_SECONDS)
+                except CancelledError:  # asyncio would take it for the cancellation of the run
+                    raise ConnectionError("the stream has ended without a result") from None
                 assert text == expected, text
 
     await asyncio.to_thread(use)

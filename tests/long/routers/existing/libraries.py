@@ -26,7 +26,8 @@ async def chromium(url):
 APPLICATIONS = {
     "mcp": (sources.MCP, [clients.mcp_http, clients.mcp_stateless]),
     "mcp_sse": (sources.MCP_SSE, [clients.mcp_sse]),
-    "gradio": (sources.GRADIO, [chromium, clients.gradio_api]),
+    # Chromium can send all of a visit's events over one connection, and so to one process.
+    "gradio": (sources.GRADIO, [clients.gradio_api, chromium]),
     "nicegui": (sources.NICEGUI, [chromium]),
     "socketio": (sources.SOCKETIO, [clients.socketio_room]),
     "channels": (sources.CHANNELS, [clients.channels_room]),
