@@ -23,7 +23,9 @@ if __name__ == "__main__":
     parser = Parser(__doc__, SCENARIOS)
     parser.add_argument("--kills", type=int, default=200, help="in the scenario takeover")
     parser.add_argument("--joins", type=int, default=10, help="in expiry, join and scale")
-    parser.add_argument("--faults", type=int, default=2000, help="in the scenario faults")
+    parser.add_argument(
+        "--faults", type=int, default=2000, help="in the scenario faults; about 600 cover each case"
+    )
     parser.add_argument("--rate", type=float, default=5.0, help="faults per second")
     parser.add_argument("--seed", type=int, default=random.randrange(2**31))
     parser.add_argument("--client", choices=KINDS, default="", help="default: all three, mixed")
