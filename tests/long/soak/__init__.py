@@ -11,6 +11,6 @@ usage follows a sawtooth, the test compares averages over two periods: 30 to 50 
 the run, and the last 20 %. The test fails if usage grows by 5 %, but ignores growth of less than
 one open file.
 
-If you set ``--turns`` far below its default, the test fails because the nodes' queues of recent
-requests are still filling.
+The nodes' queues of recent requests keep growing for about 260,000 turns.  With ``--turns`` below
+about 900,000, the first period includes that growth, and the test can fail without a leak.
 """
