@@ -6,6 +6,7 @@ import math
 import os
 import sys
 from collections.abc import Callable
+from datetime import datetime
 from functools import partial
 from typing import IO, Any, TypeVar
 
@@ -56,6 +57,13 @@ def _within(parse: Callable[[str], T], show: Callable[[T], str], least: T, most:
     if value > most:
         raise ValueError(f"{text} is more than {show(most)}")
     return value
+
+
+def parse_time(text: str) -> datetime:
+    try:
+        return datetime.fromisoformat(text)
+    except ValueError:
+        raise ValueError(f"{text!r} is not a time such as 2030-01-31T08:00+01:00") from None
 
 
 def literal_prefix(prefix: str) -> str:

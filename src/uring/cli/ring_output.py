@@ -80,6 +80,7 @@ def _show_named(settings: Settings, summary: Mapping[str, Any]) -> None:
     if settings.json:
         show_json(summary)
         return
+    has_backup = any(each.get("backup") for each in summary["workers"])
     rows = (
         (
             each["name"],
@@ -87,12 +88,14 @@ def _show_named(settings: Settings, summary: Mapping[str, Any]) -> None:
             each["weight"],
             _holding(each, summary),
             each["target"],
+            *([_backup_age(each)] if has_backup else []),
             each["value"] or None,
             as_text(each["ranges"]) or None,
         )
         for each in summary["workers"]
     )
-    show_table(rows, "worker", "state", "weight", "holds", "target", "value", "vnodes")
+    backup = ["backup"] if has_backup else []
+    show_table(rows, "worker", "state", "weight", "holds", "target", *backup, "value", "vnodes")
     if status.is_settled:
         show_text(settled_text(summary["name"]))
     elif status.pending:
@@ -102,6 +105,11 @@ def _show_named(settings: Settings, summary: Mapping[str, Any]) -> None:
     for notice in ring_notices(summary):
         for line in finding_lines(notice):
             show_text(line)
+
+
+def _backup_age(worker: Mapping[str, Any]) -> str:
+    age = (worker["backup"] or {}).get("age")
+    return "unknown" if age is None else f"{age:.0f} s ago"
 
 
 def _holding(worker: Mapping[str, Any], ring: Mapping[str, Any]) -> int | str:

@@ -42,9 +42,13 @@ def with_ring(act: Action) -> Action:
     return ring_option(default=RESERVED_NAME)(_explained(act))
 
 
+def named_ring_option(act: Action) -> Action:
+    return ring_option(_parse_named, required=True)(act)
+
+
 def with_named_ring(act: Action) -> Action:
     """Decorate a command like :func:`with_ring`, but require the name of a named ring."""
-    return ring_option(_parse_named, required=True)(_explained(act))
+    return named_ring_option(_explained(act))
 
 
 def _explained(act: Action) -> Action:

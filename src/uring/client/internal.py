@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from uring.client.data_types import DataType
     from uring.client.jobs.run import Executing, GiveUpCall
     from uring.client.key_calls import KeyCalls
+    from uring.core.recipes.rings import RingState
 
 
 def client_with(context: Context, kind: type[Any]) -> Any:
@@ -53,6 +54,14 @@ def context_of(owner: Any) -> Context:
 def requester_of(client: Any) -> Any:
     """Return the coroutine function with which ``client`` sends a REST request."""
     return core_of(client)._do
+
+
+def ring_state_of(ring: Any) -> RingState:
+    """Read the state of a blocking client's named ring."""
+    from uring.utils.runtime.threaded import run
+
+    state: RingState = run(core_of(ring)._calls.read())
+    return state
 
 
 def tries_of(calls: KeyCalls, subject: str) -> Iterator[KeyCalls]:

@@ -16,6 +16,7 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_text
 from uring.cli.parameter_types import Parsed
 from uring.cli.progress import warn
+from uring.cli.ring_forcing import review_forcing, started_empty
 from uring.cli.ring_output import describe_vnodes, show_recovery_plan
 from uring.cli.ring_status import named_problems, read_summary
 from uring.cli.settings import Settings
@@ -41,15 +42,25 @@ from uring.errors import NotFound
     is_flag=True,
     help="Show each doubtful vnode's copies and what --force would choose, but change nothing.",
 )
+@yes_option
 @with_named_ring
 def recover(
-    client: Client, settings: Settings, name: str, force: bool, prefer: str | None, dry_run: bool
+    client: Client,
+    settings: Settings,
+    name: str,
+    force: bool,
+    prefer: str | None,
+    dry_run: bool,
+    yes: bool,
 ) -> None:
     """Resume a named ring's suspended vnodes, as after the cluster was restored or replaced.
 
     Start all of the ring's workers first.  The command waits for the previous cluster's leases to
     end, and gives each vnode to the worker that has its data.  If some vnodes are still not served,
     it says why, and the exit code is 3.  It is safe to run it again.
+
+    On a terminal, --force asks before it replaces a copy that is being served, or lets a restored
+    copy lose.
     """
     if dry_run or force:
         _warn_of_absent_workers(client, name)
@@ -58,11 +69,15 @@ def recover(
         return
     if prefer is not None and not force:
         raise click.UsageError("--prefer needs --force, or --dry-run to see its effect first")
+    plan = review_forcing(client, name, prefer, yes) if force else []
     is_served = client.ring(name).recover(force, prefer=prefer)
     summary = read_summary(client, name)
+    empty = started_empty(plan, summary)
     if settings.json:
-        show_json({"ring": name, "served": is_served, "state": summary})
+        show_json({"ring": name, "served": is_served, "empty": empty, "state": summary})
     else:
+        if empty:
+            show_text(f"{describe_vnodes(empty)} started empty, because no worker had any data")
         if is_served:
             show_text(f"all vnodes of the ring {name!r} are served")
         for line in named_problems(summary):

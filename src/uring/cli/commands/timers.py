@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable
-from datetime import datetime
 from itertools import islice
 from typing import IO, Any
 
@@ -42,6 +41,7 @@ from uring.cli.parameter_types import (
     UserFile,
     literal_prefix,
     name_of,
+    parse_time,
 )
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
@@ -250,20 +250,13 @@ def _stored_keep(client: Client, set_name: str) -> float:
     return keep_of(client.get(TimerKeys(set_name).options, detail=True)) / 1000
 
 
-def _parse_time(text: str) -> datetime:
-    try:
-        return datetime.fromisoformat(text)
-    except ValueError:
-        raise ValueError(f"{text!r} is not a time such as 2030-01-31T08:00+01:00") from None
-
-
 @timers.command("set")
 @set_argument
 @_name
 @click.option("--after", type=Duration(), help="Run once, after this delay.")
 @click.option(
     "--at",
-    type=Parsed("time", _parse_time),
+    type=Parsed("time", parse_time),
     help="Run once, at this ISO 8601 time.  Include a UTC offset or use --zone.",
 )
 @click.option("--cron", metavar="EXPRESSION", help="Run repeatedly, on this cron schedule.")
@@ -334,7 +327,7 @@ def _parse_options(options: Any) -> None:
         if options.get(name) is not None:
             options[name] = parse_duration(options[name])
     if options.get("at") is not None:
-        at = options["at"] = _parse_time(str(options["at"]))
+        at = options["at"] = parse_time(str(options["at"]))
         if at.tzinfo is None and isinstance(options.get("zone"), str):
             options["at"] = at.replace(tzinfo=find_zone(check_zone(options["zone"])))
 

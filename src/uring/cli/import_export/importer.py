@@ -141,9 +141,9 @@ class Import:
 
         The key is skipped if it already exists, or if it belongs to a partition worker that is
         already registered in the cluster.  A router's worker is always skipped, because the others
-        would forward requests to it.
+        would forward requests to it.  So is a worker's report.
         """
-        if routers.kind_of(key_bytes(record.key), record.ttl is not None) == "worker":
+        if routers.kind_of(key_bytes(record.key), record.ttl is not None) in ("worker", "report"):
             return False
         self._sending = [record]
         worker = partitions.worker_of(key_bytes(record.key)).decode(errors="surrogateescape")

@@ -8,7 +8,8 @@ protocol.
 - ``transfers`` moves vnodes, and ``serving`` keeps the program out of them meanwhile.
 - ``membership`` keeps the worker in the ring, and ``follower.py`` watches the ring's state.
 - ``directory`` has the worker's marks, and ``storage`` calls the program's storage.  ``folders`` is
-  a ready-made one.
+  a ready-made one, and ``backups`` backs its files up.  ``storage_watch.py`` reports a lost root or
+  a full disk.
 - ``router_hooks.py`` is how ``RingRouter`` plugs in.
 
 ``RingMember``, the worker of the ring "mring", is in :mod:`uring.client.mring`.

@@ -33,6 +33,14 @@ class StorageRefused(OSError):
     """``FolderStorage`` refuses a call.  The message says why, so no traceback is logged."""
 
 
+class BackupError(Exception):
+    """A backup cannot be made or restored.  The message says what to do."""
+
+
+class DamagedBackup(BackupError):
+    """A file of the backup is missing, or is not what was written."""
+
+
 class DamagedCopy(StorageRefused, ValueError):
     """The files that have arrived are not those that the sender has."""
 

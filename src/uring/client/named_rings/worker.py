@@ -29,21 +29,21 @@ from uring.client.named_rings.router_hooks import RouterHooks
 from uring.client.named_rings.serving.blocks import Admission, AsyncBlock, BlockingBlock
 from uring.client.named_rings.storage.storage import Binding, VnodeStorage
 from uring.client.named_rings.transfers.receiver import Reception
-from uring.client.problems import Problem
 from uring.client.workers.handshake import FORWARDING, TRANSFER
 from uring.client.workers.joining import join_once
 from uring.client.workers.port import Port
 from uring.core.recipes.partitions import partition_number
-from uring.core.recipes.problems import FAILING_STEP
 from uring.errors import Unavailable, UringError
 from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+    from uring.client.named_rings.backups.worker_backup import WorkerBackup
 
 BLOCKS_SECONDS = 1.0
 """How long an exiting worker lets its open blocks finish, and then its storage's calls."""
-STORAGE_CHECK_SECONDS = 2.0
+LAST_ROUND_SECONDS = 3.0
+"""How much of the time for revoking its lease an exiting worker may spend on its backup."""
 
 
 def vnode_of(key: str | None, vnode: int | None, size: int) -> int:
@@ -80,6 +80,7 @@ class RingWorker:
     _port: Port | None = field(default=None, init=False)
     _membership: Membership | None = field(default=None, init=False)
     _admission: Admission | None = field(default=None, init=False)
+    _backup: WorkerBackup | None = field(default=None, init=False)
     _running: Task[None] | None = field(default=None, init=False)
     _watching: Task[None] | None = field(default=None, init=False)
     _exiting: Task[None] | None = field(default=None, init=False)
@@ -225,16 +226,13 @@ class RingWorker:
         address = await port.open()
         if self._router_hooks is not None:
             self._router_hooks.note_opened()
-        if self._options.directory is None and (await resources.follower.read()).record.hold:
-            raise InvalidValue(
-                f"the ring {self._ring!r} holds the data of exited workers, so it needs a "
-                "directory; directory=None is for a ring that was created with hold=False"
-            )
+        await self._check_hold()
         membership = Membership(resources, address)
         self._membership = membership
         resources.follower.observers.append(membership.observe)
         self._context.state.resources[self] = None
         await membership.start()
+        self._start_backup(membership)
         self._admission = Admission(resources, membership)
         self._on_joined(resources.follower, self._admission.size)
         if self._router_hooks is not None:
@@ -250,23 +248,36 @@ class RingWorker:
         binding = Binding(self._ring, self.name, self._options.directory, has_copies, storage.link)
         storage.link.open()
         await storage.bind(binding)
-        if storage.link.check is not None:
-            self._watching = self._resources.runtime.start(self._watch_storage(storage.link.check))
+        if storage.link.root is not None or self._options.directory is not None:
+            from uring.client.named_rings.storage_watch import StorageWatch  # needs a POSIX system
 
-    async def _watch_storage(self, check: Callable[[], None]) -> None:
-        """Report a lost root, even if no vnode is due to move."""
+            watch = StorageWatch(self._resources)
+            if watch.is_needed:
+                self._watching = self._resources.runtime.start(watch.run())
+
+    async def _check_hold(self) -> None:
         resources = self._resources
-        problem = Problem(self._context, resources.subject, fails_health=False)
-        try:
-            while self._exiting is None:
-                await resources.runtime.sleep(STORAGE_CHECK_SECONDS)
-                try:
-                    await resources.storage.in_thread(check)
-                    problem.resolve()
-                except OSError as error:
-                    problem.report(f"{FAILING_STEP}: {error}")
-        finally:
-            problem.withdraw()
+        has_backup = resources.storage.backup is not None
+        if self._options.directory is not None and not has_backup:
+            return
+        memory = resources.directory.memory
+        hold = (await resources.follower.read()).record.hold if memory is None else memory.hold
+        if hold and self._options.directory is None:
+            raise InvalidValue(
+                f"the ring {self._ring!r} holds the data of exited workers, so it needs a "
+                "directory; directory=None is for a ring that was created with hold=False"
+            )
+        if has_backup and not hold:
+            raise InvalidValue(
+                f"the ring {self._ring!r} was created with hold=False, so it gives up the data of "
+                "exited workers, and cannot have a backup; remove backup=, or use a ring with hold"
+            )
+
+    def _start_backup(self, membership: Membership) -> None:
+        if (options := self._resources.storage.backup) is not None:
+            from uring.client.named_rings.backups.worker_backup import WorkerBackup
+
+            self._backup = WorkerBackup(self._resources, membership, options)
 
     def _check_running(self) -> None:
         running = self._running
@@ -333,12 +344,16 @@ class RingWorker:
         for vnode in resources.gates.served():
             resources.gates.drain(vnode)
         await resources.changes.until(lambda: resources.gates.are_idle, BLOCKS_SECONDS)
+        deadline = resources.runtime.seconds() + RELEASE_SECONDS
+        if self._backup is not None:
+            await self._backup.finish(LAST_ROUND_SECONDS)
         session = membership.session
         membership.end_session("")
         resources.follower.observers.remove(membership.observe)
         if session is not None:
+            left = max(0.0, deadline - resources.runtime.seconds())
             with suppress(UringError, TimeoutError):
-                await resources.runtime.timeout(RELEASE_SECONDS, self._revoke(session))
+                await resources.runtime.timeout(left, self._revoke(session))
         membership.withdraw_problems()
 
     async def _revoke(self, session: Session) -> None:
@@ -348,6 +363,8 @@ class RingWorker:
 
     async def _unlock(self) -> None:
         resources = self._resources
+        if self._backup is not None:
+            await self._backup.close()
         if self._running is not None:
             await self._running.wait()
         await resources.changes.until(

@@ -17,9 +17,13 @@ _PROCESSES_MAX = 5
 _WHY_IT_ENDS = "check these processes' logs, and the kernel's (out of memory?)"
 _LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their process"
 _MORE_WORKERS = "start more workers, or raise concurrency=, unless the jobs wait for disk space"
+_TOPIC_KINDS = {"kept": Kind.KEPT_COPIES, "backup": Kind.FAILING_BACKUPS, "disk": Kind.DISK_FULL}
+"""A ring's own finding replaces a worker's report if both have the same kind."""
 _ADVICE = {
     Kind.NO_PROGRESS: ["read the log of that process; the work continues once the cause is fixed"],
     Kind.KEPT_COPIES: ["save what you need from that worker's copies, and then discard them"],
+    Kind.FAILING_BACKUPS: ["fix the cause; the worker continues by itself"],
+    Kind.DISK_FULL: ["free some space on that worker's disk, or move vnodes to other workers"],
     Kind.DIVERGENCE: [
         "manage.py uring_reconcile  # or database.reconcile(); lists the differences",
         "manage.py uring_reconcile --apply --force  # or apply=True, force=True; ends this alarm",
@@ -265,8 +269,8 @@ def _advice(kind: Kind, subject: str) -> list[str]:
 
 
 def _kind_of(report: ProblemReport) -> Kind:
-    if report.topic == "kept":  # the ring's own finding, which has this kind, then replaces it
-        return Kind.KEPT_COPIES
+    if report.topic in _TOPIC_KINDS:
+        return _TOPIC_KINDS[report.topic]
     return Kind.DIVERGENCE if report.kind == "divergence" else Kind.NO_PROGRESS
 
 

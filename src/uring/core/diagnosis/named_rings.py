@@ -7,6 +7,7 @@ from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.diagnosis.partitions_and_rings import as_text
+from uring.core.diagnosis.ring_backups import check_backups
 from uring.core.recipes.partitions import count_in
 from uring.core.recipes.problems import ring_worker_subject
 from uring.core.recipes.rings import FORMAT, ring_command
@@ -28,6 +29,7 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
     yield from _check_workers(ring)
     yield from _check_handoffs(ring)
     yield from _check_kept_copies(ring)
+    yield from check_backups(ring)
     if ring.get("unchecked") and ring["pending"]:
         yield Finding(
             Kind.NOT_CHECKED,
@@ -53,9 +55,13 @@ def ring_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
 def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
     for worker in ring["workers"]:
         subject = f"worker {worker['name']!r} of the ring {ring['name']!r}"
+        restore = ring_command(
+            "restore", ring["name"], "BACKUP", "ROOT", "--worker", worker["name"]
+        )
         restart = [
             "start it again",
             _RESTORE,
+            f"{restore}  # if its FolderStorage has a backup",
             f"{_abandon(ring, worker)}  # only if its data is lost, and has no backup",
         ]
         if worker["missing"]:

@@ -2,27 +2,35 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, TypeAlias, TypedDict
-
-from attrs import Factory, frozen
 
 from uring.core.diagnosis.named_rings import check_named_ring, ring_notices
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import compute, read
-from uring.core.keyspace.commands import Range
-from uring.core.keyspace.keys import after
-from uring.core.keyspace.records import CLIENT
+from uring.core.engine.requests import compute
+from uring.core.named_rings.reports import Reports, read_reports
 from uring.core.named_rings.store import NamedRing, read_all
 from uring.core.recipes import problems
 from uring.core.recipes.partitions import count_in
-from uring.core.recipes.rings import RingState, ring_command
-from uring.errors import Conflict, UringError
+from uring.core.recipes.rings import Member, RingState, ring_command
+from uring.core.recipes.worker_reports import BackupReport
+from uring.errors import Conflict
 
 Ranges: TypeAlias = list[list[int]]
 FEW_ENTRIES = 500
 """Rings that have more runs and workers than this in total are summarized in a thread."""
+
+
+class BackupSummary(TypedDict):
+    id: str
+    """It is empty while the worker cannot use the backup's folder."""
+    age: float | None
+    """The age of the oldest vnode's backup in seconds, or None if one has no known backup."""
+    interval: float
+    failing: bool
+    cause: str
 
 
 class WorkerSummary(TypedDict):
@@ -35,6 +43,8 @@ class WorkerSummary(TypedDict):
     ranges: Ranges
     target: int
     kept: Ranges
+    backup: BackupSummary | None
+    """None unless the worker is running, and reports a backup."""
 
 
 class Move(TypedDict):
@@ -70,18 +80,10 @@ class Summary(TypedDict):
     moves: list[Move]
     stuck: list[Stuck]
     unchecked: str
-    """Why ``stuck`` may be incomplete."""
+    """Why ``stuck`` and the workers' backups may be incomplete."""
     error: str
     findings: list[dict[str, Any]]
     notices: list[dict[str, Any]]
-
-
-@frozen
-class _Reports:
-    """What workers report about their stuck work, by subject."""
-
-    texts: Mapping[str, Sequence[str]] = Factory(dict)
-    unchecked: str = ""
 
 
 async def read_summaries(
@@ -97,7 +99,7 @@ async def read_summaries(
     else:
         states, errors = await read_all(engine, stale)
         damaged = [_damaged(*each) for each in errors.items()]
-    reports = await _read_reports(engine) if states else _Reports()
+    reports = await read_reports(engine, states)
 
     def summarize() -> list[Summary]:
         summaries = [*(_summarize_safely(each, reports) for each in states), *damaged]
@@ -113,30 +115,14 @@ async def read_summaries(
     return found
 
 
-async def _read_reports(engine: Engine) -> _Reports:
-    prefix = CLIENT + problems.PREFIX.encode()
-    query = Range(prefix, after(prefix), limit=problems.PROCESSES_MAX)
-    try:
-        (found,) = await read(engine, query, stale=True)
-    except UringError as error:  # a token with prefixes may read the rings, but not these keys
-        return _Reports(unchecked=str(error))
-    texts = defaultdict(list)
-    for process in filter(None, map(problems.ProcessProblems.of, found.items)):
-        for report in process.reports:
-            if report.is_stuck:
-                texts[report.subject].append(report.text[: problems.TEXT_LENGTH])
-    limit = f"only the reports of {problems.PROCESSES_MAX} processes were read"
-    return _Reports(texts, limit if found.more else "")
-
-
-def _summarize_safely(state: RingState, reports: _Reports) -> Summary:
+def _summarize_safely(state: RingState, reports: Reports) -> Summary:
     try:
         return _summarize(state, reports)
     except (LookupError, ValueError) as error:  # the keys decode, but contradict each other
         return _damaged(state.name, f"the keys of the ring {state.name!r} are damaged: {error}")
 
 
-def _summarize(state: RingState, reports: _Reports) -> Summary:
+def _summarize(state: RingState, reports: Reports) -> Summary:
     held: dict[int, Ranges] = defaultdict(list)
     moving: dict[tuple[int, int], Ranges] = defaultdict(list)
     kept: dict[int, Ranges] = defaultdict(list)
@@ -172,8 +158,8 @@ def _summarize(state: RingState, reports: _Reports) -> Summary:
         "leftovers": state.leftovers,
         "settled": state.is_settled,
         "workers": [
-            _worker(state, name, held[member.slot], targets[member.slot], kept[member.slot])
-            for name, member in state.members.items()
+            _worker(state, it, held[it.slot], targets[it.slot], kept[it.slot], reports)
+            for it in state.record.members
         ],
         "moves": moves,
         "stuck": list(_stuck(state, moves, reports)),
@@ -192,12 +178,13 @@ def _extend(ranges: Ranges, first: int, length: int) -> None:
 
 
 def _worker(
-    state: RingState, name: str, ranges: Ranges, target: int, kept: Ranges
+    state: RingState, member: Member, ranges: Ranges, target: int, kept: Ranges, reports: Reports
 ) -> WorkerSummary:
+    name = member.name
     process = state.processes.get(name)
     return {
         "name": name,
-        "weight": state.members[name].weight,
+        "weight": member.weight,
         "alive": process is not None,
         "vnodes": count_in(ranges),
         "missing": len(state.missing(name)) if process else 0,
@@ -205,10 +192,24 @@ def _worker(
         "ranges": ranges,
         "target": target,
         "kept": kept,
+        "backup": _backup(reports.backups.get((state.name, process.lease)) if process else None),
     }
 
 
-def _stuck(state: RingState, moves: Sequence[Move], reports: _Reports) -> Iterator[Stuck]:
+def _backup(report: BackupReport | None) -> BackupSummary | None:
+    if report is None:
+        return None
+    now = time.time()
+    return {
+        "id": report.id,
+        "age": round(report.age_at(now), 1) if report.is_known else None,
+        "interval": report.interval,
+        "failing": report.is_failing(now),
+        "cause": report.cause,
+    }
+
+
+def _stuck(state: RingState, moves: Sequence[Move], reports: Reports) -> Iterator[Stuck]:
     targets = {move["target"] for move in moves}
     stranded = {move["source"] for move in moves if move["target"] is None}
     blocked = {

@@ -54,7 +54,7 @@ def is_worker_key(key: bytes) -> bool:
 
 
 def is_router_key(key: bytes, is_leased: bool) -> bool:
-    """Return whether a key represents a router's worker or its ownership of a key."""
+    """Return whether a key represents a router's worker, its report or its ownership of a key."""
     return routers.kind_of(key, is_leased) is not None
 
 

@@ -20,8 +20,8 @@ FAILING_STEP = "keeps failing"
 """How a ring worker's report begins if it cannot send a vnode, or cannot open or drop one."""
 _STUCK_WITHOUT_TOPIC = ("has a stuck handoff", "keeps failing")
 """The same for workers up to 0.10, whose reports have no topic.  These texts can never change."""
-Topic: TypeAlias = Literal["", "stuck", "kept"]
-"""Whether a ring worker reports a stuck handoff or step, a copy that it keeps, or neither."""
+Topic: TypeAlias = Literal["", "stuck", "kept", "backup", "disk"]
+"""What a ring worker reports: a stuck handoff or step, a kept copy, its backup or its full disk."""
 ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
 
 

@@ -352,6 +352,13 @@ class RingState(Struct, frozen=True, dict=True):
         return f"{self.record.cluster}/{self.record.id}"
 
     @cached_property
+    def lineages(self) -> frozenset[int]:
+        """The IDs of this ring, and of the earlier creations of it whose data it may have."""
+        record = self.record
+        earlier = (int(each) for each in map(creation, record.predecessors) if each.isdecimal())
+        return frozenset((record.id, *earlier, *(lineage(it.generation) for _, it in record.runs)))
+
+    @cached_property
     def vnodes(self) -> list[Vnode]:
         return expand(self.record.runs)
 

@@ -6,17 +6,20 @@
     The *record* of a key, which is percent-encoded.  The key's owner is the worker whose lease the
     record is attached to, and the record's revision is the owner's fencing token.  Its value only
     names the process, for people.
+``routers/NAME/ring-reports/LEASE.json``
+    The report of a worker of the ring NAME, attached to its lease; see ``worker_reports.py``.
 """
 
 from __future__ import annotations
 
 import math
 import re
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypeAlias, cast
 from urllib.parse import quote, unquote
 
 from msgspec import Meta
 
+from uring.core.recipes.locks import lock_key
 from uring.core.recipes.stored_json import Stored
 
 PREFIX = "routers/"
@@ -28,7 +31,11 @@ UPGRADE_NEEDED = "the cluster's nodes do not support routers; upgrade them to 0.
 DRAIN_SECONDS_MAX = 30 * 24 * 3600
 TAG_PATTERN = "[0-9a-f]{16}"
 GUIDE = "docs/guides/router.md"
-_KEY = re.compile(f"{PREFIX}[^/]+/(?:(workers)/[0-9a-f]{{16}}|keys/[^/]+)".encode())
+KeyKind: TypeAlias = Literal["worker", "record", "report"]
+_KEY = re.compile(
+    rf"{PREFIX}[^/]+/(?:(?P<worker>workers/[0-9a-f]{{16}})|(?P<record>keys/[^/]+)"
+    r"|(?P<report>ring-reports/[0-9a-f]{16}\.json))".encode()
+)
 
 
 class Worker(Stored, frozen=True):
@@ -101,6 +108,15 @@ def records_prefix(name: str) -> str:
     return f"{router_prefix(name)}keys/"
 
 
+def ring_reports_prefix(ring: str) -> str:
+    return f"{router_prefix(ring)}ring-reports/"
+
+
+def ring_report_key(ring: str, lease: int) -> str:
+    """The suffix keeps the key from looking like a lock's, also to earlier releases."""
+    return lock_key(ring_reports_prefix(ring).removesuffix("/"), lease) + ".json"
+
+
 def record_of(name: str, key: str) -> str:
     """Return the cluster's key that records the owner of ``key``."""
     return records_prefix(name) + quote(key, safe="")
@@ -124,7 +140,7 @@ def router_of(subject: str) -> str | None:
     return name if name_problem(name) is None and worker_subject(name) == subject else None
 
 
-def kind_of(key: bytes, is_leased: bool) -> Literal["worker", "record"] | None:
+def kind_of(key: bytes, is_leased: bool) -> KeyKind | None:
     """Return what a key is to a router.  Without a lease, it is an application's own data."""
     found = _KEY.fullmatch(key) if is_leased else None
-    return None if found is None else "worker" if found[1] == b"workers" else "record"
+    return None if found is None else cast(KeyKind, found.lastgroup)

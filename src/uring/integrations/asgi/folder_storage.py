@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
+from uring.client.named_rings.backups.options import INTERVAL_SECONDS, KEEP_SECONDS, backup_of
 from uring.client.named_rings.folders.storage import FolderStorage as BlockingFolderStorage
 from uring.client.named_rings.storage.storage import binder_of
 from uring.utils.runtime.asyncio import AsyncioRuntime
@@ -17,10 +19,23 @@ class FolderStorage:
     """Like :class:`uring.client.sync.FolderStorage`, but for asyncio.  It works in threads.
 
     :param root: The folder that contains the vnodes' folders.
+    :param backup: An existing folder that all of the ring's workers share, for their backup.
+    :param backup_interval: How often the worker looks for changed files, in seconds.
+    :param backup_keep: How long the backup keeps one earlier state for each hour, in seconds.
     """
 
-    def __init__(self, root: str | os.PathLike[str]) -> None:
-        self._blocking = BlockingFolderStorage(root)
+    def __init__(
+        self,
+        root: str | os.PathLike[str],
+        *,
+        backup: str | os.PathLike[str] | None = None,
+        backup_interval: float | timedelta = INTERVAL_SECONDS,
+        backup_keep: float | timedelta = KEEP_SECONDS,
+    ) -> None:
+        self._blocking = BlockingFolderStorage(
+            root, backup=backup, backup_interval=backup_interval, backup_keep=backup_keep
+        )
+        self._uring_backup = backup_of(self._blocking)
         self._bind_to_ring_worker = binder_of(self._blocking)
         runtime = AsyncioRuntime()
         # The loop's default executor could be busy with the application's work.

@@ -10,7 +10,7 @@ import msgspec
 from tests.client.named_rings.folders import release_0_11
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill, piece_of
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.named_rings import worker as worker_module
+from uring.client.named_rings import storage_watch
 from uring.client.named_rings.directory import state_file
 from uring.client.named_rings.folders import writing
 from uring.client.named_rings.folders.pieces import PARTS_MAX, PIECE_BYTES
@@ -298,7 +298,7 @@ class JoinTests(FolderTestCase):
         wait_until(lambda: not open_links(), "the workers' exits")
 
     def test_a_lost_root_is_reported_until_it_returns(self):
-        self.patch(worker_module, "STORAGE_CHECK_SECONDS", 0.01)
+        self.patch(storage_watch, "CHECK_SECONDS", 0.01)
 
         def is_reported():
             return "has lost its worker.json" in str(self.client.health().notices)

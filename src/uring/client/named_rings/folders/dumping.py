@@ -24,7 +24,11 @@ from uring.client.named_rings.folders.pieces import (
     encode,
     space_for,
 )
-from uring.client.named_rings.folders.snapshot import Snapshot, expose_mapped_writes
+from uring.client.named_rings.folders.snapshot import (
+    Snapshot,
+    expose_mapped_writes,
+    wait_for_next_tick,
+)
 
 RECHECK_SECONDS = 0.25
 """How often a dump looks for changes, so that a futile one ends early."""
@@ -57,7 +61,7 @@ class Dumper:
             self._collect_garbage()
             snapshot = Snapshot(folder)
             snapshot.check_closed()
-        snapshot.wait_for_next_tick()
+        wait_for_next_tick(snapshot.entries.values())
         try:
             yield from _read_pieces(snapshot)
         except (FileNotFoundError, IsADirectoryError, NotADirectoryError):

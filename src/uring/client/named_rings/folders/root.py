@@ -8,6 +8,7 @@ from pathlib import Path
 
 from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidValue
+from uring.client.named_rings.backups.options import WRAPPED
 from uring.client.named_rings.directory.state_file import create_directory, sync, sync_directory
 from uring.client.named_rings.errors import StorageRefused
 from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, shown
@@ -17,7 +18,9 @@ from uring.core.recipes.rings import SIZE_MAX
 from uring.core.recipes.stored_json import Stored
 from uring.errors import Conflict
 
-_RECORD = "worker.json"
+RECORD_NAME = "worker.json"
+RESTORING_NAME = ".restoring"
+"""The folder in which ``uring ring restore`` prepares the vnodes."""
 
 
 class _Record(Stored, frozen=True):
@@ -26,9 +29,10 @@ class _Record(Stored, frozen=True):
 
 
 class Root:
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, has_backup: bool) -> None:
         self.path = path
-        self._record = os.path.join(path, _RECORD)
+        self._has_backup = has_backup
+        self._record = os.path.join(path, RECORD_NAME)
         self._link: StorageLink | None = None
         self._possible_links: list[StorageLink] = []
         """The workers that were running when the root last existed, and may use a wrapper."""
@@ -44,15 +48,18 @@ class Root:
             self.check()  # notes that it has existed
 
     def check(self) -> None:
-        """Raise StorageRefused if the root was lost under a running worker."""
+        """Raise StorageRefused if the root was lost, or if a wrapper prevents its backup."""
         if self._link is None:
             self._check_without_record()
         elif not os.access(self._record, os.F_OK) and self._link.is_open:
-            raise self._lost(f"has lost its {_RECORD}")
+            raise self._lost(f"has lost its {RECORD_NAME}")
 
     def _check_without_record(self) -> None:
+        indirect = [link for link in open_links() if not link.is_direct]
+        if indirect and self._has_backup:
+            raise StorageRefused(WRAPPED)
         if os.access(self.path, os.F_OK):
-            self._possible_links = [link for link in open_links() if not link.is_direct]
+            self._possible_links = indirect
         elif self._possible_links and all(link.is_open for link in self._possible_links):
             raise self._lost("is missing")
 
@@ -70,6 +77,11 @@ class Root:
             raise InvalidValue(
                 f"the storage's root {root} contains the directory {directory}; put them side by "
                 'side, as in FolderStorage("data/vnodes") and directory="data/ring"'
+            )
+        if os.path.exists(os.path.join(root, RESTORING_NAME)):
+            raise Conflict(
+                f"the restore into the storage's root {root} has not finished; wait for it, or "
+                "empty the root and restore it again"
             )
         if binding.has_copies and not self._is_used():
             raise Conflict(
@@ -93,11 +105,14 @@ class Root:
             )
         self._link = binding.link
         binding.link.check = self.check
+        binding.link.root = root
 
     def _is_used(self) -> bool:
         """A new volume is not used, although it has entries such as lost+found."""
         names = os.listdir(self.path) if os.path.isdir(self.path) else ()
-        return _RECORD in names or any(_is_vnode_folder(Path(self.path, name)) for name in names)
+        return RECORD_NAME in names or any(
+            _is_vnode_folder(Path(self.path, name)) for name in names
+        )
 
     def _create_record(self, path: Path, record: _Record) -> None:
         create_directory(self.path)

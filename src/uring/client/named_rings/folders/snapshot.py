@@ -26,9 +26,19 @@ _STANDARD_STREAMS = 3
 _SHARED_WRITABLE = re.compile(rb"w[-x]s \w+ \w+:\w+ \d+ +(.*)")
 
 
-def _version(status: os.stat_result) -> tuple[int, ...]:
+def version_of(status: os.stat_result) -> tuple[int, ...]:
     # A program can restore a file's mtime, but not its ctime.
     return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def wait_for_next_tick(statuses: Iterable[os.stat_result]) -> None:
+    """Return once any further change of these files is sure to alter a timestamp."""
+    newest_ns = max((status.st_ctime_ns for status in statuses), default=0)
+    has_fractions = newest_ns % _SECOND_NS != 0
+    tick = TICK_SECONDS if has_fractions else 1 + TICK_SECONDS
+    left = newest_ns / _SECOND_NS + tick - time.time()
+    if left > 0:
+        time.sleep(min(left, tick))
 
 
 class Snapshot:
@@ -37,15 +47,6 @@ class Snapshot:
     def __init__(self, folder: str) -> None:
         self.folder = folder
         self.entries = dict(walk(folder))
-
-    def wait_for_next_tick(self) -> None:
-        """Return once any further change is sure to alter a timestamp."""
-        newest_ns = max((status.st_ctime_ns for status in self.entries.values()), default=0)
-        has_fractions = newest_ns % _SECOND_NS != 0
-        tick = TICK_SECONDS if has_fractions else 1 + TICK_SECONDS
-        left = newest_ns / _SECOND_NS + tick - time.time()
-        if left > 0:
-            time.sleep(min(left, tick))
 
     def find_open_file(self) -> str | None:
         entries = self.entries.items()
@@ -69,7 +70,7 @@ class Snapshot:
         for path, status in reversed(self.entries.items()):
             if path not in later.entries:
                 return path, "vanished"
-            if _version(status) != _version(later.entries[path]):
+            if version_of(status) != version_of(later.entries[path]):
                 return path, "changed"
         return None
 
@@ -132,12 +133,15 @@ def _descriptors() -> Iterable[int]:
 
 def _mapped(files: Mapping[str, os.stat_result]) -> Iterator[str]:
     """Find the mappings whose descriptor was closed.  Python's ``mmap`` keeps one by default."""
+    return (path for path in mapped_paths() if path in files)
+
+
+def mapped_paths() -> Iterator[str]:
+    """Yield the files that this process can change through a shared mapping."""
     try:
         maps = Path(MAPS).read_bytes()
     except OSError:
         return
     # The path identifies the file, because btrfs and overlayfs show another device here.
     for name in _SHARED_WRITABLE.findall(maps):
-        path = os.fsdecode(name.replace(rb"\012", b"\n"))
-        if path in files:
-            yield path
+        yield os.fsdecode(name.replace(rb"\012", b"\n"))

@@ -53,7 +53,7 @@ class Reservation:
 
     def _check_size(self, disk: os.statvfs_result, promised: int) -> None:
         free = disk.f_bavail * disk.f_frsize + self.used_size
-        spare = min(disk.f_blocks * disk.f_frsize // SPARE_DIVISOR, SPARE_BYTES_MAX)
+        spare = _spare_bytes(disk)
         if self.size > free - spare - promised:
             others = f" and {_megabytes(promised)} is for other incoming vnodes" if promised else ""
             raise NoSpace(
@@ -63,12 +63,31 @@ class Reservation:
 
     def _check_entries(self, disk: os.statvfs_result, promised: int) -> None:
         free = disk.f_favail + self.used_entries
-        spare = min(disk.f_files // SPARE_DIVISOR, SPARE_INODES_MAX) + promised
+        spare = _spare_inodes(disk) + promised
         if self.entries > free - spare:
             raise NoSpace(
                 f"{self._needs} {self.entries:,} inodes, but the disk has {free:,} free, of which "
                 f"{spare:,} must stay free; add disk space or a worker"
             )
+
+
+def find_shortage(folder: str) -> str:
+    """Return what a folder's disk has left if that is less than must stay free, or else ""."""
+    disk = os.statvfs(folder)
+    free = disk.f_bavail * disk.f_frsize
+    if free < _spare_bytes(disk):
+        return f"less than {_megabytes(_spare_bytes(disk))}"
+    if disk.f_favail < _spare_inodes(disk):
+        return f"fewer than {_spare_inodes(disk):,} inodes"
+    return ""
+
+
+def _spare_bytes(disk: os.statvfs_result) -> int:
+    return min(disk.f_blocks * disk.f_frsize // SPARE_DIVISOR, SPARE_BYTES_MAX)
+
+
+def _spare_inodes(disk: os.statvfs_result) -> int:
+    return min(disk.f_files // SPARE_DIVISOR, SPARE_INODES_MAX)
 
 
 def _megabytes(size: int) -> str:

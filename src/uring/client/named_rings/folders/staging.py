@@ -18,13 +18,17 @@ from pathlib import Path
 from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.folders.checks import damaged, verify_file
 from uring.client.named_rings.folders.pieces import Check, Page, Part, path_within
-from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, has_folder, remove_folder
+from uring.client.named_rings.folders.tree import (
+    LITESTREAM_SUFFIX,
+    SQLITE_HEADER,
+    SQLITE_SUFFIXES,
+    has_folder,
+    remove_folder,
+)
 from uring.client.named_rings.folders.writing import PieceWriter, create_subfolder
 
 INCOMPLETE = "some of the vnode's pieces are missing; load all pieces of one dump, in their order"
 _PREFIX = ".incoming-"
-_SQLITE_HEADER = b"SQLite format 3\0"
-_SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
 
 
 def remove_leftovers(root: str) -> None:
@@ -111,7 +115,7 @@ class Staging:
 
     def _is_database(self, name: bytes) -> bool:
         with open(self._path_of(name), "rb", buffering=0) as file:
-            return file.read(len(_SQLITE_HEADER)) == _SQLITE_HEADER
+            return file.read(len(SQLITE_HEADER)) == SQLITE_HEADER
 
 
 def _append_modes(path: str, entries: Iterable[Part | Check]) -> None:
@@ -131,7 +135,7 @@ def _remove_database(path: str) -> None:
 
     A sidecar may have recreated them since the drop, and a stale log would corrupt the new one.
     """
-    for suffix in ("", *_SQLITE_SUFFIXES):
+    for suffix in ("", *SQLITE_SUFFIXES):
         if os.path.isfile(path + suffix):
             with suppress(FileNotFoundError):
                 os.unlink(path + suffix)

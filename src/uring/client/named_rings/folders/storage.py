@@ -6,9 +6,15 @@ import os
 import stat
 from collections.abc import Generator
 from contextlib import suppress
+from datetime import timedelta
 from pathlib import Path
 
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.named_rings.backups.options import (
+    INTERVAL_SECONDS,
+    KEEP_SECONDS,
+    check_backup_options,
+)
 from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
@@ -28,15 +34,29 @@ class FolderStorage:
 
     :param root: The folder that contains the vnodes' folders.  It records its worker, and refuses
         any other.  It must be on the same volume as ``directory``, but must not contain it.
+    :param backup: An existing folder that all of the ring's workers share.  The worker backs up its
+        vnodes there, and ``uring ring restore`` reads them back.  The ring needs ``hold=True``, and
+        the storage must not be behind a wrapper.
+    :param backup_interval: How often the worker looks for changed files, in seconds.
+    :param backup_keep: How long the backup keeps one earlier state for each hour, in seconds.
     """
 
-    def __init__(self, root: str | os.PathLike[str]) -> None:
+    def __init__(
+        self,
+        root: str | os.PathLike[str],
+        *,
+        backup: str | os.PathLike[str] | None = None,
+        backup_interval: float | timedelta = INTERVAL_SECONDS,
+        backup_keep: float | timedelta = KEEP_SECONDS,
+    ) -> None:
         if not isinstance(root, str | os.PathLike):
             raise InvalidType(f"root must be a string or a path, not {root!r}")
         if not os.fspath(root):
             raise InvalidValue("root must not be empty; name a folder on the data's volume")
+        path = os.path.realpath(os.path.expanduser(os.fsdecode(root)))
+        self._uring_backup = check_backup_options(path, backup, backup_interval, backup_keep)
         # The names are mangled, because a program's subclass may have a ``_root`` of its own.
-        self.__root = Root(os.path.realpath(os.path.expanduser(os.fsdecode(root))))
+        self.__root = Root(path, has_backup=backup is not None)
         self.__dumper = Dumper()
         self.__loader = Loader(self.__root, self.path)
         self.__synced: dict[str, Path] = {}

@@ -12,6 +12,9 @@ from uring.client.named_rings.directory.state_file import sync_directory
 
 LITESTREAM_SUFFIX = "-litestream"
 """Litestream keeps its metadata for the database NAME in the folder .NAME-litestream."""
+SQLITE_HEADER = b"SQLite format 3\0"
+SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
+"""SQLite appends these to a database's name for its sidecar files."""
 _REMOVAL_PASSES = 3
 _SHOWN_LENGTH = 120
 
@@ -35,8 +38,20 @@ def has_folder(folder: str) -> bool:
     return True
 
 
+def is_vacant(folder: str) -> bool:
+    """Return whether a folder is empty, apart from hidden entries and those of a new volume."""
+    return all(name.startswith(".") or name == "lost+found" for name in os.listdir(folder))
+
+
 def walk(folder: str) -> Iterator[tuple[str, os.stat_result]]:
     """Yield ``folder`` and everything in it, parents first.  Raises UnsupportedFile."""
+    for path, status in walk_all(folder):
+        _check_kind(path, status, may_be_file=path != folder)
+        yield path, status
+
+
+def walk_all(folder: str) -> Iterator[tuple[str, os.stat_result]]:
+    """Like :func:`walk`, but also yield symbolic links and special files."""
     pending = [folder]
     while pending:
         path = pending.pop()
@@ -45,7 +60,6 @@ def walk(folder: str) -> Iterator[tuple[str, os.stat_result]]:
             names = os.listdir(path) if stat.S_ISDIR(status.st_mode) else []
         except FileNotFoundError:
             continue
-        _check_kind(path, status, may_be_file=path != folder)
         pending += (os.path.join(path, name) for name in sorted(names, reverse=True))
         yield path, status
 

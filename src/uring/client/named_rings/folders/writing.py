@@ -24,6 +24,11 @@ def create_subfolder(path: str, mode: int) -> None:
     os.makedirs(path, mode & 0o777 | stat.S_IRWXU, exist_ok=True)
 
 
+def set_attributes(descriptor: int, mode: int, modified_ns: int) -> None:
+    os.fchmod(descriptor, mode & 0o777 | stat.S_IRUSR)
+    os.utime(descriptor, ns=(modified_ns, modified_ns))
+
+
 class PieceWriter:
     def __init__(self, parts: Sequence[Part]) -> None:
         self.parts = parts
@@ -97,7 +102,6 @@ def _write_part(path: str, part: Part, ranges: Sequence[tuple[int, int]]) -> Non
         if file.tell() < length:
             file.truncate(length)
         if part.is_last:
-            os.fchmod(file.fileno(), part.mode & 0o777 | stat.S_IRUSR)
-            os.utime(file.fileno(), ns=(part.modified_ns, part.modified_ns))
+            set_attributes(file.fileno(), part.mode, part.modified_ns)
         elif length // SYNC_BYTES > part.offset // SYNC_BYTES:
             sync(file.fileno())

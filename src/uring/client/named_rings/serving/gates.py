@@ -33,6 +33,7 @@ class Gates:
     """
 
     def __init__(self, in_loop: InLoop, on_idle: Callable[[int], None]) -> None:
+        self.on_open: Callable[[int, int], None] = lambda vnode, token: None
         self.on_revoke: Callable[[int], None] = lambda vnode: None
         self._in_loop = in_loop
         self._on_idle = on_idle
@@ -93,6 +94,7 @@ class Gates:
     def open(self, vnode: int, lease: HeldLease, token: int = 0) -> None:
         self._blocks.setdefault(vnode, set())
         self._open.setdefault(vnode, Ownership(lease, token))
+        self.on_open(vnode, token)
 
     def drain(self, vnode: int) -> None:
         if vnode in self._open:

@@ -10,7 +10,8 @@ from functools import partial
 from operator import methodcaller
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
-from uring.client.errors import InvalidType
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.named_rings.backups.options import WRAPPED, backup_of, hides_backup
 from uring.client.named_rings.errors import FilesInUse, StorageRefused
 from uring.client.named_rings.storage.storage_links import StorageLink
 from uring.client.problems import LOG_SECONDS, ProblemGroup
@@ -75,6 +76,8 @@ def check_storage(runtime: Runtime, storage: object) -> None:
     """Raise InvalidType unless this kind of client can call the methods of ``storage``."""
     if isinstance(storage, type):
         raise InvalidType(f"pass an instance of the storage, as in {storage.__name__}()")
+    if hides_backup(storage):
+        raise InvalidValue(WRAPPED)
     optional = ("has_data",) if hasattr(storage, "has_data") else ()
     for name in ("dump", "load", "drop", *optional):
         method = getattr(storage, name, None)
@@ -106,6 +109,8 @@ class Storage:
         self.busy: dict[int, str] = {}
         """The name of the running method, for each vnode that has one."""
         self.link = StorageLink(self.busy, is_direct=binder_of(storage) is not None)
+        self.backup = backup_of(storage)
+        self.before_call: Callable[[int], None] = lambda vnode: None
         self._runtime = runtime
         self._storage = storage
         self._on_return = on_return
@@ -175,6 +180,7 @@ class Storage:
             self._on_return(vnode)
             on_end()
 
+        self.before_call(vnode)
         self.busy[vnode] = name
         return self._runtime.start(self._call(name, vnode, call), ended)
 

@@ -23,8 +23,10 @@ class StorageLink:
         """Whether the worker can bind its storage, which a wrapper prevents."""
         self.last_steps: dict[int, dict[object, Callable[[], None]]] = {}
         """Blocking functions that must succeed before a loaded vnode counts as received."""
-        self.check: Callable[[], None] | None = None
+        self.check: Callable[[], None] = lambda: None
         """A blocking function that raises OSError while the storage is unusable."""
+        self.root: str | None = None
+        """The folder that has the storage's data, if that is known."""
 
     @property
     def is_open(self) -> bool:

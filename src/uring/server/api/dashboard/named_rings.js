@@ -2,7 +2,7 @@
 
 import { Palette } from "./colors.js";
 import { isShown } from "./findings.js";
-import { byName, capital, counted, whole } from "./formats.js";
+import { byName, capital, counted, duration, whole } from "./formats.js";
 import { clipped, element, having, icon, shape, update } from "./page.js";
 import { Panel } from "./panels.js";
 import { read } from "./requests.js";
@@ -58,7 +58,13 @@ function condition(worker, ring, stuck) {
   return !worker.weight && !ring.suspended && element("span", "muted", "leaving");
 }
 
+function backupAge({ alive, backup }) {
+  const text = typeof backup?.age === "number" ? `${duration(backup.age)} ago` : "unknown";
+  return element("td", backup?.failing || (alive && !backup) ? "number bad" : "number", text);
+}
+
 function workerTable(ring, palette) {
+  const hasBackup = ring.workers.some((worker) => worker.backup);
   const stuck = new Set(ring.stuck.map((each) => each.worker));
   const urgency = (worker) => isTroubled(worker) || stuck.has(worker.name);
   const workers = ring.workers.toSorted((one, other) => urgency(other) - urgency(one) || byName(one.name, other.name));
@@ -68,9 +74,11 @@ function workerTable(ring, palette) {
       element("td", null, element("div", "ring-worker", swatch, clipped(null, worker.name), condition(worker, ring, stuck))),
       element("td", null, clipped("muted", rangesText(worker.ranges))),
       element("td", "number", ring.suspended && !worker.vnodes ? "unknown" : whole(worker.vnodes)),
-      element("td", "number", whole(worker.target))));
+      element("td", "number", whole(worker.target)),
+      hasBackup && backupAge(worker)));
   });
-  const head = element("tr", null, element("th", null, "Worker"), element("th", null, "Vnodes"), element("th", "number", "Holds"), element("th", "number", "Target"));
+  const head = element("tr", null, element("th", null, "Worker"), element("th", null, "Vnodes"), element("th", "number", "Holds"), element("th", "number", "Target"),
+    hasBackup && element("th", "number", "Backup"));
   return element("div", "scroll", element("table", null, element("thead", null, head), element("tbody", null, ...rows)));
 }
 

@@ -8,6 +8,7 @@ from attrs import define
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from uring.core.diagnosis.ring_backups import find_failing_backups
 from uring.core.engine.interface import Engine
 from uring.core.named_rings.summary import Summary, read_summaries
 from uring.core.recipes.partitions import count_in
@@ -26,6 +27,7 @@ _GAUGES = {
     "copies_kept": "Copies of vnodes that workers keep until an admin discards them",
     "workers": "Running workers",
     "workers_stuck": "Workers with a stuck handoff, including dead targets",
+    "backups_failing": "Running workers whose backup is overdue, missing or in another folder",
 }
 
 
@@ -49,8 +51,18 @@ class RingCollector(Collector):
         for gauge, text in _GAUGES.items():
             values = {name: each[gauge] for name, each in rings.items() if gauge in each}
             yield by_label(f"ring_{gauge}", text, "name", values)
+        yield self._backup_ages()
         text = "Rings that cannot be read; 1 if their number is unknown"
         yield GaugeMetricFamily("uring_rings_left_out", text, self.left_out)
+
+    def _backup_ages(self) -> Metric:
+        text = "Age of the oldest backup of a worker's vnodes; no series if it is unknown"
+        ages = GaugeMetricFamily("uring_ring_backup_age_seconds", text, labels=["name", "worker"])
+        for ring in self.rings:
+            for worker in ring["workers"]:
+                if (backup := worker["backup"]) is not None and backup["age"] is not None:
+                    ages.add_metric([ring["name"], worker["name"]], backup["age"])
+        return ages
 
 
 def _measure(ring: Summary) -> dict[str, int]:
@@ -67,6 +79,8 @@ def _measure(ring: Summary) -> dict[str, int]:
     # Reports that could not be read must not look like an absence of problems.
     if ring["stuck"] or not ring["unchecked"]:
         values["workers_stuck"] = len({each["worker"] for each in ring["stuck"]})
+    if any(each["backup"] for each in workers):
+        values["backups_failing"] = len(find_failing_backups(ring))
     return values
 
 

@@ -278,6 +278,14 @@ groups:
         annotations:
           summary: "{{ $value }} vnodes of the ring {{ $labels.name }} are suspended, because the cluster was restored or replaced"
           description: "Start all workers, and run: uring ring recover --ring '{{ $labels.name }}'"
+      # uring_ring_backup_age_seconds cannot say this: its limit depends on backup_interval.
+      - alert: UringRingBackupFailing
+        expr: max by (job, cluster, name) (uring_ring_backups_failing > 0)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} workers of the ring {{ $labels.name }} have no current backup; uring doctor says why"
+          description: "A lost disk would lose all writes since the backup. To see its age, run: uring ring show --ring '{{ $labels.name }}'"
       - alert: UringRingsNotChecked
         expr: max by (job, cluster) (uring_rings_left_out > 0)
         for: 5m

@@ -1,0 +1,91 @@
+"""The command ``uring ring restore``."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+import click
+
+from uring.cli.parameter_types import Parsed, UserPath, parse_time
+from uring.cli.settings import Settings
+from uring.cli.with_client import with_settings
+from uring.cli.with_ring import named_ring_option
+from uring.core.recipes.rings import SIZE_MAX
+
+_UNIX_TIME = re.compile(r"[0-9]{9,10}(\.[0-9]+)?")
+
+
+def _parse_vnodes(text: str) -> list[int]:
+    vnodes: list[int] = []
+    for part in text.split(","):
+        found = re.fullmatch(r"([0-9]{1,9})(?:-([0-9]{1,9}))?", part.strip())
+        if found is None or not int(found[1]) <= int(found[2] or found[1]) < SIZE_MAX:
+            raise ValueError(f"{text!r} is not a vnode's number, or a list such as 0-3,7")
+        vnodes += range(int(found[1]), int(found[2] or found[1]) + 1)
+    return vnodes
+
+
+def _parse_before(text: str) -> float:
+    if _UNIX_TIME.fullmatch(text):
+        return float(text)
+    try:
+        return parse_time(text).timestamp()
+    except OverflowError:
+        raise ValueError(f"{text!r} is too far in the past or in the future") from None
+
+
+@click.command()
+@click.argument("backup", type=UserPath())
+@click.argument("target", type=UserPath(), required=False)
+@named_ring_option
+@click.option(
+    "--worker", metavar="NAME", help="Only this worker's vnodes.  This needs the cluster."
+)
+@click.option(
+    "--vnode",
+    "vnodes",
+    type=Parsed("vnodes", _parse_vnodes),
+    multiple=True,
+    metavar="N",
+    help="Only this vnode, or a list such as 0-3,7.",
+)
+@click.option(
+    "--before",
+    type=Parsed("time", _parse_before),
+    help="Use the last state that is kept from before this time, such as 2030-01-31T08:00+01:00, "
+    "or a Unix time.  Without an offset, it is local time.",
+)
+@click.option("--check", is_flag=True, help="Verify the backup, but write nothing.  Omit TARGET.")
+@with_settings
+def restore(
+    settings: Settings,
+    backup: str,
+    target: str | None,
+    name: str,
+    worker: str | None,
+    vnodes: tuple[list[int], ...],
+    before: float | None,
+    check: bool,
+) -> None:
+    """Restore a ring's files from the BACKUP of its FolderStorage into TARGET.
+
+    TARGET must be new or empty, and can then be a worker's root.  Every file is verified, and if
+    one is damaged, nothing is restored.  The command prints the time before which it has every
+    write.  The workers can keep running.
+    """
+    # These need a POSIX system, unlike the other commands.
+    from uring.cli.ring_restore.command import check_backup, restore_backup
+    from uring.cli.ring_restore.output import Selection
+
+    if worker is not None and vnodes:
+        raise click.UsageError("pass either --worker or --vnode")
+    if check == bool(target):
+        raise click.UsageError("pass either a TARGET to restore into, or --check")
+    numbers = sorted({number for each in vnodes for number in each})
+    selection = Selection(os.path.abspath(backup), name, worker, numbers, before)
+    if target:
+        restore_backup(settings, selection, Path(os.path.realpath(target)))
+    else:
+        check_backup(settings, selection)

@@ -1,0 +1,88 @@
+"""Says what ``uring ring recover --force`` gives up, and asks first on a terminal."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from uring.cli.confirmation import confirm
+from uring.cli.progress import warn
+from uring.cli.ring_output import describe_vnodes
+from uring.cli.ring_status import read_summary
+from uring.client.named_rings.ring import RETURN_SECONDS
+from uring.client.sync import Client
+from uring.core.recipes.rings import DoubtfulVnode, ring_command
+from uring.errors import PreconditionFailed
+
+_POLL_SECONDS = 0.5
+
+
+def review_forcing(client: Client, name: str, prefer: str | None, yes: bool) -> list[DoubtfulVnode]:
+    """Return the plan of a forced recovery.  Exit if the user declines what it gives up."""
+    plan = _read_plan(client, name, prefer)
+    losses = list(_describe_losses(plan, read_summary(client, name))) if plan else []
+    for line in losses:
+        warn(line)
+    # Scripts for earlier releases do not pass --yes.
+    if losses and sys.stdin.isatty() and not yes:
+        confirm("force this recovery", "nothing was changed")
+    return plan
+
+
+def _read_plan(client: Client, name: str, prefer: str | None) -> list[DoubtfulVnode]:
+    """Wait for returning workers, because the recovery would, and could then decide otherwise."""
+    deadline = time.monotonic() + RETURN_SECONDS
+    while True:
+        # The ring can be missing, if its first worker has yet to create it again.
+        exists = any(each["name"] == name for each in client.all_rings())
+        try:
+            plan = client.ring(name).plan_recovery(prefer) if exists else []
+        except PreconditionFailed:  # nodes before 0.11.0 cannot plan
+            return []
+        is_decided = exists and all(each["outcome"] != "unknown" for each in plan)
+        if is_decided or time.monotonic() >= deadline:
+            return plan
+        time.sleep(_POLL_SECONDS)
+
+
+def _owners(summary: Mapping[str, Any]) -> dict[int, str]:
+    return {
+        vnode: worker["name"]
+        for worker in summary["workers"]
+        for first, last in worker.get("ranges", ())
+        for vnode in range(first, last + 1)
+    }
+
+
+def _describe_losses(plan: Sequence[DoubtfulVnode], summary: Mapping[str, Any]) -> Iterator[str]:
+    owners = _owners(summary)
+    served: dict[tuple[str, str], list[int]] = {}
+    restored: dict[tuple[str, str], list[int]] = {}
+    for each in plan:
+        for copy in each["copies"]:
+            if each["choice"] is None or each["choice"] == copy["worker"]:
+                continue
+            parties = copy["worker"], each["choice"]
+            if owners.get(each["vnode"]) == copy["worker"]:
+                served.setdefault(parties, []).append(each["vnode"])
+            elif copy["kind"] == "found":
+                restored.setdefault(parties, []).append(each["vnode"])
+    for (loser, winner), vnodes in served.items():
+        yield (
+            f"{loser} is serving {describe_vnodes(vnodes)}, and the copies on {winner} would "
+            "replace its own.  That rolls back every write that they lack"
+        )
+    for (loser, winner), vnodes in restored.items():
+        command = ring_command("recover", summary["name"], "--force", "--prefer", loser)
+        yield (
+            f"the restored files of {describe_vnodes(vnodes)} on {loser} would lose to the copies "
+            f"on {winner}, which may be older.  To serve the restored files, run: {command}"
+        )
+
+
+def started_empty(plan: Sequence[DoubtfulVnode], summary: Mapping[str, Any]) -> list[int]:
+    """Return the vnodes that a forced recovery has resumed without data."""
+    owners = _owners(summary)
+    return [it["vnode"] for it in plan if it["outcome"] == "empty" and it["vnode"] in owners]

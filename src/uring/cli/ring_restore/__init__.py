@@ -1,0 +1,1 @@
+"""The work behind ``uring ring restore``.  Start with ``command.py``."""

@@ -1,0 +1,139 @@
+"""Chooses the vnodes, and restores or checks them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.progress import progress_bar
+from uring.cli.ring_restore.output import Selection, show_outcome, stop_for_faults
+from uring.cli.ring_status import explaining_missing_ring
+from uring.cli.settings import Settings
+from uring.client.internal import ring_state_of
+from uring.client.named_rings.backups.history import Choice
+from uring.client.named_rings.backups.options import overlap
+from uring.client.named_rings.backups.restoring import Reader
+from uring.client.named_rings.backups.target import BadTarget, filling
+from uring.client.named_rings.errors import BackupError
+from uring.core.recipes.rings import RingState
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    try:
+        yield
+    except BadTarget as error:
+        raise Stop(exit_codes.CONFLICT, str(error)) from error
+    except BackupError as error:
+        raise Stop(exit_codes.FAILED, str(error)) from error
+
+
+def restore_backup(settings: Settings, selection: Selection, target: Path) -> None:
+    with _explained():
+        reader = Reader(selection.backup, selection.ring, selection.before)
+        if overlap(os.path.realpath(selection.backup), str(target)):
+            raise BadTarget("the target and the backup must not contain each other")
+        vnodes = _select(settings, selection, reader)
+        with filling(target) as root:
+            choices, faults = _choose_all(reader, vnodes)
+            if not faults:
+                with _showing_progress("restoring", reader, choices):
+                    for vnode in vnodes:
+                        try:
+                            choices[vnode] = reader.restore(vnode, root)
+                        except BackupError as error:
+                            faults[vnode] = [str(error)]
+                            break
+            if faults:
+                stop_for_faults(faults, "nothing was restored")
+    show_outcome(settings, selection, choices, reader.damaged_progress, target)
+
+
+def check_backup(settings: Settings, selection: Selection) -> None:
+    with _explained():
+        reader = Reader(selection.backup, selection.ring, selection.before)
+        choices, faults = _choose_all(reader, _select(settings, selection, reader))
+    with _showing_progress("checking", reader, choices):
+        for vnode in choices:
+            try:
+                choices[vnode], damage = reader.check(vnode)
+            except BackupError as error:
+                damage = [str(error)]
+            if choices[vnode].complete_at is None:
+                missing = "".join(f"; {it}: {why}" for it, why in choices[vnode].missing.items())
+                damage.append(f"it has never been backed up completely{missing[:500]}")
+            if damage:
+                faults[vnode] = damage
+    if faults:
+        stop_for_faults(faults, "the backup has failed the check")
+    show_outcome(settings, selection, choices, reader.damaged_progress, None)
+
+
+def _choose_all(
+    reader: Reader, vnodes: list[int]
+) -> tuple[dict[int, Choice], dict[int, list[str]]]:
+    """Read the manifests first, so that a hopeless restore fails early, and names every vnode."""
+    choices = {}
+    faults = {}
+    for vnode in vnodes:
+        try:
+            choices[vnode] = reader.choose(vnode)[1]
+        except BackupError as error:
+            faults[vnode] = [str(error)]
+    return choices, faults
+
+
+@contextmanager
+def _showing_progress(label: str, reader: Reader, choices: Mapping[int, Choice]) -> Iterator[None]:
+    size = sum(each.size for each in choices.values())
+    with progress_bar(label, size, "bytes") as reader.on_progress:
+        yield
+
+
+def _select(settings: Settings, selection: Selection, reader: Reader) -> list[int]:
+    size = reader.backup.header.size
+    if selection.worker is not None:
+        with settings.blocking_client() as client, explaining_missing_ring(client, selection.ring):
+            state = ring_state_of(client.ring(selection.ring))
+        return _vnodes_of(selection.worker, state, reader)
+    if selection.vnodes and selection.vnodes[-1] >= size:
+        raise Stop(exit_codes.BAD_USE, f"the ring's vnodes are numbered from 0 to {size - 1}")
+    return selection.vnodes or list(range(size))
+
+
+def _vnodes_of(worker: str, state: RingState, reader: Reader) -> list[int]:
+    header = reader.backup.header
+    if header.size != len(state.vnodes) or not header.lineages & state.lineages:
+        raise BackupError(
+            f"this is the backup of another ring named {state.name!r}; check the folder and the "
+            "cluster.  To adopt its files in a new ring, restore all vnodes, without --worker"
+        )
+    if worker not in state.members:
+        raise Stop(
+            exit_codes.NOT_FOUND,
+            f"the ring has no worker {worker!r}, only: {', '.join(state.members) or 'none'}.  If "
+            "it was abandoned, --check shows how to get its files back",
+        )
+    slot = state.members[worker].slot
+    vnodes = []
+    for number, vnode in enumerate(state.vnodes):
+        if vnode.phase == "suspended":  # the cluster may have forgotten the vnode's last move
+            is_own = vnode.last_owner == slot or _writer_of(reader, number) == worker
+        else:  # a new vnode has not been served yet, so it need not have a backup
+            has_backup = vnode.phase != "new" or _writer_of(reader, number) is not None
+            is_own = vnode.owner == slot and has_backup
+        if is_own:
+            vnodes.append(number)
+    if not vnodes:
+        raise Stop(exit_codes.CONFLICT, f"the worker {worker!r} has no vnodes to restore")
+    return vnodes
+
+
+def _writer_of(reader: Reader, vnode: int) -> str | None:
+    with suppress(BackupError):
+        return reader.choose(vnode)[1].worker
+    return None

@@ -1,0 +1,151 @@
+"""Says what a restore has, what it lacks, and what to do next."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple, NoReturn
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.output import local_time, show
+from uring.cli.progress import warn
+from uring.cli.ring_output import describe_vnodes
+from uring.cli.settings import Settings
+from uring.client.named_rings.backups.history import Choice
+from uring.core.diagnosis.partitions_and_rings import as_text
+from uring.core.diagnosis.ring_backups import GUIDE
+from uring.core.recipes.partitions import ranges
+from uring.core.recipes.rings import ring_command
+
+LINES_MAX = 30
+
+
+class Selection(NamedTuple):
+    backup: str
+    ring: str
+    worker: str | None
+    vnodes: list[int]
+    before: float | None
+
+
+def stop_for_faults(faults: Mapping[int, Sequence[str]], headline: str) -> NoReturn:
+    lines = [f"  vnode {vnode}: {text}" for vnode in sorted(faults) for text in faults[vnode]]
+    advice = (
+        f"The fault is in {describe_vnodes(faults)}.  You can restore other vnodes with --vnode, "
+        f"and an earlier state with --before; see {GUIDE}#if-the-backup-is-damaged"
+    )
+    raise Stop(exit_codes.FAILED, "\n".join([f"{headline}:", *_first_of(lines), advice]))
+
+
+def _first_of(lines: Sequence[str]) -> Iterator[str]:
+    yield from islice(lines, LINES_MAX)
+    if len(lines) > LINES_MAX:
+        yield f"  and {len(lines) - LINES_MAX:,} more"
+
+
+def show_outcome(
+    settings: Settings,
+    selection: Selection,
+    choices: Mapping[int, Choice],
+    damaged_progress: Iterable[str],
+    target: Path | None,
+) -> None:
+    times = [each.complete_at for each in choices.values()]
+    complete_at = None if None in times else min(each for each in times if each is not None)
+    warnings = [
+        *_first_of(list(_describe_gaps(choices))),
+        *(f"{path} is damaged, so the time may be too early" for path in damaged_progress),
+        *_describe_other_writers(selection.worker, choices),
+        *_describe_losses(selection, choices),
+    ]
+    for line in warnings:
+        warn(line)
+    files = sum(each.files for each in choices.values())
+    size = sum(each.size for each in choices.values())
+    what = (
+        f"{files:,} file{'s' * (files != 1)} ({size / 10**6:,.1f} MB) of {describe_vnodes(choices)}"
+    )
+    steps = [] if target is None or selection.worker is None else _next_steps(selection)
+    lines = [
+        f"checked {what}, and found no damage"
+        if target is None
+        else f"restored {what} to {target}",
+        _describe_time(complete_at),
+        *steps,
+    ]
+    result = {
+        "ring": selection.ring,
+        "target": None if target is None else str(target).encode(errors="replace").decode(),
+        "vnodes": list(choices),
+        "files": files,
+        "bytes": size,
+        "complete_at": complete_at,
+        "time": local_time(complete_at),
+        "stale": [f"{vnode}/{name}" for vnode, it in choices.items() for name in it.stale],
+        "missing": [f"{vnode}/{name}" for vnode, it in choices.items() for name in it.missing],
+        "next": steps,
+    }
+    show(settings, result, "\n".join(lines))
+
+
+def _describe_time(complete_at: float | None) -> str:
+    if complete_at is None:
+        return "some vnodes have never been backed up completely, so any write may be missing"
+    age = max(0.0, time.time() - complete_at)
+    return f"they have every write from before {local_time(complete_at)} ({age:,.0f} s ago)"
+
+
+def _describe_gaps(choices: Mapping[int, Choice]) -> Iterator[str]:
+    for vnode, choice in choices.items():
+        for name, reason in choice.missing.items():
+            yield f"{vnode}/{name} is missing, because {reason}"
+        for name, reason in choice.stale.items():
+            yield f"{vnode}/{name} is stale, because {reason}"
+        yield from choice.damage
+
+
+def _describe_other_writers(worker: str | None, choices: Mapping[int, Choice]) -> Iterator[str]:
+    writers: dict[str, list[int]] = {}
+    for vnode, choice in choices.items():
+        if worker not in (None, choice.worker):
+            writers.setdefault(choice.worker, []).append(vnode)
+    for writer, vnodes in writers.items():
+        yield (
+            f"{writer}, not {worker}, wrote the backup of {describe_vnodes(vnodes)}, so it lacks "
+            f"what {worker} has written since.  If {writer} still has a copy, that may be newer"
+        )
+
+
+def _describe_losses(selection: Selection, choices: Mapping[int, Choice]) -> Iterator[str]:
+    """Combine the vnodes whose lost files the same ``--before`` finds."""
+    losses = [(loss, vnode) for vnode, choice in choices.items() for loss in choice.losses]
+    while losses:
+        before = math.floor(min(loss.until for loss, _ in losses) * 1000 - 0.5) / 1000
+        first = min(losses, key=lambda each: each[0].until)
+        group = [each for each in losses if each[0].after < before or each is first]
+        losses = [each for each in losses if each[0].after >= before and each is not first]
+        vnodes = sorted({vnode for _, vnode in group})
+        moment = datetime.fromtimestamp(before).astimezone().isoformat(timespec="milliseconds")
+        arguments = "--vnode", as_text(ranges(vnodes)), "--before", moment
+        command = ring_command("restore", selection.ring, selection.backup, "TARGET", *arguments)
+        yield (
+            f"a new owner of {describe_vnodes(vnodes)} began without "
+            f"{sum(loss.files for loss, _ in group):,} of the files, as after an abandon.  To get "
+            f"them back, run: {command}"
+        )
+
+
+def _next_steps(selection: Selection) -> list[str]:
+    worker = selection.worker or ""
+    return [
+        f"to bring {worker} back with these files as its root:",
+        f"  start {worker} with a new directory; the ring refuses it, and its error has the ID",
+        f"  {ring_command('accept', selection.ring, worker, 'ID')}",
+        f"  start {worker} again",
+        f"  {ring_command('recover', selection.ring, '--force', '--prefer', worker)}",
+    ]

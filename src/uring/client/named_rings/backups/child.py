@@ -1,0 +1,119 @@
+"""Runs the backup's child process, and kills it if it hangs."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, TypeVar
+
+import msgspec
+
+import uring
+from uring.client.named_rings.backups.messages import Failed, Message, Reply, Request, Working
+from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.folders.tree import shown
+from uring.client.witness.launcher import interpreter
+from uring.utils.runtime.monkey_patching import for_threads
+
+R = TypeVar("R", bound=Message)
+PROGRAM = "uring.client.named_rings.backups.copier"
+DATABASE_SECONDS = 2.0
+"""How long the child may hold a database without progress.  Writers may be waiting for it."""
+STALL_SECONDS = 30.0
+"""How long it may otherwise go without progress."""
+EXIT_SECONDS = 1.0
+_DECODER: msgspec.json.Decoder[Reply] = msgspec.json.Decoder(Reply)
+
+
+class Child:
+    """Only :meth:`kill` can be called from a second thread."""
+
+    def __init__(self, options: BackupOptions, directory: str) -> None:
+        self._options = options
+        self._directory = directory
+        self._process: subprocess.Popen[bytes] | None = None
+        self._connection: tuple[socket.socket, IO[bytes]] | None = None
+        self._is_killed = False
+
+    @property
+    def is_running(self) -> bool:
+        return not self._is_killed and self._process is not None and self._process.poll() is None
+
+    def start(self) -> None:
+        """Start a process in place of the previous one.  Raises BackupError."""
+        self.close()
+        if self._process is not None and self._process.poll() is None:
+            raise self._hanging()  # each further process would hang in the kernel, too
+        own, other = socket.socketpair()
+        self._connection = own, own.makefile("rb")
+        self._is_killed = False
+        try:
+            with other:
+                self._process = self._spawn(other.fileno())
+        except OSError as error:
+            raise BackupError(f"its child process cannot be started: {error}") from error
+
+    def _spawn(self, descriptor: int) -> subprocess.Popen[bytes]:
+        options = self._options
+        arguments = os.getpid(), options.root, self._directory, options.folder, options.keep
+        # The child imports what the worker has imported, but no agent that starts with Python.
+        paths = (Path(uring.__file__).parents[1], *map(os.path.abspath, sys.path))
+        process: subprocess.Popen[bytes] = for_threads(subprocess, "Popen")(
+            [interpreter(), "-S", "-P", "-m", PROGRAM, *map(str, arguments)],
+            env={**os.environ, "PYTHONPATH": os.pathsep.join(map(str, paths))},
+            cwd="/",
+            stdin=descriptor,
+            stdout=subprocess.DEVNULL,
+            start_new_session=True,  # so that Ctrl-C leaves it for the last round
+        )
+        return process
+
+    def call(self, request: Request, kind: type[R]) -> R:
+        """Return the reply.  Raises BackupError."""
+        assert self._connection is not None
+        connection, replies = self._connection
+        reply: Reply = Working(holds_database=False)
+        try:
+            connection.settimeout(STALL_SECONDS)
+            connection.sendall(request.encode())
+            while isinstance(reply, Working):
+                connection.settimeout(DATABASE_SECONDS if reply.holds_database else STALL_SECONDS)
+                reply = _DECODER.decode(replies.readline())
+        except TimeoutError:
+            self.kill()
+            if isinstance(reply, Working) and reply.holds_database:
+                text = f"has held a database for {DATABASE_SECONDS:g} s without progress"
+                raise BackupError(f"its child process {text}, and was killed") from None
+            raise self._hanging() from None
+        except (OSError, msgspec.DecodeError):
+            self.kill()
+            raise BackupError("its child process has exited; see the worker's log") from None
+        if isinstance(reply, Failed):
+            raise BackupError(reply.reason)
+        assert isinstance(reply, kind), reply
+        return reply
+
+    def kill(self) -> None:
+        self._is_killed = True
+        if self._process is not None:
+            self._process.kill()
+
+    def close(self) -> None:
+        self.kill()
+        for each in self._connection or ():
+            each.close()
+        self._connection = None
+        if self._process is not None:
+            with suppress(subprocess.TimeoutExpired):
+                self._process.wait(EXIT_SECONDS)
+
+    def _hanging(self) -> BackupError:
+        return BackupError(
+            f"its child process hangs; check the volume of {shown(self._options.folder)}, and the "
+            "worker's own disk"
+        )

@@ -1,0 +1,133 @@
+"""Chooses the manifest that a restore uses for a vnode, and says what it lacks."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+from itertools import pairwise
+from typing import NamedTuple
+
+from uring.client.named_rings.backups.folder import VnodeFolder, complete_at
+from uring.client.named_rings.backups.records import Manifest, Owner, Pass
+from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.client.named_rings.folders.tree import shown
+
+ATTEMPTS = 20
+"""How often a restore starts a vnode again, because pruning has overtaken it."""
+
+
+class NoManifest(BackupError):
+    pass
+
+
+class Loss(NamedTuple):
+    """An owner has begun without some files.  A ``--before`` in this span finds them."""
+
+    files: int
+    after: float
+    until: float
+
+
+class _Summary(NamedTuple):
+    number: int
+    owner: Owner
+    time: float
+    owned_since: float
+    lost_files: int
+
+
+class Choice(NamedTuple):
+    number: int
+    worker: str
+    time: float
+    complete_at: float | None
+    files: int
+    size: int
+    stale: dict[str, str]
+    missing: dict[str, str]
+    """Like ``stale``, for the files that have no previous entry."""
+    losses: list[Loss]
+    damage: list[str]
+    """What is wrong with the vnode's other manifests."""
+
+
+def choose(
+    folder: VnodeFolder, passes: Sequence[Pass], before: float | None
+) -> tuple[Manifest, Choice]:
+    """Return the newest manifest, or the last one from ``before``.
+
+    ``passes`` must have been read first.  Raises BackupError.
+    """
+    for _ in range(ATTEMPTS):
+        with suppress(FileNotFoundError):  # pruning has overtaken the listing
+            return _choose(folder, passes, before)
+    raise overtaken()
+
+
+def overtaken() -> BackupError:
+    return BackupError("its backup changes faster than it can be read; raise backup_interval")
+
+
+def _choose(
+    folder: VnodeFolder, passes: Sequence[Pass], before: float | None
+) -> tuple[Manifest, Choice]:
+    numbers = folder.list().manifests
+    if not numbers:
+        raise NoManifest(f"{shown(folder.path)} has no manifest")
+    limit = math.inf if before is None else before
+    chosen = None
+    earlier: list[_Summary] = []
+    damage = []
+    for number in reversed(numbers):
+        try:
+            found = folder.read_manifest(number)
+        except DamagedBackup as error:
+            if before is None and chosen is None:
+                raise
+            damage.append(str(error))
+            continue
+        if chosen is None and max(found.time, found.owned_since) < limit:
+            chosen = found
+        if chosen is not None:
+            summary = _Summary(number, found.owner, found.time, found.owned_since, found.lost_files)
+            earlier.append(summary)
+    if chosen is None:
+        raise NoManifest(f"{shown(folder.path)} has no intact manifest from before that time")
+    if before is None:
+        _check_newest(folder, chosen, passes)
+    return chosen, _describe(chosen, passes, _find_losses(earlier[::-1]), damage)
+
+
+def _check_newest(folder: VnodeFolder, manifest: Manifest, passes: Sequence[Pass]) -> None:
+    for each in passes:
+        # An earlier pass with a higher number is from before the vnode's folder was emptied.
+        if each.number > manifest.number and each.began > manifest.time:
+            path = folder.manifest_path(each.number)
+            raise DamagedBackup(f"the manifest {shown(path)} is missing")
+
+
+def _find_losses(summaries: Sequence[_Summary]) -> list[Loss]:
+    return [
+        Loss(later.lost_files, max(last.time, last.owned_since), later.owned_since)
+        for last, later in pairwise(summaries)
+        if later.lost_files and last.owner.tenure != later.owner.tenure
+    ]
+
+
+def _describe(
+    manifest: Manifest, passes: Sequence[Pass], losses: list[Loss], damage: list[str]
+) -> Choice:
+    entries = manifest.entries
+    return Choice(
+        manifest.number,
+        manifest.owner.worker,
+        manifest.time,
+        complete_at(manifest, passes),
+        len(manifest.files),
+        sum(entry.size for entry in entries.values()),
+        {name: reason for name, reason in manifest.stale.items() if name in entries},
+        {name: reason for name, reason in manifest.stale.items() if name not in entries},
+        losses,
+        damage,
+    )

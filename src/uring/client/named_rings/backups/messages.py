@@ -1,0 +1,80 @@
+"""The messages between a worker and its backup's child process.  Each is one line of JSON."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+import msgspec
+
+from uring.client.named_rings.backups.records import Owner, Pass
+
+
+class Message(msgspec.Struct, frozen=True, tag=True):
+    def encode(self) -> bytes:
+        return msgspec.json.encode(self) + b"\n"
+
+
+class Open(Message, frozen=True):
+    """Begins a round.  The reply is :class:`Opened`."""
+
+    ring: str
+    size: int
+    lineages: frozenset[int]
+    peer_ids: frozenset[str]
+    """The IDs of the backups that the ring's other workers report."""
+    unknown: list[int]
+    """The vnodes for which the worker does not know the age of the backup."""
+
+
+class Opened(Message, frozen=True):
+    id: str
+    complete_at: dict[int, float]
+
+
+class Stage(Message, frozen=True):
+    """Copies a vnode, but does not publish the manifest.  The reply is :class:`Staged`."""
+
+    vnode: int
+    owner: Owner
+    began: float
+    began_empty: bool
+    """Whether the ring has given the vnode to this worker without its data."""
+    mapped: list[str]
+    """The names of the files that the worker can change through a mapping."""
+
+
+class Staged(Message, frozen=True):
+    number: int
+    is_new: bool
+    """False if the manifest with that number exists, because nothing has changed."""
+    stale: str
+    """Why the pass is incomplete, if it is."""
+
+
+class Publish(Message, frozen=True):
+    """Publishes the manifest that was staged last.  The reply is :class:`Done`."""
+
+
+class StoreProgress(Message, frozen=True):
+    """The reply is :class:`Done`."""
+
+    worker: str
+    passes: dict[int, Pass]
+
+
+class Done(Message, frozen=True):
+    warning: str = ""
+
+
+class Failed(Message, frozen=True):
+    reason: str
+
+
+class Working(Message, frozen=True):
+    """Precedes a reply any number of times, to show that the child makes progress."""
+
+    holds_database: bool
+
+
+Request: TypeAlias = Open | Stage | Publish | StoreProgress
+Reply: TypeAlias = Opened | Staged | Done | Failed | Working

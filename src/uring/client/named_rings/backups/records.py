@@ -1,0 +1,142 @@
+"""The records of a backup.  Later releases must be able to read them."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import stat
+from typing import Annotated, NamedTuple, TypeAlias, TypeVar
+from urllib.parse import quote, unquote_to_bytes
+
+import msgspec
+from msgspec import Meta, Struct
+
+from uring.core.recipes.rings import RunLength
+from uring.core.recipes.stored_json import decode
+
+T = TypeVar("T")
+FORMAT = 1
+CHUNK_BYTES = 1 << 20
+
+_Count: TypeAlias = Annotated[int, Meta(ge=0, le=1 << 62)]
+_Time: TypeAlias = Annotated[float, Meta(ge=0, le=1e11)]
+
+
+class Header(Struct, frozen=True):
+    """Identifies a backup and its ring."""
+
+    format: int
+    id: Annotated[str, Meta(max_length=64)]
+    ring: str
+    size: RunLength
+    lineages: frozenset[int]
+
+
+class Chunk(Struct, frozen=True, array_like=True, gc=False):
+    offset: _Count
+    name: Annotated[str, Meta(pattern=r"\A[0-9]+-[0-9a-f]{64}\Z")]
+    """The number of the manifest for which it was first stored, and the SHA-256 of its content."""
+
+    @property
+    def digest(self) -> str:
+        return self.name.partition("-")[2]
+
+
+class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
+    """A file or a subfolder.  The parts of a file that no chunk covers are holes."""
+
+    mode: Annotated[int, Meta(ge=0, le=0o177777)]
+    size: _Count = 0
+    modified_ns: int = 0
+    chunks: tuple[Chunk, ...] = ()
+    is_database: bool = False
+    status: str = ""
+    """The live file's status before the copy.  It is empty if a change could leave it equal."""
+    log: str = ""
+    """The same for a database's write-ahead log, if that has any content."""
+
+    @property
+    def is_folder(self) -> bool:
+        return stat.S_ISDIR(self.mode)
+
+
+class Owner(NamedTuple):
+    worker: str
+    token: int
+    lease: int
+
+    @property
+    def tenure(self) -> tuple[str, int]:
+        """What stays the same while a vnode stays with its worker, even across restarts."""
+        return self.worker, self.token
+
+
+class Manifest(Struct, frozen=True):
+    """All files of one vnode."""
+
+    backup: str
+    vnode: int
+    number: int
+    owner: Owner
+    time: _Time
+    """When the last file was copied.  The manifest has no later write."""
+    complete_at: _Time | None
+    """When the last complete pass began, if any.  The manifest has every earlier write."""
+    owned_since: _Time
+    """The time of this tenure's first manifest, which is later than that of the one before it."""
+    lost_files: int
+    """How many files of the previous tenure's last manifest this tenure has begun without."""
+    entries: dict[str, Entry]
+    stale: dict[str, str]
+    """Why each file could not be copied.  It has its previous entry, or none."""
+
+    @property
+    def files(self) -> set[str]:
+        return {name for name, entry in self.entries.items() if not entry.is_folder}
+
+    @property
+    def chunks(self) -> set[str]:
+        return {chunk.name for entry in self.entries.values() for chunk in entry.chunks}
+
+
+class Pass(NamedTuple):
+    """A complete pass: the manifest ``number`` has every write from before ``began``."""
+
+    number: int
+    began: _Time
+
+
+class Progress(Struct, frozen=True):
+    """A worker's last complete pass of each vnode.  An idle vnode gets no new manifest."""
+
+    backup: str
+    worker: str
+    passes: dict[int, Pass]
+
+
+class _Sealed(Struct):
+    sha256: str
+    content: msgspec.Raw
+
+
+def seal(record: Manifest | Progress) -> bytes:
+    content = msgspec.json.encode(record)
+    return msgspec.json.encode(_Sealed(hashlib.sha256(content).hexdigest(), msgspec.Raw(content)))
+
+
+def unseal(kind: type[T], data: bytes) -> T | None:
+    """Return None if the record is damaged."""
+    sealed = decode(_Sealed, data)
+    if sealed is None:
+        return None
+    content = bytes(sealed.content)
+    return decode(kind, content) if hashlib.sha256(content).hexdigest() == sealed.sha256 else None
+
+
+def encode_name(path: str) -> str:
+    """Percent-encode a path within a vnode's folder, because it need not be valid Unicode."""
+    return quote(os.fsencode(path))
+
+
+def decode_name(name: str) -> bytes:
+    return unquote_to_bytes(name)

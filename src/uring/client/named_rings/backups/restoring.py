@@ -1,0 +1,147 @@
+"""Verifies a backup's chunks, and writes a vnode's files from them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+
+from uring.client.named_rings.backups.folder import (
+    BackupFolder,
+    VnodeFolder,
+    check_ring,
+    read_header,
+)
+from uring.client.named_rings.backups.history import ATTEMPTS, Choice, choose, overtaken
+from uring.client.named_rings.backups.records import Chunk, Entry, Manifest, decode_name
+from uring.client.named_rings.directory.state_file import sync, sync_directory
+from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.client.named_rings.folders.pieces import path_within
+from uring.client.named_rings.folders.tree import remove_folder, shown
+from uring.client.named_rings.folders.writing import create_subfolder, set_attributes
+
+
+class Reader:
+    """Reads a backup, which workers may be changing.  The methods raise BackupError."""
+
+    def __init__(self, path: str, ring: str, before: float | None) -> None:
+        header = read_header(path)
+        if header is None:
+            raise BackupError(
+                f"{shown(path)} has no ring's backup; check that it is mounted, and that it is the "
+                "folder of the workers' backup="
+            )
+        check_ring(path, header, ring)
+        self.backup = BackupFolder(path, header)
+        self.on_progress: Callable[[int], None] = lambda size: None
+        self._before = before
+        self._passes, self.damaged_progress = self.backup.read_passes()
+
+    def choose(self, vnode: int) -> tuple[Manifest, Choice]:
+        return choose(self.backup.vnode(vnode), self._passes.get(vnode, ()), self._before)
+
+    def restore(self, vnode: int, root: str) -> Choice:
+        """Write a vnode's files into its folder in ``root``, and return once they are durable."""
+        folder = self.backup.vnode(vnode)
+        target = os.path.join(root, str(vnode))
+        for _ in range(ATTEMPTS):
+            manifest, choice = self.choose(vnode)
+            try:
+                self._write(folder, manifest, target)
+                return choice
+            except DamagedBackup:
+                if not _was_pruned(folder, manifest):
+                    raise
+            remove_folder(target)
+        raise overtaken()
+
+    def check(self, vnode: int) -> tuple[Choice, list[str]]:
+        """Verify what a restore would use.  Without ``before``, also verify the earlier states.
+
+        Return the choice, and all damage.
+        """
+        folder = self.backup.vnode(vnode)
+        faults: dict[str, str] = {}
+        for _ in range(ATTEMPTS):
+            manifest, choice = self.choose(vnode)
+            damage = list(self._find_damage(folder, manifest, faults))
+            if not damage or not _was_pruned(folder, manifest):
+                break
+        else:
+            raise overtaken()
+        if self._before is None:
+            earlier = [*choice.damage, *self._find_earlier_damage(folder, manifest.number, faults)]
+            damage += (f"{it} (only in an earlier state)" for it in earlier if it not in damage)
+        return choice, list(dict.fromkeys(damage))
+
+    def _find_earlier_damage(
+        self, folder: VnodeFolder, newest: int, faults: dict[str, str]
+    ) -> Iterator[str]:
+        for number in folder.list().manifests:
+            with suppress(FileNotFoundError, DamagedBackup):  # the choice has that damage
+                if number < newest:
+                    manifest = folder.read_manifest(number)
+                    damage = list(self._find_damage(folder, manifest, faults))
+                    yield from () if _was_pruned(folder, manifest) else damage
+
+    def _find_damage(
+        self, folder: VnodeFolder, manifest: Manifest, faults: dict[str, str]
+    ) -> Iterator[str]:
+        """``faults`` has the result for each chunk that was read, so that none is read twice."""
+        try:
+            _paths_of(folder, manifest, os.path.realpath(folder.path))
+        except DamagedBackup as error:
+            yield str(error)
+        for name, chunk in _newest_first(manifest.entries):
+            if chunk.name not in faults:
+                try:
+                    self.on_progress(len(folder.read_chunk(chunk)))
+                    faults[chunk.name] = ""
+                except DamagedBackup as error:
+                    faults[chunk.name] = str(error)
+            if faults[chunk.name]:
+                yield f"{name}: {faults[chunk.name]}"
+
+    def _write(self, folder: VnodeFolder, manifest: Manifest, target: str) -> None:
+        paths = _paths_of(folder, manifest, target)
+        files = {name: manifest.entries[name] for name in manifest.files}
+        for name, entry in sorted(manifest.entries.items()):
+            os.makedirs(os.path.dirname(paths[name]), exist_ok=True)
+            if entry.is_folder:
+                create_subfolder(paths[name], entry.mode)
+            else:
+                os.close(os.open(paths[name], os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
+        for name, chunk in _newest_first(files):
+            try:
+                data = folder.read_chunk(chunk)
+            except DamagedBackup as error:
+                raise DamagedBackup(f"{name}: {error}") from None
+            with open(paths[name], "r+b") as file:
+                file.seek(chunk.offset)
+                file.write(data)
+            self.on_progress(len(data))
+        for name, entry in files.items():
+            with open(paths[name], "r+b", buffering=0) as file:
+                file.truncate(entry.size)
+                set_attributes(file.fileno(), entry.mode, entry.modified_ns)
+                sync(file.fileno())
+        for path, _, _ in os.walk(target):
+            sync_directory(path)
+
+
+def _newest_first(entries: Mapping[str, Entry]) -> list[tuple[str, Chunk]]:
+    """The chunks that have changed last are the first that a running worker replaces and prunes."""
+    chunks = [(name, chunk) for name, entry in entries.items() for chunk in entry.chunks]
+    return sorted(chunks, key=lambda each: -int(each[1].name.partition("-")[0]))
+
+
+def _paths_of(folder: VnodeFolder, manifest: Manifest, target: str) -> dict[str, str]:
+    try:
+        return {name: path_within(target, decode_name(name)) for name in manifest.entries}
+    except ValueError:
+        path = shown(folder.manifest_path(manifest.number))
+        raise DamagedBackup(f"the manifest {path} names a file outside its vnode") from None
+
+
+def _was_pruned(folder: VnodeFolder, manifest: Manifest) -> bool:
+    return manifest.number not in folder.list().manifests

@@ -1,0 +1,157 @@
+"""Starts and stops a worker's backup, and reports its age to the cluster."""
+
+from __future__ import annotations
+
+import math
+import time
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from uring.client.named_rings.backups.child import Child
+from uring.client.named_rings.backups.messages import Open
+from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.rounds import Rounds, Status
+from uring.client.named_rings.membership.membership import Membership
+from uring.client.named_rings.membership.session import Session
+from uring.client.named_rings.resources import Resources
+from uring.client.problems import Problem
+from uring.client.transactions import put_op
+from uring.core.recipes.problems import TEXT_LENGTH
+from uring.core.recipes.routers import ring_report_key, ring_reports_prefix
+from uring.core.recipes.worker_reports import REPORT_SECONDS, BackupReport, WorkerReport
+from uring.errors import UringError
+
+REVIEW_SECONDS = 1.0
+
+
+class WorkerBackup:
+    """Create it before the worker opens any vnode."""
+
+    def __init__(
+        self, resources: Resources, membership: Membership, options: BackupOptions
+    ) -> None:
+        runtime = resources.runtime
+        assert resources.options.directory is not None  # a ring with hold requires one
+        self._resources = resources
+        self._membership = membership
+        self._options = options
+        self._calls = resources.context.lease_calls(resources.options.ttl)
+        # Nodes before 0.13.0 ignore the report, but their doctor shows this.
+        self._problem = Problem(
+            resources.context, resources.subject, fails_health=False, topic="backup"
+        )
+        size = len(resources.directory.marks)
+        opening = Open(resources.ring, size, frozenset(), frozenset(), [])
+        child = Child(options, resources.options.directory)
+        self._rounds = Rounds(resources, options, child, opening)
+        in_loop = runtime.threadsafe()
+        self._rounds.on_round = lambda: in_loop(resources.changes.wake)
+        resources.gates.on_open = self._rounds.note_arrival
+        resources.storage.before_call = self._rounds.interrupt
+        self._has_started = False
+        self._is_running = False
+        self._reported: tuple[int, Status, bool] | None = None
+        """The lease and the content of the last report, and whether the backup was failing."""
+        self._report_at = -math.inf
+        self._has_outcome = False
+        """Whether a report under this lease has had an age or a cause."""
+        self._reviewing = runtime.start(self._review_until_left())
+
+    async def finish(self, seconds: float) -> None:
+        """Try a last round, while the vnodes are still this worker's."""
+        resources = self._resources
+        self._reviewing.cancel()
+        self._rounds.finish()
+        if (session := self._membership.session) is not None:
+            self._start(session)
+        if resources.gates.served() and not await self._wait_for_thread(seconds):
+            text = "{subject} is stopping before its backup has its last writes"
+            resources.runtime.log.warn(text, subject=resources.subject)
+
+    async def close(self) -> None:
+        self._reviewing.cancel()
+        self._rounds.stop()
+        self._problem.withdraw()
+        await self._wait_for_thread(None)
+
+    async def _wait_for_thread(self, seconds: float | None) -> bool:
+        return await self._resources.changes.until(lambda: not self._is_running, seconds)
+
+    def _start(self, session: Session) -> None:
+        resources = self._resources
+
+        def ended(result: None, error: BaseException | None) -> None:
+            self._is_running = False
+            resources.changes.wake()
+            if error is not None:  # the age keeps rising, so the doctor notices
+                resources.runtime.log_error("a ring's backup has failed", error)
+
+        self._rounds.opening = replace(self._rounds.opening, lineages=session.state.lineages)
+        if not self._has_started:
+            self._has_started = True
+            self._is_running = True
+            resources.runtime.start_thread(self._rounds.run, ended)
+
+    async def _review_until_left(self) -> None:
+        resources = self._resources
+        while not self._membership.has_left:
+            if (session := self._membership.session) is not None:
+                await self._review(session)
+            await resources.changes.wait(REVIEW_SECONDS)
+        self._rounds.stop()
+        self._problem.withdraw()
+
+    async def _review(self, session: Session) -> None:
+        now = self._resources.runtime.seconds()
+        lease = session.lease.id
+        if self._reported is not None and self._reported[0] != lease:
+            self._reported = None
+            self._has_outcome = False
+            self._report_at = -math.inf
+        if self._has_outcome and now < self._report_at:
+            return
+        status = self._rounds.status()
+        report = self._report_of(status, now)
+        is_failing = report.is_failing(report.reported_at)
+        if is_failing:
+            self._problem.report(f"has no current backup: {report.cause or 'it takes too long'}")
+        else:
+            self._problem.resolve()
+        is_first_outcome = not self._has_outcome and bool(status.is_known or status.cause)
+        if now < self._report_at and not is_first_outcome:
+            return
+        self._has_outcome |= is_first_outcome
+        self._report_at = now + REVIEW_SECONDS
+        if self._reported != (lease, status, is_failing):
+            with suppress(UringError):
+                await self._publish(lease, report)
+                self._reported = lease, status, is_failing
+                self._report_at = now + REPORT_SECONDS
+        if not status.id:
+            await self._find_backup(session)
+
+    def _report_of(self, status: Status, now: float) -> BackupReport:
+        cause = status.cause[:TEXT_LENGTH].encode(errors="replace").decode()
+        age = round(max(0.0, now - status.time), 3)
+        return BackupReport(
+            self._options.interval, time.time(), age, status.is_known, status.id, cause
+        )
+
+    async def _publish(self, lease: int, report: BackupReport) -> None:
+        key = ring_report_key(self._resources.ring, lease)
+        operation = put_op(key, WorkerReport(report).encode(), lease)
+        await self._calls.txn(then=[operation], repeatable=True)
+
+    async def _find_backup(self, session: Session) -> None:
+        """Find out which backup is the ring's.  Without that, the first round cannot begin."""
+        ring = self._resources.ring
+        state = session.state
+        peers = {it.lease for name, it in state.processes.items() if name != self._resources.name}
+        reports = []
+        with suppress(UringError):  # the doctor compares the IDs, too
+            items = (await self._calls.page(ring_reports_prefix(ring))).items
+            reports = [WorkerReport.of(item) for item in items if item.lease in peers]
+        ids = frozenset(it.backup.id for it in reports if it and it.backup and it.backup.id)
+        self._rounds.opening = replace(self._rounds.opening, peer_ids=ids)
+        self._start(session)

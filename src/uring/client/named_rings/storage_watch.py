@@ -1,0 +1,75 @@
+"""Reports the faults of a worker's storage that no move or request would reveal."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+
+from uring.client.named_rings.backups.options import MEMORY_NAME
+from uring.client.named_rings.folders.space import find_shortage
+from uring.client.named_rings.folders.tree import shown
+from uring.client.named_rings.resources import Resources
+from uring.client.problems import Problem
+from uring.core.recipes.problems import FAILING_STEP, Topic
+
+CHECK_SECONDS = 2.0
+
+
+class StorageWatch:
+    def __init__(self, resources: Resources) -> None:
+        self._resources = resources
+        self._link = resources.storage.link
+        self._folders = [each for each in (self._link.root, resources.options.directory) if each]
+
+    @property
+    def is_needed(self) -> bool:
+        return any(map(os.path.isdir, self._folders))
+
+    async def run(self) -> None:
+        resources = self._resources
+        topics: tuple[Topic, ...] = ("", "disk", "backup")
+        problems = [
+            Problem(resources.context, resources.subject, fails_health=False, topic=topic)
+            for topic in topics
+        ]
+        try:
+            while True:
+                await resources.runtime.sleep(CHECK_SECONDS)
+                texts = await resources.storage.in_thread(self._check)
+                for problem, text in zip(problems, texts, strict=True):
+                    if text:
+                        problem.report(text)
+                    else:
+                        problem.resolve()
+        finally:
+            for problem in problems:
+                problem.withdraw()
+
+    def _check(self) -> tuple[str, str, str]:
+        return self._check_root(), self._check_space(), self._check_backup()
+
+    def _check_root(self) -> str:
+        try:
+            self._link.check()
+        except OSError as error:
+            return f"{FAILING_STEP}: {error}"
+        return ""
+
+    def _check_space(self) -> str:
+        for folder in self._folders:
+            with suppress(OSError):
+                if shortage := find_shortage(folder):
+                    return f"has a full or nearly full disk: {shown(folder)} has {shortage} free"
+        return ""
+
+    def _check_backup(self) -> str:
+        directory = self._resources.options.directory
+        if directory is None or self._resources.storage.backup is not None:
+            return ""
+        memory = os.path.join(directory, MEMORY_NAME)
+        if not os.path.exists(memory):
+            return ""
+        return (
+            "no longer makes a backup; pass backup= to its FolderStorage again.  To do without "
+            f"one, delete {shown(memory)}"
+        )

@@ -1,0 +1,74 @@
+"""Findings about the backups that a named ring's workers make of their files."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.recipes.problems import ring_worker_subject
+
+GUIDE = "docs/guides/ring-files.md"
+_TOO_SLOW = (
+    "it names no cause, so a round may take too long, its report may not reach the cluster, or "
+    "its clock may be behind"
+)
+
+
+def check_backups(ring: Mapping[str, Any]) -> Iterator[Finding]:
+    for worker, (text, evidence, advice) in find_failing_backups(ring).items():
+        subject = ring_worker_subject(ring["name"], worker)
+        yield Finding(Kind.FAILING_BACKUPS, subject, text, [evidence], [advice])
+
+
+def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, str]]:
+    """Return the text, the evidence and the advice for each worker whose backup is failing."""
+    running = [each for each in ring["workers"] if each["alive"]]
+    backups = {each["name"]: each["backup"] for each in running if each.get("backup")}
+    if not backups:
+        return {}
+    ids = [each["id"] for each in backups.values() if each["id"]]
+    failing = {}
+    for name in (each["name"] for each in running):
+        backup = backups.get(name)
+        if backup is None:
+            if not ring["unchecked"]:
+                failing[name] = _without_backup(next(iter(backups)))
+        elif backup["failing"]:
+            failing[name] = _overdue(backup)
+        elif backup["id"] and backup["id"] != _most_common(ids):
+            peer = next(it for it, each in backups.items() if each["id"] == _most_common(ids))
+            failing[name] = _separate(peer)
+    return failing
+
+
+def _most_common(ids: Sequence[str]) -> str:
+    return Counter(ids).most_common(1)[0][0]
+
+
+def _without_backup(peer: str) -> tuple[str, str, str]:
+    return (
+        f"reports no backup, although the worker {peer!r} makes one",
+        "the writes to its vnodes are lost with its disk",
+        "pass the same backup= to its FolderStorage, which needs uring 0.13.0, and restart it",
+    )
+
+
+def _overdue(backup: Mapping[str, Any]) -> tuple[str, str, str]:
+    text = "has no known backup of some vnodes"
+    if backup["age"] is not None:
+        text = f"has a backup that is {backup['age']:,.0f} s old"
+    return (
+        f"{text}: {backup['cause'] or _TOO_SLOW}",
+        f"its backup_interval is {backup['interval']:g} s",
+        f"fix the cause, and the worker continues by itself; see {GUIDE}#when-the-doctor-fails",
+    )
+
+
+def _separate(peer: str) -> tuple[str, str, str]:
+    return (
+        f"writes to another backup than the worker {peer!r}",
+        "a restore from either one would miss vnodes, or return old data",
+        f"mount the same folder on all workers; see {GUIDE}#when-the-doctor-fails",
+    )
