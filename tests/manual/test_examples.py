@@ -129,12 +129,7 @@ class PageTests(ReaderTestCase):
         self.read("docs/guides/ring-data.md", prepare=copy_service)
 
     def test_ring_files(self):
-        def copy_app(reader):
-            shutil.copy(ROOT / "examples/tenants/app.py", reader.folder)
-
-        if shutil.which("litestream") is None:
-            raise SkipTest("litestream is not installed")
-        self.read("docs/guides/ring-files.md", prepare=copy_app)
+        self.read("docs/guides/ring-files.md")
 
     def test_fastapi(self):
         """Orders at the same time take turns, and all workers end properly."""
