@@ -9,6 +9,7 @@
     bench/run tenants                                  those of concurrency keys and rate limits
     bench/run ring                                     a ring's moves, beside Redis and Valkey
     bench/run ring-move ring-join --baseline DIR       some of them, also with another checkout
+    bench/run ring-backup --rounds 1 --shared-disk     the age and the cost of a ring's backup
     bench/run routing                                  a router's CPU time, beside uvicorn and nginx
     bench/run monitoring --rounds 1                    metrics, dashboard and doctor with 5,000 sets
 

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 
 from bench.cluster import ClusterFailed, forget_peak_of, megabytes_of
+from bench.ring.backups import back_up
 from bench.ring.files import move_files
 from bench.ring.redis_cluster import Redis
 from bench.ring.valkey_cluster import Valkey
@@ -154,6 +155,7 @@ RING_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
     "ring-scale": scale,
     "ring-join": join,
     "ring-files": move_files,
+    "ring-backup": back_up,
 }
 
 

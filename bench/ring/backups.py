@@ -1,0 +1,220 @@
+"""Backs up a ring worker's SQLite databases, of which one in a hundred is large and busy."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+
+from bench.cluster import ClusterFailed, cpu_seconds_of, megabytes_of
+from bench.ring.tenants import ROW_BYTES
+from bench.ring.workers import MOVE_SECONDS_MAX, Library
+from bench.routing.servers import Server, Servers
+from bench.workloads import Figures
+from uring.client.named_rings.backups.child import PROGRAM
+from uring.client.named_rings.backups.folder import HEADER_NAME
+from uring.client.named_rings.backups.options import INTERVAL_SECONDS
+from uring.client.sync import Client
+
+VNODES = 256
+KEYS_PER_DATABASE = 50
+"""With the default of ``--keys``, there are 2,000 databases."""
+DATABASES_PER_BUSY = 100
+BUSY_ROWS = 10_000
+QUIET_ROWS = 10
+JOURNAL_MODES = ("wal", "delete")
+WRITE_INTERVAL_SECONDS = 0.2
+"""The time between two requests of one busy tenant."""
+LOAD_SECONDS = 4 * INTERVAL_SECONDS
+PLAIN_LOAD_SECONDS = 2 * INTERVAL_SECONDS
+IDLE_SECONDS = 2 * INTERVAL_SECONDS
+"""A multiple of the interval, so that it always has the same number of rounds."""
+PLAIN_IDLE_SECONDS = INTERVAL_SECONDS
+POLL_SECONDS = 0.25
+GROWTH = 10
+
+
+def _create_database(path: Path, rows: int, journal_mode: str) -> None:
+    with closing(sqlite3.connect(path, isolation_level=None)) as database:
+        database.executescript(f"""
+            PRAGMA synchronous = OFF;
+            CREATE TABLE notes (text BLOB);
+            WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers LIMIT {rows})
+            INSERT INTO notes SELECT randomblob({ROW_BYTES}) FROM numbers;
+            PRAGMA journal_mode = {journal_mode};
+        """)
+
+
+def _send_writes(server: Server, path: str, due: float, end: float) -> list[float]:
+    """Send requests at a fixed rate.  Each time counts from when the request was due."""
+    latencies = []
+    while due < end:
+        time.sleep(max(0.0, due - time.monotonic()))
+        if server.header(path, "x-process") is None:
+            raise ClusterFailed("a tenant's write has failed")
+        latencies.append(time.monotonic() - due)
+        due += WRITE_INTERVAL_SECONDS
+    return latencies
+
+
+def _find_child(worker: Server) -> int:
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # it has exited meanwhile
+            parent = int((process / "stat").read_text().rpartition(")")[2].split()[1])
+            if parent == worker.pid and PROGRAM.encode() in (process / "cmdline").read_bytes():
+                return int(process.name)
+    raise ClusterFailed("the worker's backup has no child process")
+
+
+def _idle_percent(seconds: float, *processes: int) -> float:
+    before = sum(map(cpu_seconds_of, processes))
+    time.sleep(seconds)
+    return 100 * (sum(map(cpu_seconds_of, processes)) - before) / seconds
+
+
+class _Site(ExitStack):
+    """A new ring, and the files of its only worker."""
+
+    def __init__(self, library: Library) -> None:
+        super().__init__()
+        self._cluster = library.cluster
+        place = self.enter_context(tempfile.TemporaryDirectory(dir=self._cluster.directory))
+        self._folder = Path(place, "a")
+        self._backup = Path(place, "backup")
+        self._client = self.enter_context(Client(*self._cluster.endpoints))
+        self._ring = self._client.ring(Path(place).name)
+        self._busy: list[tuple[str, str]] = []
+        """The journal mode and the URL's path of each busy tenant."""
+
+    def fill(self, quiet: int, busy: int) -> None:
+        self._ring.create(VNODES)
+        self._backup.mkdir()
+        for number in range(busy + quiet):
+            vnode = self._ring.number(str(number))
+            path = self._folder / f"vnodes/{vnode}/{number}.sqlite3"
+            path.parent.mkdir(parents=True, exist_ok=True)
+            mode = JOURNAL_MODES[number % len(JOURNAL_MODES)]
+            _create_database(path, BUSY_ROWS if number < busy else QUIET_ROWS, mode)
+            if number < busy:
+                self._busy.append((mode, f"/tenants/{number}/{vnode}"))
+        os.sync()
+
+    @contextmanager
+    def running(self, has_backup: bool) -> Iterator[Server]:
+        with Servers(self._cluster) as servers:
+            worker = servers.uvicorn(
+                "--factory",
+                "bench.ring.tenants:application",
+                RING=self._ring.name,
+                FOLDER=str(self._folder),
+                BACKUP=str(self._backup) if has_backup else "",
+            )
+            if not self._ring.wait(MOVE_SECONDS_MAX):
+                raise ClusterFailed("the worker has not opened its vnodes")
+            yield worker
+
+    @contextmanager
+    def writing(self, worker: Server, seconds: float, p99_ms: dict[str, float]) -> Iterator[None]:
+        """Keep the busy tenants busy, and then store a figure for each journal mode.
+
+        Each tenant has its own thread, so that a locked database delays only its own requests.
+        """
+        began = time.monotonic()
+        step = WRITE_INTERVAL_SECONDS / len(self._busy)
+        with ThreadPoolExecutor(len(self._busy)) as pool:
+            sending = [
+                (mode, pool.submit(_send_writes, worker, path, began + n * step, began + seconds))
+                for n, (mode, path) in enumerate(self._busy)
+            ]
+            yield
+        for mode in JOURNAL_MODES:
+            times = sorted(it for own, each in sending if own == mode for it in each.result())
+            p99_ms[mode] = 1000 * times[len(times) * 99 // 100]
+
+    def age(self) -> float | None:
+        """Return the backup's age, as a node reports it."""
+        (ring,) = (each for each in self._client.all_rings() if each["name"] == self._ring.name)
+        return (ring["workers"][0]["backup"] or {}).get("age")
+
+    def highest_age(self, seconds: float) -> float:
+        ages = []
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            ages.append(self.age())
+            time.sleep(POLL_SECONDS)
+        if None in ages:
+            raise ClusterFailed("the backup's age has become unknown")
+        return max(ages)
+
+    def wait_for_first_backup(self) -> float:
+        """Return its duration, from the files' times, because the worker's reports lag behind."""
+        deadline = time.monotonic() + MOVE_SECONDS_MAX
+        folders = [self._backup / str(vnode) for vnode in range(VNODES)]
+        while self.age() is None or not all(any(each.glob("*.json")) for each in folders):
+            if time.monotonic() > deadline:
+                raise ClusterFailed(f"the first backup takes more than {MOVE_SECONDS_MAX:g} s")
+            time.sleep(POLL_SECONDS)
+        times = (min(it.stat().st_mtime for it in each.glob("*.json")) for each in folders)
+        return max(times) - (self._backup / HEADER_NAME).stat().st_mtime
+
+
+def _idle_cost(worker: Server, plain_percent: float) -> float:
+    """Return the backup's percentage of a core, once a round has copied the last writes."""
+    time.sleep(INTERVAL_SECONDS + 2)
+    return _idle_percent(IDLE_SECONDS, worker.pid, _find_child(worker)) - plain_percent
+
+
+def _has_backups(library: Library) -> bool:
+    """Return False for a baseline from before 0.13."""
+    command = [sys.executable, "-c", "from uring.client.named_rings.backups import options"]
+    environment = library.cluster.environment()
+    return subprocess.call(command, env=environment, stderr=subprocess.DEVNULL) == 0
+
+
+def back_up(library: Library, rows: int) -> Figures:
+    if library.kind != "asyncio" or not _has_backups(library):
+        return {}
+    databases = rows // KEYS_PER_DATABASE
+    busy = max(len(JOURNAL_MODES), databases // DATABASES_PER_BUSY)
+    quiet = max(0, databases - busy)
+    plain_ms: dict[str, float] = {}
+    backup_ms: dict[str, float] = {}
+    with _Site(library) as site:
+        site.fill(quiet, busy)
+        with site.running(has_backup=False) as worker:
+            with site.writing(worker, PLAIN_LOAD_SECONDS, plain_ms):
+                pass
+            plain_percent = _idle_percent(PLAIN_IDLE_SECONDS, worker.pid)
+        with site.running(has_backup=True) as worker:
+            first_seconds = site.wait_for_first_backup()
+            child = _find_child(worker)
+            with site.writing(worker, LOAD_SECONDS, backup_ms):
+                age = site.highest_age(LOAD_SECONDS)
+            idle_percent = _idle_cost(worker, plain_percent)
+            if _find_child(worker) != child:
+                raise ClusterFailed("the backup's child process was replaced")
+            child_mb = megabytes_of(child, "VmHWM")
+    with _Site(library) as site:
+        site.fill(GROWTH * quiet, GROWTH * busy)
+        with site.running(has_backup=True) as worker:
+            large_seconds = site.wait_for_first_backup()
+            large_percent = _idle_cost(worker, plain_percent)
+    return {
+        "backup_age_seconds": age,
+        "backup_child_mb": child_mb,
+        "backup_idle_percent": idle_percent,
+        "backup_idle_growth": large_percent / idle_percent,
+        "backup_first_seconds": first_seconds,
+        "backup_first_growth": large_seconds / first_seconds,
+        "wal_plain_p99_ms": plain_ms["wal"],
+        "wal_backup_p99_ms": backup_ms["wal"],
+        "journal_plain_p99_ms": plain_ms["delete"],
+        "journal_backup_p99_ms": backup_ms["delete"],
+    }

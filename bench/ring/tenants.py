@@ -1,0 +1,47 @@
+"""A ``RingRouter`` with one SQLite database for each tenant.  Each request rewrites one row."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sqlite3
+from functools import cache
+from pathlib import Path
+
+from bench.routing.application import plain
+from uring.integrations.asgi import FolderStorage, RingRouter
+
+ROW_BYTES = 1000
+_UPDATE = f"""
+UPDATE notes SET text = randomblob({ROW_BYTES})
+WHERE rowid = 1 + abs(random()) % (SELECT max(rowid) FROM notes)
+"""
+
+
+@cache
+def _connection(path: Path) -> sqlite3.Connection:
+    """A tenant's requests never overlap, and its vnode never moves."""
+    return sqlite3.connect(path, timeout=20, isolation_level=None, check_same_thread=False)
+
+
+def application() -> RingRouter:
+    folder = Path(os.environ["FOLDER"])
+    storage = FolderStorage(folder / "vnodes", backup=os.environ["BACKUP"] or None)
+
+    def write(vnode: int, tenant: str) -> None:
+        _connection(storage.path(vnode) / f"{tenant}.sqlite3").execute(_UPDATE)
+
+    async def serve(scope, receive, send):
+        if scope["type"] == "http" and scope["path"].startswith("/tenants/"):
+            tenant, vnode = scope["path"].split("/")[2:]
+            await asyncio.to_thread(write, int(vnode), tenant)
+        await plain(scope, receive, send)
+
+    return RingRouter(
+        serve,
+        os.environ["RING"],
+        key="/tenants/{key}",
+        storage=storage,
+        worker=folder.name,
+        directory=folder / "ring",
+    )
