@@ -58,10 +58,9 @@ def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
         restore = ring_command(
             "restore", ring["name"], "BACKUP", "ROOT", "--worker", worker["name"]
         )
-        restart = [
+        restart = [  # the log and the dashboard show only three steps
             "start it again",
-            _RESTORE,
-            f"{restore}  # if its FolderStorage has a backup",
+            f"{_RESTORE}.  With backup=, use: {restore}",
             f"{_abandon(ring, worker)}  # only if its data is lost, and has no backup",
         ]
         if worker["missing"]:
