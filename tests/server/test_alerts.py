@@ -253,6 +253,12 @@ CASES = [
     *threshold("UringRingWorkerDown", {"ring_vnodes_unserved": 1}, {"ring_vnodes_unserved": 0}),
     *threshold("UringRingDataMissing", job(ring_vnodes_missing=1), job(ring_vnodes_missing=0)),
     *threshold("UringRingSuspended", job(ring_vnodes_suspended=1), job(ring_vnodes_suspended=0)),
+    *threshold(
+        "UringRingBackupFailing",
+        job(ring_backups_failing=1),
+        job(ring_backups_failing=0, ring_backup_age_seconds=DAY),
+        job(ring_backups_failing=change(0, 1, 0)),
+    ),
     *threshold("UringRingsNotChecked", {"rings_left_out": 1}, {"rings_left_out": change(0, 1, 2)}),
 ]
 

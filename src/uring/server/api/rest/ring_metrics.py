@@ -79,8 +79,9 @@ def _measure(ring: Summary) -> dict[str, int]:
     # Reports that could not be read must not look like an absence of problems.
     if ring["stuck"] or not ring["unchecked"]:
         values["workers_stuck"] = len({each["worker"] for each in ring["stuck"]})
-    if any(each["backup"] for each in workers):
-        values["backups_failing"] = len(find_failing_backups(ring))
+    failing = find_failing_backups(ring)
+    if failing or (any(each["backup"] for each in workers) and not ring["unchecked"]):
+        values["backups_failing"] = len(failing)
     return values
 
 
