@@ -1,9 +1,15 @@
 """The dashboard follows the handoffs of a named ring."""
 
+import time
+
 from twisted.internet.defer import Deferred
 
 from tests.end_to_end.browsing import EVIL, BrowserTestCase
 from tests.selection import slow
+from uring.client.internal import context_of
+from uring.client.named_rings.calls import RingCalls
+from uring.core.recipes.routers import ring_report_key
+from uring.core.recipes.worker_reports import BackupReport, WorkerReport
 
 
 class EmptyStorage:
@@ -41,3 +47,42 @@ class NamedRingTests(BrowserTestCase):
             await self.until_in(page, "#named-rings", "down", "uring ring abandon --ring counters")
             await self.until_in(page, "#health", "1 problem")
             await ring.abandon(EVIL)
+
+    async def test_each_workers_backup_has_its_age_and_a_failing_one_stands_out(self):
+        address = (await self.formed(1)).servers[0].address
+        client = self.client(address)
+        ring = client.ring("counters")
+        await ring.create(8)
+
+        async def report(worker, age, cause=""):
+            state = await RingCalls(context_of(client), ring.name).read()
+            lease = state.processes[worker].lease
+            # A time in the future keeps the age from rising.
+            backup = BackupReport(10, time.time() + 3600, age, True, "one", cause)
+            key = ring_report_key(ring.name, lease)
+            await client.put(key, WorkerReport(backup).encode(), lease=lease)
+
+        async def until_marked(text):
+            cells = "[...document.querySelectorAll('#named-rings td.bad')]"
+            await page.until(f"{cells}.map((each) => each.innerText).join() === {text!r}")
+
+        page = await self.opened(address)
+        async with (
+            ring.join(EmptyStorage(), worker="a", directory=self.directory / "a"),
+            ring.join(EmptyStorage(), worker="b", directory=self.directory / "b"),
+        ):
+            self.assertNotIn(
+                "backup", (await self.until_in(page, "#named-rings", "settled")).lower()
+            )
+            await report("a", 7)
+            await self.until_in(page, "#named-rings", "Backup", "7 s ago", "reports no backup")
+            await until_marked("unknown")
+            await report("b", 600, EVIL)
+            await self.until_in(page, "#named-rings", f"600 s old: {EVIL}")
+            await until_marked("10 min ago")
+            cell = "document.querySelector('#named-rings td.bad')"
+            self.assertTrue(await page.evaluate(f"{cell}.scrollWidth <= {cell}.clientWidth"))
+            await self.until_in(page, "#health", "1 problem")
+            await report("b", 3)
+            await until_marked("")
+            await self.until_in(page, "#health", "Healthy")

@@ -78,7 +78,7 @@ function workerTable(ring, palette) {
       hasBackup && backupAge(worker)));
   });
   const head = element("tr", null, element("th", null, "Worker"), element("th", null, "Vnodes"), element("th", "number", "Holds"), element("th", "number", "Target"),
-    hasBackup && element("th", "number", "Backup"));
+    hasBackup && element("th", "number backup", "Backup"));
   return element("div", "scroll", element("table", null, element("thead", null, head), element("tbody", null, ...rows)));
 }
 
