@@ -9,6 +9,7 @@ from uring.core.diagnosis.partitions_and_rings import STOP_SECONDS
 from uring.core.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
 from uring.core.recipes.retry_and_crash_rules import HANGING_SECONDS, SUSPECT_CRASHES
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
+from uring.core.recipes.worker_reports import OVERDUE_INTERVALS, OVERDUE_SECONDS_MIN
 from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 
 _FINDINGS = {
@@ -80,8 +81,10 @@ _FINDINGS = {
         "or free disk space is below a threshold. The threshold is "
         f"{disks.FREE_SHARE * 100:g} % of the disk, capped at {size(disks.FREE_ENOUGH)}. "
         f"The minimum threshold is {size(disks.FREE_MIN)} or twice `--disk-reserve-mb`, "
-        "whichever is larger.",
-        "[Make room](../operations/emergencies.md#when-the-disk-fills-up).",
+        "whichever is larger. A ring worker also reports its own disk, once it has less free than "
+        "the reserve that moves leave.",
+        "[Make room](../operations/emergencies.md#when-the-disk-fills-up). For a ring worker, free "
+        "some space, or move vnodes to other workers.",
     ),
     Kind.UNSERVED: (
         "Some partitions, vnodes, items or waiting timers have no running worker, or a ring is "
@@ -196,8 +199,12 @@ _FINDINGS = {
     ),
     Kind.FAILING_BACKUPS: (
         "A member's latest periodic backup has failed, has hung, or is more than two backup "
-        "intervals old.",
-        "Check the `--backup-dir` disk, and make a manual backup.",
+        f"intervals old. Or a ring worker's backup is older than {OVERDUE_INTERVALS} times its "
+        f"`backup_interval`, and older than {OVERDUE_SECONDS_MIN:g} s. The finding also appears if "
+        "a worker cannot begin its backup, has stopped making one, or does not write to the same "
+        "backup as the ring's other workers.",
+        "For a member, check the `--backup-dir` disk, and make a manual backup. For a ring worker, "
+        "[fix the cause that the finding names](../guides/ring-files.md#when-the-doctor-fails).",
     ),
     Kind.CERTIFICATE: (
         f"A member's certificate expires within {EXPIRY_WARNING_DAYS} days, or has expired.",
