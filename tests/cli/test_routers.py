@@ -14,7 +14,7 @@ from uring.client.internal import context_of
 from uring.client.problems import Problem
 from uring.client.routers.calls import RouterCalls
 from uring.client.sync import Client
-from uring.core.recipes.routers import worker_subject
+from uring.core.recipes.routers import ring_report_key, worker_subject
 from uring.utils.runtime import threaded
 
 
@@ -97,6 +97,18 @@ class OtherCommandTests(RouterTestCase):
         self.client.put("routers/cisco/keys/ssh", "data")
         lines = [each for each in self.uring("export").splitlines() if each.startswith("{")]
         self.assertEqual([json.loads(each)["key"] for each in lines], ["routers/cisco/keys/ssh"])
+
+    def test_a_ring_workers_report_is_exported_only_on_request_and_never_imported(self):
+        lease = self.client.grant(600)
+        self.client.put(ring_report_key("users", lease), "{}", lease=lease)
+        self.assertNotIn("ring-reports", self.uring("export"))
+        export = Path(self.mktemp())
+        export.write_text(self.uring("export", "--include-running"))
+        self.assertIn("ring-reports", export.read_text())
+        self.client.revoke(lease)
+        for options in ((), ("--include-running",)):
+            self.uring("import", str(export), *options)
+            self.assertEqual(list(self.client.page("routers/").items), [])
 
     def test_import_adds_records_only_on_request_and_never_a_worker(self):
         lease = self.start("a")

@@ -5,6 +5,7 @@ from tests.support.commands import get, put
 from tests.support.fake_engine import copy_of
 from tests.support.router_keys import router_keys, worker_key
 from uring.core.keyspace.commands import Grant
+from uring.core.recipes.routers import ring_report_key
 from uring.server.restored_owners import replace_owners
 
 
@@ -27,6 +28,10 @@ class RouterKeyTests(KeyspaceTestCase):
     def test_an_applications_keys_keep_their_values_and_their_lease(self):
         keys = "routers/cisco/workers/ada", "routers/cisco/keys/ssh", worker_key("cisco", 0xABC)
         self.assertEqual(self.restored(dict.fromkeys(keys, "data")), [(b"data", True)] * 3)
+
+    def test_a_ring_workers_report_does_not_replace_its_lease(self):
+        found = self.restored({ring_report_key("users", self.lease): "{}"})
+        self.assertEqual(found, [(b"{}", True)])
 
     def test_an_applications_lock_keeps_its_value(self):
         found = self.restored({worker_key("cisco", self.lease): "ada"})

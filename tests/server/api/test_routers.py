@@ -13,6 +13,8 @@ from uring.core.recipes.routers import (
     DRAIN_SECONDS_MAX,
     KEYS_MAX,
     Worker,
+    ring_report_key,
+    ring_reports_prefix,
     router_of,
     worker_subject,
 )
@@ -164,6 +166,21 @@ class RouterTests(TokenTestCase):
             self.assertEqual(router_of(worker_subject(name)), name)
         for subject in ("", "'chats'", "the worker 'a' of the ring 'r'"):
             self.assertIsNone(router_of(subject))
+
+    async def test_a_ring_workers_report_is_not_a_router_a_key_or_a_lock(self):
+        self.start("chats", "a")
+        for ring in ("chats", "users"):
+            lease = self.do(Grant(60_000)).id
+            self.do(put(ring_report_key(ring, lease), "{}", lease))
+            name = ring_reports_prefix(ring).removesuffix("/")
+            self.assertEqual((await self.get(f"/locks?name={name}"))["locks"], [])
+            broken = await self.head("POST", "/locks/break", {"name": name}, ADMIN)
+            self.assertEqual(broken.code, 404)
+        self.assertEqual(await self.counts(), {"chats": [1]})
+        await self.get("/routers/users", code=404)
+        self.assertEqual((await self.get("/locks"))["locks"], [])
+        leases = (await self.get("/lease"))["leases"]
+        self.assertEqual([each["purpose"] for each in leases], ["worker"] * 3)
 
     async def test_workers_and_records_are_not_locks(self):
         self.start("chats", "0123456789abcdef")
