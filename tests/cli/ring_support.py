@@ -1,10 +1,16 @@
 """Runs ``uring ring`` without a cluster."""
 
+import io
 from typing import Any
 
 from click.testing import CliRunner, Result
 
 from uring.cli.main import main
+
+
+class Terminal(io.BytesIO):
+    def isatty(self) -> bool:
+        return True
 
 
 def uring_ring(*words: str) -> Result:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import json
 from types import SimpleNamespace
 from typing import Any
@@ -10,7 +9,7 @@ from typing import Any
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.cli.ring_support import summary_with, uring_ring
+from tests.cli.ring_support import Terminal, summary_with, uring_ring
 from tests.client.named_rings.empty_storage import EmptyStorage
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
@@ -23,11 +22,6 @@ from uring.core.recipes.problems import ProblemReport, ProcessProblems, ring_wor
 from uring.core.recipes.rings import ID_BYTES
 from uring.errors import Unavailable
 from uring.testing import fresh_node
-
-
-class Terminal(io.BytesIO):
-    def isatty(self) -> bool:
-        return True
 
 
 class PlanTests(SynchronousTestCase):
@@ -223,6 +217,7 @@ class RecoveryTests(SynchronousTestCase):
                 self.assertEqual(has_warning, not is_alive)
 
     def test_reopening_a_decision_warns_of_absent_workers_although_nothing_is_suspended(self):
+        self.answer("plan_recovery", [])
         self.answer("recover", True)
         summary = summary_with(format=2, suspended=0)
         summary["workers"][0]["alive"] = False
@@ -265,10 +260,11 @@ class RecoveryTests(SynchronousTestCase):
             self.assertRegex(self.uring("show"), f"down +1 +{holds} ")
 
     def test_prefer_needs_force(self) -> None:
+        self.answer("plan_recovery", [])
         self.answer("recover", True)
         self.assertIn("needs --force", self.uring("recover", "--prefer", "a", code=2))
         self.uring("recover", "--force", "--prefer", "a")
-        self.assertEqual(self.calls, [("recover", True, "a")])
+        self.assertEqual(self.calls, [("plan_recovery", "a"), ("recover", True, "a")])
 
     def test_accept_refuses_a_malformed_id(self) -> None:
         self.answer("accept", None)

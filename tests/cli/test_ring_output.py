@@ -64,6 +64,21 @@ class ShowTests(Commands):
         self.worker["alive"] = False
         self.assertRegex(self.named("show"), "(?s)from a backup.*ring abandon")
 
+    def test_the_backup_column_appears_only_if_a_worker_reports_a_backup(self):
+        self.assertNotIn("backup", self.named("show").lower())
+        self.worker["backup"] = None
+        self.assertNotIn("backup", self.named("show").lower())
+
+    def test_each_workers_backup_has_its_age_or_is_unknown(self):
+        backup = {"id": "x", "age": 12.4, "interval": 10, "failing": False, "cause": ""}
+        backups = {"a": backup, "b": backup | {"age": 0}, "c": backup | {"age": None}, "d": None}
+        workers = [self.worker | {"name": name, "backup": it} for name, it in backups.items()]
+        self.summary.update(workers=workers, unchecked="")
+        output = self.named("show")
+        self.assertRegex(output, "(?i)target +backup +value")
+        self.assertRegex(output, r"\na .* 12 s ago .*\nb .* 0 s ago .*(\n[cd] .* unknown .*){2}")
+        self.assertIn("'d' of the ring 'users': reports no backup", output)
+
     def test_a_dry_run_is_advised_before_force_if_all_workers_run(self):
         self.summary["suspended"] = 1
         self.assertRegex(self.named("show"), "(?s)--dry-run.*users --force")
