@@ -233,6 +233,9 @@ def _abandon_in_named_ring(
         action = f"abandon {worker} for good, and give up {_loss(before, dead[worker])}"
         confirm(action, "nothing was changed")
     taken = ring.abandon(worker)
+    if taken and any(each.get("backup") for each in before["workers"]):
+        check = ring_command("restore", name, "BACKUP", "--check")
+        warn(f"the backup keeps the files of {worker} for 30 days; to find them, run: {check}")
     result: dict[str, object] = {"node": worker, "vnodes": taken}
     text = f"{worker} is removed, and {_loss(before, taken)} is given up"
     if suspended := read_summary(client, name)["suspended"]:

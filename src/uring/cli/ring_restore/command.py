@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -10,8 +11,7 @@ from pathlib import Path
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.progress import progress_bar
-from uring.cli.ring_restore.output import Selection, show_outcome, stop_for_faults
-from uring.cli.ring_status import explaining_missing_ring
+from uring.cli.ring_restore.output import Selection, describe_gaps, show_outcome, stop_for_faults
 from uring.cli.settings import Settings
 from uring.client.internal import ring_state_of
 from uring.client.named_rings.backups.history import Choice
@@ -20,6 +20,8 @@ from uring.client.named_rings.backups.restoring import Reader
 from uring.client.named_rings.backups.target import BadTarget, filling
 from uring.client.named_rings.errors import BackupError
 from uring.core.recipes.rings import RingState
+from uring.core.recipes.worker_reports import OVERDUE_SECONDS_MIN
+from uring.errors import NotFound
 
 
 @contextmanager
@@ -32,13 +34,21 @@ def _explained() -> Iterator[None]:
         raise Stop(exit_codes.FAILED, str(error)) from error
 
 
+@contextmanager
+def _naming(target: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise BackupError(f"nothing was restored to {target}: {error}") from error
+
+
 def restore_backup(settings: Settings, selection: Selection, target: Path) -> None:
     with _explained():
         reader = Reader(selection.backup, selection.ring, selection.before)
         if overlap(os.path.realpath(selection.backup), str(target)):
             raise BadTarget("the target and the backup must not contain each other")
         vnodes = _select(settings, selection, reader)
-        with filling(target) as root:
+        with _naming(target), filling(target) as root:
             choices, faults = _choose_all(reader, vnodes)
             if not faults:
                 with _showing_progress("restoring", reader, choices):
@@ -63,14 +73,20 @@ def check_backup(settings: Settings, selection: Selection) -> None:
                 choices[vnode], damage = reader.check(vnode)
             except BackupError as error:
                 damage = [str(error)]
-            if choices[vnode].complete_at is None:
-                missing = "".join(f"; {it}: {why}" for it, why in choices[vnode].missing.items())
-                damage.append(f"it has never been backed up completely{missing[:500]}")
+            damage += _find_lasting_gaps(choices[vnode])
             if damage:
                 faults[vnode] = damage
     if faults:
         stop_for_faults(faults, "the backup has failed the check")
     show_outcome(settings, selection, choices, reader.damaged_progress, None)
+
+
+def _find_lasting_gaps(choice: Choice) -> list[str]:
+    """A busy file can miss a pass now and then, which must not fail a regular check."""
+    complete_at = choice.complete_at
+    if complete_at is not None and time.time() - complete_at <= OVERDUE_SECONDS_MIN:
+        return []
+    return list(describe_gaps(choice))
 
 
 def _choose_all(
@@ -97,12 +113,21 @@ def _showing_progress(label: str, reader: Reader, choices: Mapping[int, Choice])
 def _select(settings: Settings, selection: Selection, reader: Reader) -> list[int]:
     size = reader.backup.header.size
     if selection.worker is not None:
-        with settings.blocking_client() as client, explaining_missing_ring(client, selection.ring):
-            state = ring_state_of(client.ring(selection.ring))
-        return _vnodes_of(selection.worker, state, reader)
+        return _vnodes_of(selection.worker, _read_ring(settings, selection.ring), reader)
     if selection.vnodes and selection.vnodes[-1] >= size:
         raise Stop(exit_codes.BAD_USE, f"the ring's vnodes are numbered from 0 to {size - 1}")
     return selection.vnodes or list(range(size))
+
+
+def _read_ring(settings: Settings, name: str) -> RingState:
+    with settings.blocking_client() as client:
+        try:
+            return ring_state_of(client.ring(name))
+        except NotFound:
+            raise NotFound(
+                f"the cluster has no ring {name!r}.  If it has lost the ring, start the workers "
+                "that still have their disks.  If none has, restore all vnodes, without --worker"
+            ) from None
 
 
 def _vnodes_of(worker: str, state: RingState, reader: Reader) -> list[int]:

@@ -36,8 +36,8 @@ class Selection(NamedTuple):
 def stop_for_faults(faults: Mapping[int, Sequence[str]], headline: str) -> NoReturn:
     lines = [f"  vnode {vnode}: {text}" for vnode in sorted(faults) for text in faults[vnode]]
     advice = (
-        f"The fault is in {describe_vnodes(faults)}.  You can restore other vnodes with --vnode, "
-        f"and an earlier state with --before; see {GUIDE}#if-the-backup-is-damaged"
+        f"This affects {describe_vnodes(faults)}.  You can choose other vnodes with --vnode, and "
+        f"another state with --before; see {GUIDE}#if-the-backup-is-damaged"
     )
     raise Stop(exit_codes.FAILED, "\n".join([f"{headline}:", *_first_of(lines), advice]))
 
@@ -58,7 +58,8 @@ def show_outcome(
     times = [each.complete_at for each in choices.values()]
     complete_at = None if None in times else min(each for each in times if each is not None)
     warnings = [
-        *_first_of(list(_describe_gaps(choices))),
+        *_first_of([f"{it}/{gap}" for it, each in choices.items() for gap in describe_gaps(each)]),
+        *_first_of([text for each in choices.values() for text in each.damage]),
         *(f"{path} is damaged, so the time may be too early" for path in damaged_progress),
         *_describe_other_writers(selection.worker, choices),
         *_describe_losses(selection, choices),
@@ -100,13 +101,11 @@ def _describe_time(complete_at: float | None) -> str:
     return f"they have every write from before {local_time(complete_at)} ({age:,.0f} s ago)"
 
 
-def _describe_gaps(choices: Mapping[int, Choice]) -> Iterator[str]:
-    for vnode, choice in choices.items():
-        for name, reason in choice.missing.items():
-            yield f"{vnode}/{name} is missing, because {reason}"
-        for name, reason in choice.stale.items():
-            yield f"{vnode}/{name} is stale, because {reason}"
-        yield from choice.damage
+def describe_gaps(choice: Choice) -> Iterator[str]:
+    for name, reason in choice.missing.items():
+        yield f"{name} is missing: {reason}"
+    for name, reason in choice.stale.items():
+        yield f"{name} is stale: {reason}"
 
 
 def _describe_other_writers(worker: str | None, choices: Mapping[int, Choice]) -> Iterator[str]:
@@ -135,8 +134,8 @@ def _describe_losses(selection: Selection, choices: Mapping[int, Choice]) -> Ite
         command = ring_command("restore", selection.ring, selection.backup, "TARGET", *arguments)
         yield (
             f"a new owner of {describe_vnodes(vnodes)} began without "
-            f"{sum(loss.files for loss, _ in group):,} of the files, as after an abandon.  To get "
-            f"them back, run: {command}"
+            f"{sum(loss.files for loss, _ in group):,} of the files at {local_time(before)}, as "
+            f"after an abandon.  Unless you have already put them back, run: {command}"
         )
 
 

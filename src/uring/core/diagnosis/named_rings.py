@@ -10,7 +10,7 @@ from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.diagnosis.ring_backups import check_backups
 from uring.core.recipes.partitions import count_in
 from uring.core.recipes.problems import ring_worker_subject
-from uring.core.recipes.rings import FORMAT, ring_command
+from uring.core.recipes.rings import FORMAT, restore_command, ring_command
 
 RANGES_MAX = 20
 _RESTORE = "if its disk is lost, restore its data from a backup, and start it under the same name"
@@ -55,9 +55,7 @@ def ring_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
 def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
     for worker in ring["workers"]:
         subject = f"worker {worker['name']!r} of the ring {ring['name']!r}"
-        restore = ring_command(
-            "restore", ring["name"], "BACKUP", "ROOT", "--worker", worker["name"]
-        )
+        restore = restore_command(ring["name"], worker["name"])
         restart = [  # the log and the dashboard show only three steps
             "start it again",
             f"{_RESTORE}.  With backup=, use: {restore}",

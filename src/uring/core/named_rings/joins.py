@@ -20,6 +20,7 @@ from uring.core.recipes.rings import (
     Process,
     creation,
     has_had_owner,
+    restore_command,
     ring_command,
 )
 from uring.errors import BadRequest, Conflict
@@ -290,8 +291,10 @@ def _advice_after_loss(draft: Draft, previous: Member, request: JoinRequest) -> 
             "recovery.  To accept it, run: "
             f"{ring_command('accept', ring, request.name, attempt.directory_id)}"
         )
+    restore = restore_command(ring, request.name)
     return (
-        "restore a backup.  If there is none, give the data up, and start the worker again: "
+        f"restore a backup.  For a FolderStorage with backup=, that is: {restore}.  If there is "
+        "none, give the data up, and start the worker again: "
         f"{ring_command('abandon', ring, request.name)}"
     )
 

@@ -61,6 +61,10 @@ def ring_command(action: str, ring: str, *arguments: str) -> str:
     return shlex.join(["uring", "ring", action, "--ring", ring, *arguments])
 
 
+def restore_command(ring: str, worker: str) -> str:
+    return ring_command("restore", ring, "BACKUP", "ROOT", "--worker", worker)
+
+
 def base_generation(ring_id: int) -> int:
     """Return the generation of a vnode that has never had an owner.
 

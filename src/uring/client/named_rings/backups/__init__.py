@@ -8,7 +8,8 @@ In the worker:
 - ``worker_backup.py`` starts and stops the backup, and reports its age.  ``options.py`` checks the
   arguments.
 - ``rounds.py`` decides in a thread which vnode gets a pass, and whether that pass counts.
-- ``child.py`` runs and kills the child process, and sends it the requests of ``messages.py``.
+- ``child.py`` sends the requests of ``messages.py`` to the child process, and kills it if it hangs.
+  ``process.py`` starts it.
 
 In the child process, which alone opens live files:
 

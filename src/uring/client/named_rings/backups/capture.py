@@ -13,7 +13,13 @@ from msgspec.structs import replace
 
 from uring.client.named_rings.backups.draft import Draft
 from uring.client.named_rings.backups.listing import Listing, database_of, status_text
-from uring.client.named_rings.backups.live_files import Changed, Copy, Scratch, read_log_version
+from uring.client.named_rings.backups.live_files import (
+    Changed,
+    Copy,
+    Scratch,
+    is_malformed,
+    read_log_version,
+)
 from uring.client.named_rings.backups.messages import Stage
 from uring.client.named_rings.backups.records import Entry, Manifest, decode_name
 from uring.client.named_rings.errors import BackupError
@@ -109,12 +115,23 @@ class Capture:
             if entry := self._unchanged(name, status, log):
                 self._entries[name] = entry
                 return
-            copy = self._scratch.copy_database(path)
+            copy, is_database = self._copy_database(name, path)
         except (OSError, sqlite3.Error) as error:
             self._stale[name] = _describe(error)
             self._kept.add(name)
             return
-        self._entries[name] = replace(self._store(copy, status, seen_at), is_database=True, log=log)
+        entry = self._store(copy, status, seen_at)
+        self._entries[name] = replace(entry, is_database=is_database, log=log)
+
+    def _copy_database(self, name: str, path: str) -> tuple[Copy, bool]:
+        try:
+            return self._scratch.copy_database(path), True
+        except sqlite3.Error as error:
+            previous = self._previous.get(name)
+            # A file such as a truncated upload is stored as it is, but never over a good copy.
+            if not is_malformed(error) or (previous is not None and previous.is_database):
+                raise
+        return self._scratch.copy_unchanging_file(path), False
 
     # -- the other files ---------------------------------------------------------------------------
 

@@ -4,21 +4,15 @@ from __future__ import annotations
 
 import os
 import socket
-import subprocess
-import sys
-from contextlib import suppress
-from pathlib import Path
 from typing import IO, TypeVar
 
 import msgspec
 
-import uring
 from uring.client.named_rings.backups.messages import Failed, Message, Reply, Request, Working
 from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.process import Process
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.tree import shown
-from uring.client.witness.launcher import interpreter
-from uring.utils.runtime.monkey_patching import for_threads
 
 R = TypeVar("R", bound=Message)
 PROGRAM = "uring.client.named_rings.backups.copier"
@@ -36,42 +30,29 @@ class Child:
     def __init__(self, options: BackupOptions, directory: str) -> None:
         self._options = options
         self._directory = directory
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: Process | None = None
         self._connection: tuple[socket.socket, IO[bytes]] | None = None
         self._is_killed = False
 
     @property
     def is_running(self) -> bool:
-        return not self._is_killed and self._process is not None and self._process.poll() is None
+        return not self._is_killed and self._has_process()
 
     def start(self) -> None:
         """Start a process in place of the previous one.  Raises BackupError."""
         self.close()
-        if self._process is not None and self._process.poll() is None:
+        if self._has_process():
             raise self._hanging()  # each further process would hang in the kernel, too
+        options = self._options
+        arguments = os.getpid(), options.root, self._directory, options.folder, options.keep
         own, other = socket.socketpair()
         self._connection = own, own.makefile("rb")
         self._is_killed = False
         try:
             with other:
-                self._process = self._spawn(other.fileno())
+                self._process = Process(PROGRAM, arguments, other.fileno())
         except OSError as error:
             raise BackupError(f"its child process cannot be started: {error}") from error
-
-    def _spawn(self, descriptor: int) -> subprocess.Popen[bytes]:
-        options = self._options
-        arguments = os.getpid(), options.root, self._directory, options.folder, options.keep
-        # The child imports what the worker has imported, but no agent that starts with Python.
-        paths = (Path(uring.__file__).parents[1], *map(os.path.abspath, sys.path))
-        process: subprocess.Popen[bytes] = for_threads(subprocess, "Popen")(
-            [interpreter(), "-S", "-P", "-m", PROGRAM, *map(str, arguments)],
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(map(str, paths))},
-            cwd="/",
-            stdin=descriptor,
-            stdout=subprocess.DEVNULL,
-            start_new_session=True,  # so that Ctrl-C leaves it for the last round
-        )
-        return process
 
     def call(self, request: Request, kind: type[R]) -> R:
         """Return the reply.  Raises BackupError."""
@@ -109,8 +90,10 @@ class Child:
             each.close()
         self._connection = None
         if self._process is not None:
-            with suppress(subprocess.TimeoutExpired):
-                self._process.wait(EXIT_SECONDS)
+            self._process.wait(EXIT_SECONDS)
+
+    def _has_process(self) -> bool:
+        return self._process is not None and not self._process.has_exited()
 
     def _hanging(self) -> BackupError:
         return BackupError(

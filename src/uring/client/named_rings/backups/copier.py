@@ -180,6 +180,7 @@ def _exit_with(parent: int) -> None:
 
 
 def main(parent: str, root: str, directory: str, backup: str, keep: str) -> None:
+    os.closerange(3, max(os.sysconf("SC_OPEN_MAX"), 3))  # such as the server's listening sockets
     threading.Thread(target=_exit_with, args=[int(parent)], daemon=True).start()
     decoder: msgspec.json.Decoder[Request] = msgspec.json.Decoder(Request)
     with suppress(ConnectionError), socket.socket(fileno=os.dup(0)) as worker:

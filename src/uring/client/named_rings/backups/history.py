@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -15,10 +16,6 @@ from uring.client.named_rings.folders.tree import shown
 
 ATTEMPTS = 20
 """How often a restore starts a vnode again, because pruning has overtaken it."""
-
-
-class NoManifest(BackupError):
-    pass
 
 
 class Loss(NamedTuple):
@@ -74,9 +71,10 @@ def _choose(
 ) -> tuple[Manifest, Choice]:
     numbers = folder.list().manifests
     if not numbers:
-        raise NoManifest(f"{shown(folder.path)} has no manifest")
+        raise DamagedBackup(f"{shown(folder.path)} has no manifest")
     limit = math.inf if before is None else before
     chosen = None
+    earliest = None
     earlier: list[_Summary] = []
     damage = []
     for number in reversed(numbers):
@@ -87,13 +85,17 @@ def _choose(
                 raise
             damage.append(str(error))
             continue
-        if chosen is None and max(found.time, found.owned_since) < limit:
+        earliest = max(found.time, found.owned_since)
+        if chosen is None and earliest < limit:
             chosen = found
         if chosen is not None:
             summary = _Summary(number, found.owner, found.time, found.owned_since, found.lost_files)
             earlier.append(summary)
+    if earliest is None:
+        raise DamagedBackup(damage[0])
     if chosen is None:
-        raise NoManifest(f"{shown(folder.path)} has no intact manifest from before that time")
+        moment = datetime.fromtimestamp(earliest + 1).astimezone().isoformat(timespec="seconds")
+        raise BackupError(f"no state is kept from before that time; the earliest needs {moment}")
     if before is None:
         _check_newest(folder, chosen, passes)
     return chosen, _describe(chosen, passes, _find_losses(earlier[::-1]), damage)

@@ -6,12 +6,13 @@ it, including SQLite's.  Nothing here touches the backup's folder, which could h
 
 from __future__ import annotations
 
+import errno
 import os
 import sqlite3
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
@@ -64,7 +65,9 @@ def read_log_version(database: str) -> str:
     """Return a text that changes with each commit to a database's write-ahead log."""
     try:
         log = os.stat(f"{database}-wal")
-    except FileNotFoundError:
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENAMETOOLONG):
+            raise
         return ""
     if not log.st_size:
         return ""
@@ -73,6 +76,20 @@ def read_log_version(database: str) -> str:
     with suppress(FileNotFoundError), open(f"{database}-shm", "rb", buffering=0) as index:
         last_commit = index.read(_LAST_COMMIT.stop)[_LAST_COMMIT]
     return f"{log.st_size} {log.st_mtime_ns} {last_commit.hex()}"
+
+
+@contextmanager
+def _unchanging(*paths: str) -> Iterator[None]:
+    """Raise Changed if one of the files changes during the block."""
+    before = [os.stat(path) for path in paths]
+    wait_for_next_tick(before)
+    yield
+    if [version_of(os.stat(path)) for path in paths] != [*map(version_of, before)]:
+        raise Changed
+
+
+def is_malformed(error: sqlite3.Error) -> bool:
+    return getattr(error, "sqlite_errorname", "") in ("SQLITE_NOTADB", "SQLITE_CORRUPT")
 
 
 class Scratch:
@@ -88,6 +105,10 @@ class Scratch:
     def copy_file(self, path: str) -> Copy:
         """The caller must check that the file has not changed meanwhile."""
         return self._copy_file(path, self._new_path())
+
+    def copy_unchanging_file(self, path: str) -> Copy:
+        with _unchanging(path):
+            return self.copy_file(path)
 
     def copy_database(self, path: str) -> Copy:
         """Return a copy with the database's last commit, which needs no sidecar."""
@@ -171,13 +192,8 @@ class Scratch:
 
     def _roll_back(self, path: str, copy: str) -> None:
         """Copy a database with the journal that a crash has left, and undo it in the copy."""
-        suffixes = ("", "-journal")
-        before = [os.stat(path + suffix) for suffix in suffixes]
-        wait_for_next_tick(before)
-        for suffix in suffixes:
-            self._copy_file(path + suffix, copy + suffix)
-        after = [os.stat(path + suffix) for suffix in suffixes]
-        if [*map(version_of, before)] != [*map(version_of, after)]:
-            raise Changed
+        with _unchanging(path, f"{path}-journal"):
+            for suffix in ("", "-journal"):
+                self._copy_file(path + suffix, copy + suffix)
         with closing(sqlite3.connect(copy)) as new:
             new.execute("PRAGMA schema_version")

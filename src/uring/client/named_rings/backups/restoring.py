@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
 from uring.client.named_rings.backups.folder import (
+    HEADER_NAME,
     BackupFolder,
     VnodeFolder,
     check_ring,
@@ -29,7 +30,8 @@ class Reader:
         if header is None:
             raise BackupError(
                 f"{shown(path)} has no ring's backup; check that it is mounted, and that it is the "
-                "folder of the workers' backup="
+                f"folder of the workers' backup=.  If only its {HEADER_NAME} is lost, copy that "
+                "file from a worker's directory"
             )
         check_ring(path, header, ring)
         self.backup = BackupFolder(path, header)

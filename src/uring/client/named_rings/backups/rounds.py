@@ -226,7 +226,8 @@ class Rounds:
             staged = self._child.call(Stage(vnode, owner, began_at, began_empty, mapped), Staged)
         finally:
             self._reading = None
-        resources.storage.link.check()  # the files of a lost root were not deleted
+            # The files of a lost root were not deleted.  That also explains any other failure.
+            resources.storage.link.check()
         if self._ownership(vnode) is not ownership:
             return  # the files may have been dropped or replaced meanwhile
         if staged.is_new:
