@@ -20,6 +20,7 @@ jobs:
         environment: [long]
         run:
           - assignments
+          - backups
           - etcd-faults
           - examples
           - failover
@@ -58,6 +59,9 @@ jobs:
             arguments: --seeds 2000 --start ${{ github.run_number }}0000
           - run: sim-sessions
             arguments: --seeds 2000 --start ${{ github.run_number }}0000
+          - run: backups
+            arguments: --first-seed ${{ github.run_number }}00
+            root: true
           - run: faults
             root: true
           - run: protections

@@ -1,0 +1,84 @@
+"""Run it: ``python -m tests.long.backups [SCENARIO...]``; ``--help`` lists the scenarios."""
+
+from collections import Counter
+from contextlib import ExitStack
+
+from contrib import sandbox
+from contrib.disks import Ext4
+from tests.long import backups
+from tests.long.backups.disks import FAULTS
+from tests.long.backups.drill import Drill
+from tests.long.backups.planted import BUGS
+from tests.long.backups.site import running_site
+from tests.long.backups.situations import SITUATIONS
+from tests.long.runner import Parser, Report
+
+LONG_TTL_SECONDS = 30
+"""For the steps in which no lease may expire."""
+
+
+def _run_steps(report, steps, **options):
+    with report.scenario(steps.__name__) as directory, running_site(directory, **options) as site:
+        steps(site)
+        report.check(site.check_end())
+
+
+def situations(report):
+    for steps in SITUATIONS:
+        _run_steps(report, steps, ttl=LONG_TTL_SECONDS)
+
+
+def drill(report, seeds, first_seed):
+    totals = Counter()
+    for seed in range(first_seed, first_seed + seeds):
+        with report.scenario(f"seed-{seed}") as directory, running_site(directory) as site:
+            run = Drill(site, seed)
+            try:
+                run.run()
+            finally:
+                report.check(site.check_end())
+                totals.update(run.counts)
+    print("in all:", ", ".join(f"{count} {what}" for what, count in sorted(totals.items())))
+
+
+def planted(report):
+    for steps in dict.fromkeys(bug.steps for bug in BUGS.values()):
+        _run_steps(report, steps)
+    for name, bug in BUGS.items():
+        with report.scenario(f"bug-{name}") as directory:
+            bug.plant(directory / "source")
+            with running_site(directory, source=directory / "source") as site:
+                bug.steps(site)
+            faults = site.restores.faults
+            first = f", such as {faults[0][:300]}" if faults else ""
+            report.check([(f"if {bug.description}: {len(faults)} faults{first}", bool(faults))])
+
+
+def power(report):
+    if not sandbox.is_inside():
+        if lacking := sandbox.lacking():
+            print(f"skipped power: {lacking}", flush=True)
+        else:
+            code = sandbox.run_inside("tests.long.backups", ["power"])
+            report.check([("power has passed", code == 0)])
+        return
+    sandbox.run("ip", "link", "set", "lo", "up")
+    for fault in FAULTS:
+        with report.scenario(fault.__name__) as directory, ExitStack() as stack:
+            disk = Ext4(directory / "backup", megabytes=256)
+            stack.callback(sandbox.works, "umount", "-l", str(disk.path))
+            site = stack.enter_context(running_site(directory, ttl=LONG_TTL_SECONDS))
+            report.check(fault(site, disk))
+            report.check(site.check_end())
+
+
+SCENARIOS = {each.__name__: each for each in (situations, drill, planted, power)}
+
+if __name__ == "__main__":
+    parser = Parser(backups.__doc__, SCENARIOS)
+    parser.add_size("--seeds", "drill", 20, "how many seeds to run")
+    parser.add_size("--first-seed", "drill", 1, "the first seed")
+    asked = parser.parse_args()
+    with Report() as report:
+        for name in asked.scenarios:
+            SCENARIOS[name](report, **asked.sizes[name])

@@ -1,0 +1,44 @@
+"""Lets a worker pause itself with SIGSTOP at a step that a signal from outside would rarely hit.
+
+The first worker that reaches the step takes the file that asks for it, and so no other one pauses.
+"""
+
+import signal
+from contextlib import suppress
+from pathlib import Path
+
+from uring.client.named_rings.backups.child import Child
+from uring.client.named_rings.backups.messages import Publish, Stage
+from uring.client.named_rings.copies.reconciler import Reconciler
+from uring.client.named_rings.folders.loading import Loader
+from uring.client.named_rings.transfers.sender import Transfer
+
+IN_A_PASS = ("stage", "publish")
+"""After the first look at the ownership, and after the second."""
+IN_A_MOVE = ("load", "commit", "serve")
+"""At "serve", the receiver has become the owner, and the sender's copy is pending."""
+
+
+def request_file(directory, step):
+    return directory / f"pause-at-{step}"
+
+
+def install():
+    _break_before(Child, "call", "stage", lambda request, kind: isinstance(request, Stage))
+    _break_before(Child, "call", "publish", lambda request, kind: isinstance(request, Publish))
+    _break_before(Loader, "load", "load")
+    _break_before(Transfer, "commit", "commit")
+    _break_before(Reconciler, "_serve", "serve")
+
+
+def _break_before(owner, name, step, applies=None):
+    method = getattr(owner, name)
+
+    def pausing(self, *arguments, **options):
+        if applies is None or applies(*arguments):
+            with suppress(FileNotFoundError):
+                request_file(Path(), step).unlink()
+                signal.raise_signal(signal.SIGSTOP)
+        return method(self, *arguments, **options)
+
+    setattr(owner, name, pausing)

@@ -1,0 +1,120 @@
+"""Faults in a random order, while clients write and the backup is restored again and again."""
+
+import random
+import time
+from collections import Counter
+
+from tests.long.backups import VNODES
+from tests.long.backups.breakpoints import IN_A_MOVE, IN_A_PASS
+from tests.long.backups.load import busy_tenants, repeating, send_all
+from tests.support.waiting import wait_until
+
+NAMES = ("a", "b", "c")
+
+
+class Drill:
+    def __init__(self, site, seed):
+        self.counts = Counter()
+        self._site = site
+        self._seed = seed
+        self._chance = random.Random(seed)
+        self._owners = [[] for _ in range(VNODES)]
+        """Each vnode's owners so far."""
+
+    def run(self):
+        site = self._site
+        site.add(*NAMES[:2])
+        send_all(site, "write")
+        site.restores.expect_every_write()
+        faults = [self._kill_in_move, self._kill_in_move, self._pause_owner]
+        faults += [self._lose_disk, self._lose_receiver]
+        self._chance.shuffle(faults)
+        with busy_tenants(site, self._seed) as outcomes, repeating(self._restore_any_vnode):
+            try:
+                self._inflict(faults)
+            finally:
+                for worker in site.running:  # or after a failure, its clients would keep waiting
+                    worker.resume()
+        send_all(site, "write")
+        site.restores.expect_every_write()
+        site.restores.check()
+        self.counts["deletions"] = outcomes["delete", 200]
+        self.counts["comparisons"] = site.restores.comparisons
+        self.counts["writes"] = site.history.acknowledged
+
+    def _inflict(self, faults):
+        self._note_owners()
+        for fault in faults:
+            time.sleep(self._chance.uniform(0, 0.6))
+            fault()
+            self._site.wait_until_balanced()
+            self._note_owners()
+        self._site.restores.restore()
+
+    def _restore_any_vnode(self):
+        self._site.restores.restore_vnode(random.randrange(VNODES))
+        return 0.1
+
+    def _note_owners(self):
+        for owner, earlier in zip(self._site.owners(), self._owners, strict=True):
+            if owner and earlier[-1:] != [owner]:
+                self.counts["returns of a vnode"] += owner in earlier
+                earlier.append(owner)
+
+    def _begin_move(self):
+        running = [each.name for each in self._site.running]
+        if absent := [name for name in NAMES if name not in running]:
+            self._site.start_worker(absent[0])
+        else:
+            self._site.workers[self._chance.choice(NAMES)].leave()
+
+    def _kill_in_move(self):
+        victim = self._site.pause_at(self._chance.choice(IN_A_MOVE), self._begin_move)
+        victim.kill()
+        self.counts["kills in a move"] += 1
+        was_leaving = victim.is_leaving
+        victim.start()
+        if was_leaving:  # the restart has cancelled that
+            victim.wait_until_joined()
+            victim.leave()
+
+    def _pause_owner(self):
+        victim = self._site.pause_at(self._chance.choice(IN_A_PASS))
+        self._site.wait_until_expired(victim)
+        victim.resume()
+        self.counts["pauses beyond the lease"] += 1
+
+    def _lose_disk(self):
+        """Half of these machines are only cut off, and continue their pass after the recovery."""
+        victim = self._site.pause_at(self._chance.choice(IN_A_PASS))
+        returns = self._chance.random() < 0.5
+        if not returns:
+            victim.kill()
+        try:
+            self._replace(victim)
+            if returns:
+                victim.resume()
+                self._site.restores.restore()
+                self.counts["replaced owners that woke up"] += 1
+        finally:
+            victim.kill()
+
+    def _lose_receiver(self):
+        """The sender's pending copy loses against the restored one, and is kept."""
+        site = self._site
+        victim = site.pause_at("serve", self._begin_move)
+        victim.kill()
+        self.counts["kills in a move"] += 1
+        self._replace(victim)
+        kept = {each.name: site.ring.kept_copies(each.name) for each in site.running}
+        self.counts["pending copies that were kept"] += sum(map(len, kept.values()))
+        site.restores.wait_until_current()
+        for vnode in range(VNODES):
+            site.restores.restore_vnode(vnode)
+        for name, copies in kept.items():
+            if copies:
+                wait_until(lambda it=(name, copies): not site.ring.discard(*it), "the discard")
+
+    def _replace(self, victim):
+        self._site.replace(victim)
+        self.counts["lost disks"] += 1

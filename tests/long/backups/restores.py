@@ -1,0 +1,117 @@
+"""Restores the backup, and compares each tenant with its history."""
+
+import json
+import shutil
+import sqlite3
+import tempfile
+import threading
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.long.backups import RING, VNODES
+from tests.long.backups.tenants import ABSENT, TENANTS, Corrupt
+from tests.support.waiting import wait_until
+from uring.client.named_rings.backups.restoring import Reader
+from uring.client.named_rings.errors import BackupError
+
+
+class Restores:
+    def __init__(self, site):
+        self.comparisons = 0
+        self.faults = []
+        self._site = site
+        self._lock = threading.Lock()
+        self._promised = dict.fromkeys(range(VNODES), 0.0)
+        """The latest time that was reported for each vnode.  No later restore may fall behind."""
+
+    def complete_at(self):
+        """Return the time that a restore would report for each vnode."""
+        reader = Reader(str(self._site.backup), RING, None)
+        return [reader.choose(vnode)[1].complete_at or 0.0 for vnode in range(VNODES)]
+
+    def wait_until_current(self):
+        """Wait until the backup claims to have all writes so far, and return that time."""
+        now = time.time()
+        wait_until(
+            lambda: min(self.complete_at()) > now, "a backup", ignoring=BackupError, interval=0.1
+        )
+        return now
+
+    def expect_every_write(self):
+        now = self.wait_until_current()
+        self._promise(dict.fromkeys(range(VNODES), now))
+        self.restore()
+
+    def restore(self, *options):
+        """Run ``uring ring restore``, and compare its files."""
+        with self._target() as target:
+            self._restore_to(target, *options)
+
+    def check(self):
+        """Run ``uring ring restore --check``, which also reads the earlier states."""
+        self._run("--check")
+
+    def put_back(self, worker):
+        """Restore a worker's vnodes as its root, and return the command's result."""
+        result, states = self._restore_to(worker.root, "--worker", worker.name)
+        assert result, self.faults[-1]
+        for tenant, state in states.items():
+            self._site.history.go_back(tenant, state)
+        return result
+
+    def restore_vnode(self, vnode):
+        """Restore in this process, which is fast enough to see most of the manifests."""
+        promised = self._promised.copy()
+        with self._target() as target:
+            try:
+                choice = Reader(str(self._site.backup), RING, None).restore(vnode, str(target))
+            except BackupError as error:
+                self.faults.append(f"vnode {vnode} cannot be restored: {error}")
+            else:
+                self._compare(target, {vnode: max(promised[vnode], choice.complete_at or 0.0)})
+
+    @contextmanager
+    def _target(self):
+        with tempfile.TemporaryDirectory(prefix="restored-", dir=self._site.directory) as folder:
+            yield Path(folder)
+
+    def _run(self, *arguments):
+        command = "--json", "ring", "restore", self._site.backup, *arguments, "--ring", RING
+        done = self._site.uring(*command)
+        if done.returncode:
+            self.faults.append(f"the restore has failed: {done.stdout}{done.stderr}".strip())
+            return None
+        return json.loads(done.stdout)
+
+    def _restore_to(self, target, *options):
+        promised = self._promised.copy()
+        if not (result := self._run(target, *options)):
+            return None, {}
+        times = {it: max(promised[it], result["complete_at"] or 0.0) for it in result["vnodes"]}
+        with self._target() as copy:  # reading a database can change its files
+            shutil.copytree(target, copy, dirs_exist_ok=True)
+            return result, self._compare(copy, times)
+
+    def _compare(self, root, times):
+        """Return the state of each tenant.  ``times`` has the promise for each restored vnode."""
+        states = {}
+        for tenant in (each for each in TENANTS if each.vnode in times):
+            try:
+                ids = tenant.files(root).read()
+            except (Corrupt, OSError, sqlite3.Error) as error:
+                fault = f"it is corrupt: {error}"
+            else:
+                states[tenant] = ids[-1] if ids else ABSENT
+                fault = self._site.history.find_fault(tenant, ids, times[tenant.vnode])
+            with self._lock:
+                self.comparisons += 1
+            if fault:
+                self.faults.append(f"{tenant}: {fault}")
+        self._promise(times)
+        return states
+
+    def _promise(self, times):
+        with self._lock:
+            for vnode, complete_at in times.items():
+                self._promised[vnode] = max(self._promised[vnode], complete_at)

@@ -1,0 +1,175 @@
+"""A node and the workers of a ring with a backup, and what an operator does to them."""
+
+import os
+import re
+import shlex
+import signal
+from contextlib import contextmanager
+from pathlib import Path
+
+from contrib.cluster import free_ports
+from tests.long.backups import RING, VNODES
+from tests.long.backups.breakpoints import request_file
+from tests.long.backups.history import History, Journal
+from tests.long.backups.restores import Restores
+from tests.long.deployment import Deployment
+from tests.long.rings.load import request
+from tests.long.rings.operations import uring
+from tests.long.runner import none_of
+from tests.support.nodes import running_nodes
+from tests.support.programs import Program, python
+from tests.support.waiting import wait_until
+from uring.client.sync import UringError
+
+TTL_SECONDS = 2
+
+
+class Worker(Program):
+    """A machine.  Its replacement has the same ``name``, but another ``disk``."""
+
+    def __init__(self, directory, name, disk, ttl):
+        (port,) = free_ports(1)
+        command = python("-m", "tests.long.backups.worker", name, disk, port, ttl)
+        super().__init__(command, directory / f"{disk}.log", cwd=directory)
+        self.name = name
+        self.disk = disk
+        self.root = directory / disk / "vnodes"
+        self.url = f"http://127.0.0.1:{port}"
+        self.is_leaving = False
+        self._earlier_joins = 0
+
+    def start(self):
+        self.is_leaving = False
+        self._earlier_joins = self._count_joins() if self.log.exists() else 0
+        super().start()
+
+    def _count_joins(self):
+        return self.output.count(f"{self.name} has joined")
+
+    def wait_until_joined(self):
+        def has_joined():
+            assert not self.has_exited, f"{self.disk} has exited"
+            return self._count_joins() > self._earlier_joins
+
+        wait_until(has_joined, f"the join of {self.disk}")
+
+    def leave(self):
+        """Make it hand over its vnodes and exit, without waiting for that."""
+        self.is_leaving = True
+        request("POST", f"{self.url}/leave", b"{}")
+
+    @property
+    def is_paused(self):
+        return not self.has_exited and ") T " in Path(f"/proc/{self.pid}/stat").read_text()
+
+    def resume(self):
+        self.send_signal(signal.SIGCONT)
+
+
+class Site(Deployment):
+    def __init__(self, directory, nodes, ttl):
+        super().__init__(directory, nodes)
+        self.backup = directory / "backup"
+        self.backup.mkdir(exist_ok=True)
+        self.ring = self.client.ring(RING)
+        self.ring.create(VNODES)
+        self.history = History(directory)
+        self.restores = Restores(self)
+        self.workers = {}
+        """The current machine of each name, including those that have left."""
+        self._ttl = ttl
+        self._machines = []
+
+    @property
+    def running(self):
+        return [each for each in self.workers.values() if not each.has_exited]
+
+    def uring(self, *arguments):
+        return uring(",".join(self.addresses), *arguments)
+
+    def _new_machine(self, name):
+        worker = Worker(self.directory, name, f"{name}-{len(self._machines)}", self._ttl)
+        self.callback(worker.kill)
+        self._machines.append(worker)
+        self.workers[name] = worker
+        return worker
+
+    def start_worker(self, name):
+        """Start it with its previous disk, if it has one.  Do not wait for it."""
+        worker = self.workers.get(name) or self._new_machine(name)
+        worker.start()
+        return worker
+
+    def add(self, *names):
+        for name in names:
+            self.start_worker(name)
+        self.wait_until_balanced()
+
+    def remove(self, name):
+        self.workers[name].leave()
+        self.wait_until_balanced()
+
+    def owners(self):
+        owners = [self.ring.owner(vnode=number) for number in range(VNODES)]
+        return [owner and owner.name for owner in owners]
+
+    def wait_until_balanced(self):
+        def is_balanced():
+            if any(each.is_leaving for each in self.running):
+                return False
+            return set(self.owners()) == {it.name for it in self.running} and self.ring.wait(1)
+
+        wait_until(is_balanced, "an even distribution", ignoring=UringError, interval=0.1)
+        for worker in self.running:
+            worker.wait_until_joined()
+
+    def wait_until_expired(self, worker):
+        wait_until(lambda: worker.name not in self.owners(), f"the expiry of {worker.disk}'s lease")
+
+    def pause_at(self, step, cause=lambda: None):
+        """Call ``cause``, and return the first worker that reaches a breakpoint."""
+        request_file(self.directory, step).touch()
+        cause()
+        return wait_until(lambda: next((it for it in self.running if it.is_paused), None), step)
+
+    def replace(self, lost):
+        """Restore a dead or paused worker on a new disk, with the commands that uring prints."""
+        Journal(self.directory, lost.disk).lose()
+        worker = self._new_machine(lost.name)
+        result = self.restores.put_back(worker)
+        worker.start()
+        wait_until(lambda: worker.has_exited, "the refusal of the new directory")
+        self.run_printed("accept", worker.output)
+        worker.start()
+        worker.wait_until_joined()
+        self.run_printed("recover", "\n".join(result["next"]))
+        return worker
+
+    def run_printed(self, name, text):
+        (command,) = re.findall(f"uring (ring {name} .*)", text)
+        done = self.uring(*shlex.split(command))
+        assert not done.returncode, f"{command} has failed: {done.stdout}{done.stderr}"
+
+    def check_end(self):
+        self.history.update()
+        yield none_of(
+            f"faults in {self.restores.comparisons} comparisons of a restored tenant",
+            self.restores.faults,
+        )
+        yield none_of(
+            f"writes that the workers have lost, among {self.history.acknowledged}",
+            self.history.live_faults,
+        )
+        yield none_of(
+            "workers that have logged a traceback",
+            [each.disk for each in self._machines if "Traceback" in each.output],
+        )
+
+
+@contextmanager
+def running_site(directory, *, ttl=TTL_SECONDS, source=None):
+    """``source`` is a folder from which the workers and the commands import uring."""
+    with running_nodes(directory, 1) as nodes, Site(directory, nodes, ttl) as site:
+        if source is not None:
+            os.environ["PYTHONPATH"] = f"{source}{os.pathsep}{os.environ['PYTHONPATH']}"
+        yield site
