@@ -58,6 +58,11 @@ def _parse_before(text: str) -> float:
     "or a Unix time.  Without an offset, it is local time.",
 )
 @click.option("--check", is_flag=True, help="Verify the backup, but write nothing.  Omit TARGET.")
+@click.option(
+    "--skip-damaged",
+    is_flag=True,
+    help="Leave out and name the files whose chunks are damaged, instead of failing.",
+)
 @with_settings
 def restore(
     settings: Settings,
@@ -68,6 +73,7 @@ def restore(
     vnodes: tuple[list[int], ...],
     before: float | None,
     check: bool,
+    skip_damaged: bool,
 ) -> None:
     """Restore a ring's files from the BACKUP of its FolderStorage into TARGET.
 
@@ -86,6 +92,6 @@ def restore(
     numbers = sorted({number for each in vnodes for number in each})
     selection = Selection(os.path.abspath(backup), name, worker, numbers, before)
     if target:
-        restore_backup(settings, selection, Path(os.path.realpath(target)))
+        restore_backup(settings, selection, Path(os.path.realpath(target)), skip_damaged)
     else:
         check_backup(settings, selection)

@@ -42,7 +42,9 @@ def _naming(target: Path) -> Iterator[None]:
         raise BackupError(f"nothing was restored to {target}: {error}") from error
 
 
-def restore_backup(settings: Settings, selection: Selection, target: Path) -> None:
+def restore_backup(
+    settings: Settings, selection: Selection, target: Path, skips_damaged: bool
+) -> None:
     with _explained():
         reader = Reader(selection.backup, selection.ring, selection.before)
         if overlap(os.path.realpath(selection.backup), str(target)):
@@ -54,7 +56,7 @@ def restore_backup(settings: Settings, selection: Selection, target: Path) -> No
                 with _showing_progress("restoring", reader, choices):
                     for vnode in vnodes:
                         try:
-                            choices[vnode] = reader.restore(vnode, root)
+                            choices[vnode] = reader.restore(vnode, root, skips_damaged)
                         except BackupError as error:
                             faults[vnode] = [str(error)]
                             break

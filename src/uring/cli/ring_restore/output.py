@@ -36,8 +36,8 @@ class Selection(NamedTuple):
 def stop_for_faults(faults: Mapping[int, Sequence[str]], headline: str) -> NoReturn:
     lines = [f"  vnode {vnode}: {text}" for vnode in sorted(faults) for text in faults[vnode]]
     advice = (
-        f"This affects {describe_vnodes(faults)}.  You can choose other vnodes with --vnode, and "
-        f"another state with --before; see {GUIDE}#if-the-backup-is-damaged"
+        f"This affects {describe_vnodes(faults)}.  See --vnode, --before and --skip-damaged, and "
+        f"{GUIDE}#if-the-backup-is-damaged"
     )
     raise Stop(exit_codes.FAILED, "\n".join([f"{headline}:", *_first_of(lines), advice]))
 
@@ -133,7 +133,7 @@ def _describe_losses(selection: Selection, choices: Mapping[int, Choice]) -> Ite
         arguments = "--vnode", as_text(ranges(vnodes)), "--before", moment
         command = ring_command("restore", selection.ring, selection.backup, "TARGET", *arguments)
         yield (
-            f"a new owner of {describe_vnodes(vnodes)} began without "
+            f"{describe_vnodes(vnodes)} began again without "
             f"{sum(loss.files for loss, _ in group):,} of the files at {local_time(before)}, as "
             f"after an abandon.  Unless you have already put them back, run: {command}"
         )

@@ -54,8 +54,6 @@ class Resources:
         if hooks is not None:
             self.gates.on_revoke = hooks.lose
         self.storage = Storage(runtime, storage, self._storage_returned)
-        self.began_empty: dict[int, int] = {}
-        """The token with which this process has last begun each vnode without data."""
 
     def problems(self, text: str, topic: Topic = "") -> ProblemGroup:
         """Return a group for faults that neither a restart nor less traffic would fix."""

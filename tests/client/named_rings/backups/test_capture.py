@@ -195,6 +195,11 @@ class SetTests(BackupTestCase):
         self.assertIn("Input/output error", self.a.back_up({"a": b"newer"}).stale)
         self.assert_restores(self.old)
 
+    def test_a_deleted_file_stays_while_its_set_cannot_be_copied(self):
+        (self.a.folder / "a").unlink()
+        self.a.back_up(mapped=["b"])
+        self.assert_restores(self.old)
+
     def test_a_mapped_file_keeps_the_set_even_if_its_status_is_unchanged(self):
         self.assertIn("mapped it for writing", self.a.back_up(mapped=["b"]).stale)
         self.assertTrue(self.a.back_up().is_new)

@@ -175,6 +175,14 @@ class DamageTests(CommandTestCase):
         self.chunks()[0].write_bytes(b"2")
         self.check_is_found("vnode 1: x: the chunk")
 
+    def test_skip_damaged_restores_the_intact_files_and_names_the_others(self):
+        self.a.back_up({"y": b"intact"})
+        self.chunks()[0].write_bytes(b"2")
+        output = self.assert_succeeds(self.root, "--vnode=1", "--skip-damaged")
+        self.assertEqual(content(self.root), {"1": None, "1/y": b"intact"})
+        self.assertIn("1/x is missing: the chunk", output)
+        self.assertIn("restored 1 file ", output)
+
     def test_a_missing_chunk_is_found(self):
         self.chunks()[0].unlink()
         self.check_is_found("cannot be read")
@@ -229,7 +237,7 @@ class DamageTests(CommandTestCase):
         self.b.back_up({"x": b"later"})
         for path in (earlier, self.backup / "1/1.json"):
             path.write_text("")
-            self.assert_refuses(exit_codes.FAILED, "(only in an earlier state)", "--check")
+            self.assert_refuses(exit_codes.FAILED, "(only in an earlier state", "--check")
             self.assert_succeeds("--check", "--before=2999-01-01")
         self.assert_succeeds(self.root)
 
@@ -322,7 +330,7 @@ class FormatTests(CommandTestCase):
             archive.extractall(self.base, filter="data")
 
     def test_the_sample_of_format_1_is_restored(self):
-        self.assertIn("a new owner of vnode 2 began without 1", self.assert_succeeds(self.root))
+        self.assertIn("vnode 2 began again without 1", self.assert_succeeds(self.root))
         self.assertEqual(notes(self.root / "0/wal.sqlite3"), ["one", "two"])
         self.assertEqual(notes(self.root / "0/plain.sqlite3"), ["one"])
         sparse = bytes(1 << 20) + b"x" + bytes((1 << 20) - 1)

@@ -1,6 +1,7 @@
 """The worker decides which pass counts, and knows the age of its backup."""
 
 import mmap
+import shutil
 from types import SimpleNamespace
 
 from twisted.logger import Logger
@@ -10,10 +11,10 @@ from tests.client.named_rings.backups.support import (
     NO_SPACE,
     OPEN,
     BackupTestCase,
-    Machine,
 )
 from tests.client.named_rings.folders.support import fill
 from uring.client.named_rings.backups import folder, rounds
+from uring.client.named_rings.backups.draft import Draft
 from uring.client.named_rings.backups.messages import Open, Stage, StoreProgress
 from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.backups.rounds import Rounds
@@ -73,7 +74,6 @@ class RoundTests(BackupTestCase):
             ),
             gates=self.gates,
             storage=SimpleNamespace(link=self.link),
-            began_empty={},
         )
         self.child = InlineChild(machine, self.clock)
         options = BackupOptions(str(machine.root), str(self.backup), INTERVAL, DAY)
@@ -246,14 +246,45 @@ class RoundTests(BackupTestCase):
         self.run_round()
         self.assertIn("is damaged", self.logged[0]["text"])
 
-    def test_an_empty_start_is_recorded(self):
-        self.run_round()
-        self.start_worker(Machine(self, "c", token=3))
-        self.resources.began_empty[1] = 3
-        fill(self.base / "c/vnodes/1", {"x": b"new"})
-        self.run_round()
+    def replace_the_folder(self):
+        shutil.rmtree(self.a.folder)
+        self.rounds.note_new_folder(1)
+        fill(self.a.folder, {"x": b"a fresh start"})
+
+    def losses(self):
         self.restored()
-        self.assertEqual([each.files for each in self.choice.losses], [1])
+        return [each.files for each in self.choice.losses]
+
+    def test_the_state_before_a_replaced_folder_stays_and_is_named_once(self):
+        self.run_round()
+        before = self.clock.seconds()
+        self.replace_the_folder()
+        self.run_round()
+        self.run_round()
+        self.assertEqual(self.losses(), [1])
+        self.assert_restores({"x": b"1"}, before)
+
+    def test_a_folder_that_is_replaced_during_its_pass_is_noticed(self):
+        self.run_round()
+        self.after_first(Draft, "__init__", self.replace_the_folder)
+        self.run_round()
+        self.assertEqual(self.losses(), [1])
+
+    def test_the_folder_of_an_arriving_vnode_is_no_loss(self):
+        self.run_round()
+        self.rounds.note_new_folder(1)
+        self.gates.revoke(1)
+        self.rounds.note_new_folder(1)
+        self.gates.open(1, self.lease, 9)
+        self.run_round()
+        self.assertEqual(self.losses(), [])
+
+    def test_the_first_folder_of_an_empty_vnode_begins_no_tenure(self):
+        (self.a.folder / "x").unlink()
+        self.run_round()
+        self.replace_the_folder()
+        self.run_round()
+        self.assertEqual(self.manifests(), [2])
 
     def test_finishing_runs_a_whole_round_that_begins_afterwards(self):
         self.gates.open(2, self.lease, 1)

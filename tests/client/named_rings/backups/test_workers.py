@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 from click.testing import CliRunner
+from msgspec.structs import replace
 
 from tests.client.named_rings.backups.support import RING, SIZE, add_note, notes
 from tests.client.named_rings.folders import worker_program
@@ -20,12 +21,15 @@ from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli import exit_codes
 from uring.cli.main import main
+from uring.cli.ring_restore import command
 from uring.client.asyncio import Client as AsyncioClient
+from uring.client.internal import ring_state_of
 from uring.client.named_rings import storage_watch, worker
 from uring.client.named_rings.backups import worker_backup
 from uring.client.sync import Client, FolderStorage
 from uring.client.wrappers import core_of
 from uring.core.recipes import worker_reports
+from uring.core.recipes.rings import NOBODY
 from uring.core.recipes.routers import ring_reports_prefix
 from uring.errors import Conflict
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage
@@ -71,7 +75,7 @@ class WorkerTestCase(FolderTestCase):
 
     def write(self, joined, vnode, text):
         with joined.serving(vnode=vnode):
-            add_note(self.base / joined.name / f"vnodes/{vnode}/db", text, "wal")
+            add_note(core_of(joined)._storage.path(vnode) / "db", text, "wal")
 
     def report_of(self, name):
         (ring,) = self.client.all_rings()
@@ -141,9 +145,9 @@ class LifetimeTests(WorkerTestCase):
 
     def test_a_worker_with_gevent_is_backed_up(self):
         for patches_threads in ("True", "False"):
-            command = [sys.executable, "-c", WITH_GEVENT, self.endpoint, patches_threads]
+            words = [sys.executable, "-c", WITH_GEVENT, self.endpoint, patches_threads]
             subprocess.run(
-                command, cwd=self.base, env=environment(self.base), check=True, timeout=WAIT_SECONDS
+                words, cwd=self.base, env=environment(self.base), check=True, timeout=WAIT_SECONDS
             )
             self.restore(patches_threads)
             self.assertEqual((self.base / patches_threads / "1/x").read_text(), patches_threads)
@@ -290,11 +294,20 @@ class RecoveryTests(WorkerTestCase):
         self.lose_b()
         self.assertIn("keeps the files of b for 30 days", self.uring("abandon", "b").stderr)
         self.write(self.a, 3, "fresh")
-        text = "a new owner of vnode 3 began without 1"
+        text = "vnode 3 began again without 1"
         wait_until(lambda: text in self.uring("restore", self.backup, "--check").stderr, text)
         result = self.uring("restore", self.backup, self.base / "b", "--worker", "b")
         self.assertEqual(result.exit_code, exit_codes.NOT_FOUND)
         self.assertIn("If it was abandoned", result.stderr)
+
+    def test_a_worker_without_vnodes_has_nothing_to_restore(self):
+        self.lose_b()
+        state = ring_state_of(self.ring)
+        runs = tuple((length, replace(it, owner=NOBODY)) for length, it in state.record.runs)
+        ownerless = replace(state, record=replace(state.record, runs=runs))
+        self.patch(command, "ring_state_of", lambda ring: ownerless)
+        result = self.uring("restore", self.backup, self.base / "b", "--worker", "b")
+        self.assertIn("has no vnodes to restore", result.stderr)
 
     def test_a_worker_of_a_lost_ring_gets_the_advice_to_restore_all_vnodes(self):
         self.lose_b()

@@ -54,7 +54,7 @@ class Capture:
         self._scratch = scratch
         self._is_same_tenure = False
         self._previous: dict[str, Entry] = {}
-        if previous is not None and previous.owner.tenure == request.owner.tenure:
+        if previous is not None and _continues(previous, request):
             self._is_same_tenure = True
             self._previous = previous.entries
         elif previous is not None:  # the status of another tenure's file proves nothing
@@ -237,6 +237,14 @@ class Capture:
         lost = previous.files if request.began_empty else previous.files - manifest.files
         owned_since = max(now, previous.time + _TENURE_GAP_SECONDS)
         return replace(manifest, owned_since=owned_since, lost_files=len(lost))
+
+
+def _continues(previous: Manifest, request: Stage) -> bool:
+    """Return whether the pass belongs to that manifest's tenure, which a restart does not end."""
+    if request.began_empty and previous.files:
+        return False
+    owner = request.owner
+    return (previous.owner.worker, previous.owner.token) == (owner.worker, owner.token)
 
 
 def _parents(name: str) -> Iterator[str]:

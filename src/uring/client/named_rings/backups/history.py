@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from uring.client.named_rings.backups.folder import VnodeFolder, complete_at
-from uring.client.named_rings.backups.records import Manifest, Owner, Pass
+from uring.client.named_rings.backups.records import Manifest, Pass
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.tree import shown
 
@@ -19,7 +19,7 @@ ATTEMPTS = 20
 
 
 class Loss(NamedTuple):
-    """An owner has begun without some files.  A ``--before`` in this span finds them."""
+    """A tenure has begun without some files.  A ``--before`` in this span finds them."""
 
     files: int
     after: float
@@ -27,8 +27,6 @@ class Loss(NamedTuple):
 
 
 class _Summary(NamedTuple):
-    number: int
-    owner: Owner
     time: float
     owned_since: float
     lost_files: int
@@ -89,8 +87,7 @@ def _choose(
         if chosen is None and earliest < limit:
             chosen = found
         if chosen is not None:
-            summary = _Summary(number, found.owner, found.time, found.owned_since, found.lost_files)
-            earlier.append(summary)
+            earlier.append(_Summary(found.time, found.owned_since, found.lost_files))
     if earliest is None:
         raise DamagedBackup(damage[0])
     if chosen is None:
@@ -113,7 +110,7 @@ def _find_losses(summaries: Sequence[_Summary]) -> list[Loss]:
     return [
         Loss(later.lost_files, max(last.time, last.owned_since), later.owned_since)
         for last, later in pairwise(summaries)
-        if later.lost_files and last.owner.tenure != later.owner.tenure
+        if later.lost_files and last.owned_since != later.owned_since
     ]
 
 

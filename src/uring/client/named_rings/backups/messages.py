@@ -38,7 +38,7 @@ class Stage(Message, frozen=True):
     owner: Owner
     began: float
     began_empty: bool
-    """Whether the ring has given the vnode to this worker without its data."""
+    """Whether the vnode's folder is new, as after an abandon or a mistaken deletion."""
     mapped: list[str]
     """The names of the files that the worker can change through a mapping."""
 

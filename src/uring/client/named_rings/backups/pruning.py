@@ -70,7 +70,7 @@ def prune(folder: VnodeFolder, keep: float, now: float, heartbeat: Heartbeat) ->
 
 def _expiry(summary: _Summary, later: _Summary, keep: float) -> float:
     """A manifest's age counts from its replacement, so that an idle vnode's state stays, too."""
-    if summary.owner.tenure != later.owner.tenure:
+    if summary.owned_since != later.owned_since:
         return later.owned_since + max(keep, TENURE_KEEP_SECONDS)
     is_same_hour = summary.time // _HOUR_SECONDS == later.time // _HOUR_SECONDS
     if summary.owner == later.owner and is_same_hour:
@@ -85,5 +85,5 @@ def _summarize(folder: VnodeFolder, listed: Listed, number: int) -> _Summary:
         # It counts as a tenure of its own that uses every chunk, in case somebody can repair it.
         time = os.path.getmtime(folder.manifest_path(number))
         chunks = {name for name, first in listed.chunks.items() if first <= number}
-        return _Summary(Owner("", number, 0), time, time, chunks)
+        return _Summary(Owner("", 0, 0), time, time, chunks)
     return _Summary(manifest.owner, manifest.time, manifest.owned_since, manifest.chunks)

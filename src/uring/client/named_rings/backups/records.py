@@ -65,11 +65,6 @@ class Owner(NamedTuple):
     token: int
     lease: int
 
-    @property
-    def tenure(self) -> tuple[str, int]:
-        """What stays the same while a vnode stays with its worker, even across restarts."""
-        return self.worker, self.token
-
 
 class Manifest(Struct, frozen=True):
     """All files of one vnode."""
@@ -83,7 +78,10 @@ class Manifest(Struct, frozen=True):
     complete_at: _Time | None
     """When the last complete pass began, if any.  The manifest has every earlier write."""
     owned_since: _Time
-    """The time of this tenure's first manifest, which is later than that of the one before it."""
+    """Identifies the tenure, which lasts while the vnode keeps its worker, token and folder.
+
+    It is the time of the tenure's first manifest, but always later than that of the one before.
+    """
     lost_files: int
     """How many files of the previous tenure's last manifest this tenure has begun without."""
     entries: dict[str, Entry]

@@ -42,19 +42,19 @@ class Reader:
     def choose(self, vnode: int) -> tuple[Manifest, Choice]:
         return choose(self.backup.vnode(vnode), self._passes.get(vnode, ()), self._before)
 
-    def restore(self, vnode: int, root: str) -> Choice:
+    def restore(self, vnode: int, root: str, skips_damaged: bool = False) -> Choice:
         """Write a vnode's files into its folder in ``root``, and return once they are durable."""
         folder = self.backup.vnode(vnode)
         target = os.path.join(root, str(vnode))
         for _ in range(ATTEMPTS):
             manifest, choice = self.choose(vnode)
-            try:
-                self._write(folder, manifest, target)
-                return choice
-            except DamagedBackup:
-                if not _was_pruned(folder, manifest):
-                    raise
-            remove_folder(target)
+            damaged = self._write(folder, manifest, target, skips_damaged)
+            if damaged and _was_pruned(folder, manifest):
+                remove_folder(target)
+            elif damaged and not skips_damaged:
+                raise DamagedBackup(": ".join(damaged.popitem()))
+            else:
+                return _without(choice, manifest, damaged)
         raise overtaken()
 
     def check(self, vnode: int) -> tuple[Choice, list[str]]:
@@ -72,18 +72,22 @@ class Reader:
         else:
             raise overtaken()
         if self._before is None:
-            earlier = [*choice.damage, *self._find_earlier_damage(folder, manifest.number, faults)]
-            damage += (f"{it} (only in an earlier state)" for it in earlier if it not in damage)
+            damage += (f"{each} (only in an earlier state)" for each in choice.damage)
+            damage += (
+                f"{text} (only in an earlier state, {number}.json)"
+                for number, text in self._find_earlier_damage(folder, manifest.number, faults)
+                if text not in damage
+            )
         return choice, list(dict.fromkeys(damage))
 
     def _find_earlier_damage(
         self, folder: VnodeFolder, newest: int, faults: dict[str, str]
-    ) -> Iterator[str]:
+    ) -> Iterator[tuple[int, str]]:
         for number in folder.list().manifests:
             with suppress(FileNotFoundError, DamagedBackup):  # the choice has that damage
                 if number < newest:
                     manifest = folder.read_manifest(number)
-                    damage = list(self._find_damage(folder, manifest, faults))
+                    damage = [(number, it) for it in self._find_damage(folder, manifest, faults)]
                     yield from () if _was_pruned(folder, manifest) else damage
 
     def _find_damage(
@@ -104,7 +108,11 @@ class Reader:
             if faults[chunk.name]:
                 yield f"{name}: {faults[chunk.name]}"
 
-    def _write(self, folder: VnodeFolder, manifest: Manifest, target: str) -> None:
+    def _write(
+        self, folder: VnodeFolder, manifest: Manifest, target: str, skips_damaged: bool
+    ) -> dict[str, str]:
+        """Return the damage by file.  Unless ``skips_damaged``, stop at the first."""
+        damaged = {}
         paths = _paths_of(folder, manifest, target)
         files = {name: manifest.entries[name] for name in manifest.files}
         for name, entry in sorted(manifest.entries.items()):
@@ -117,11 +125,17 @@ class Reader:
             try:
                 data = folder.read_chunk(chunk)
             except DamagedBackup as error:
-                raise DamagedBackup(f"{name}: {error}") from None
+                damaged[name] = str(error)
+                if skips_damaged:
+                    continue
+                return damaged
             with open(paths[name], "r+b") as file:
                 file.seek(chunk.offset)
                 file.write(data)
             self.on_progress(len(data))
+        for name in damaged:
+            os.unlink(paths[name])
+            del files[name]
         for name, entry in files.items():
             with open(paths[name], "r+b", buffering=0) as file:
                 file.truncate(entry.size)
@@ -129,6 +143,15 @@ class Reader:
                 sync(file.fileno())
         for path, _, _ in os.walk(target):
             sync_directory(path)
+        return damaged
+
+
+def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, str]) -> Choice:
+    return choice._replace(
+        files=choice.files - len(damaged),
+        size=choice.size - sum(manifest.entries[name].size for name in damaged),
+        missing={**choice.missing, **damaged},
+    )
 
 
 def _newest_first(entries: Mapping[str, Entry]) -> list[tuple[str, Chunk]]:

@@ -81,8 +81,15 @@ class Rounds:
         self._failure = ""
         """Why the last round could not open the backup, or store its progress."""
         self._failures: dict[int, str] = {}
+        self._new_folders: dict[int, int] = {}
+        """The token of each served vnode whose folder was created since its last pass."""
         self._mapped: dict[str, list[str]] = {}
         self._logged_at = -math.inf
+
+    def note_new_folder(self, vnode: int) -> None:
+        """Call it in any thread.  Unless the vnode is arriving, its earlier files are gone."""
+        if (ownership := self._ownership(vnode)) is not None:
+            self._new_folders[vnode] = ownership.token
 
     # -- in the event loop -------------------------------------------------------------------------
 
@@ -221,7 +228,7 @@ class Rounds:
                 return
             token = ownership.token
             owner = Owner(resources.name, token, ownership.lease.id)
-            began_empty = resources.began_empty.get(vnode) == token
+            began_empty = self._has_new_folder(vnode, token)
             mapped = self._mapped.get(str(vnode), [])
             staged = self._child.call(Stage(vnode, owner, began_at, began_empty, mapped), Staged)
         finally:
@@ -230,11 +237,19 @@ class Rounds:
             resources.storage.link.check()
         if self._ownership(vnode) is not ownership:
             return  # the files may have been dropped or replaced meanwhile
+        if self._has_new_folder(vnode, token) != began_empty:
+            self._arrivals.put(vnode)  # the pass may have taken the folder's loss for deletions
+            return
         if staged.is_new:
             self._child.call(Publish(), Done)
+        if began_empty:
+            del self._new_folders[vnode]
         self._failures[vnode] = staged.stale
         if not staged.stale:
             self._unstored[vnode] = Pass(staged.number, began_at), _Coverage(token, began, True)
+
+    def _has_new_folder(self, vnode: int, token: int) -> bool:
+        return self._new_folders.get(vnode) == token
 
     def _ownership(self, vnode: int) -> Ownership | None:
         return self._resources.gates.admitting(vnode, is_urgent=True)

@@ -49,6 +49,7 @@ class WorkerBackup:
         self._rounds.on_round = lambda: in_loop(resources.changes.wake)
         resources.gates.on_open = self._rounds.note_arrival
         resources.storage.before_call = self._rounds.interrupt
+        resources.storage.link.before_creating = self._rounds.note_new_folder
         self._has_started = False
         self._is_running = False
         self._reported: tuple[int, Status, bool] | None = None

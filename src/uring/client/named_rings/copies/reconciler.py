@@ -157,7 +157,6 @@ class Reconciler:
         failed = stale.keys() - await self._drop(session, unwanted)
         empty = {it: each for it, each in vnodes.items() if it not in failed}
         await resources.directory.mark({it: rules.held_mark(each) for it, each in empty.items()})
-        resources.began_empty |= {number: each.vnode.token for number, each in empty.items()}
         generations = [(number, each.vnode.generation) for number, each in empty.items()]
         await resources.calls.step(
             "BeginVnodes", worker=resources.name, lease=session.lease.id, vnodes=generations

@@ -47,6 +47,14 @@ class Root:
             create_directory(self.path)
             self.check()  # notes that it has existed
 
+    def create_folder(self, vnode: int) -> None:
+        self.create()
+        folder = Path(self.folder(vnode))
+        if self._link is not None and not folder.exists():
+            self._link.before_creating(vnode)
+        folder.mkdir(exist_ok=True)
+        sync_directory(self.path)
+
     def check(self) -> None:
         """Raise StorageRefused if the root was lost, or if a wrapper prevents its backup."""
         if self._link is None:

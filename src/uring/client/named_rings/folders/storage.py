@@ -70,9 +70,7 @@ class FolderStorage:
         # Each thread syncs by itself.  With a lock, one vnode's sync would delay all the others.
         if not has_folder(folder) or path is None:
             path = Path(folder)
-            self.__root.create()
-            path.mkdir(exist_ok=True)
-            sync_directory(self.__root.path)
+            self.__root.create_folder(vnode)
             self.__synced[folder] = path
         return path
 

@@ -25,6 +25,8 @@ class StorageLink:
         """Blocking functions that must succeed before a loaded vnode counts as received."""
         self.check: Callable[[], None] = lambda: None
         """A blocking function that raises OSError while the storage is unusable."""
+        self.before_creating: Callable[[int], None] = lambda vnode: None
+        """Called in any thread before the storage creates a vnode's folder."""
         self.root: str | None = None
         """The folder that has the storage's data, if that is known."""
 
