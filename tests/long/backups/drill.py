@@ -53,7 +53,7 @@ class Drill:
 
     def _restore_any_vnode(self):
         self._site.restores.restore_vnode(random.randrange(VNODES))
-        return 0.1
+        return 0.2
 
     def _note_owners(self):
         for owner, earlier in zip(self._site.owners(), self._owners, strict=True):

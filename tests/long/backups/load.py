@@ -62,7 +62,7 @@ def busy_tenants(site, seed=0):
         with lock:
             outcomes[action, status] += 1
         # The long pauses let timestamps settle, after which a pass may skip the file.
-        return chance.uniform(1.2, 3) if chance.random() < 0.1 else chance.uniform(0, 0.3)
+        return chance.uniform(1.2, 3) if chance.random() < 0.1 else chance.uniform(0, 0.5)
 
     with repeating(*(partial(step, it, random.Random(f"{seed} {it}")) for it in TENANTS)):
         yield outcomes

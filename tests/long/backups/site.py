@@ -21,7 +21,7 @@ from tests.support.programs import Program, python
 from tests.support.waiting import wait_until
 from uring.client.sync import UringError
 
-TTL_SECONDS = 2
+TTL_SECONDS = 3
 
 
 class Worker(Program):

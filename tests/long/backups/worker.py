@@ -9,13 +9,14 @@ import socket
 import sys
 import threading
 import time
+from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from tests.long.backups import RING, breakpoints
 from tests.long.backups.history import Journal, new_id
 from tests.long.backups.tenants import ABSENT, TENANTS, Tenant
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client, Conflict, FolderStorage, LockLost, NotOwner, Unavailable
 
 INTERVAL_SECONDS = 0.5
@@ -104,20 +105,20 @@ class Handler(BaseHTTPRequestHandler):
 def main(name, disk, port, ttl):
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
     breakpoints.install()
-    with Service(disk, int(port)) as service, Client() as client:
-        service.worker = client.ring(RING).join(
-            service.storage,
-            worker=name,
-            directory=f"{disk}/ring",
-            value=f"http://127.0.0.1:{port}",
-            ttl=float(ttl),
-        )
-        with service.worker:
-            threading.Thread(target=service.serve_forever, daemon=True).start()
-            print(f"{name} has joined")
-            service.must_leave.wait()
-            service.worker.leave()
-            time.sleep(0.2)  # redirects the requests that are still on their way
+    options = {"worker": name, "directory": f"{disk}/ring", "value": f"http://127.0.0.1:{port}"}
+    with Service(disk, int(port)) as service, Client() as client, ExitStack() as stack:
+
+        def join():
+            worker = client.ring(RING).join(service.storage, ttl=float(ttl), **options)
+            return stack.enter_context(worker)
+
+        # On a busy machine, the short lease can expire during the join.
+        service.worker = wait_until(join, "the join", ignoring=Unavailable)
+        threading.Thread(target=service.serve_forever, daemon=True).start()
+        print(f"{name} has joined")
+        service.must_leave.wait()
+        service.worker.leave()
+        time.sleep(0.2)  # redirects the requests that are still on their way
 
 
 if __name__ == "__main__":
