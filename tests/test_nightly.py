@@ -27,7 +27,6 @@ NOT_NIGHTLY = {
     "bench": "it measures, and has no verdict",
     "screenshots": "it regenerates pictures, and has no verdict",
     "conformance": "it needs a checkout of etcd's Raft library",
-    "litestream": "it needs Litestream, which Ubuntu does not package",
     "containers": "it needs Kubernetes' servers, which Ubuntu does not package",
 }
 """The tox environments and long runs that the nightly workflow leaves out, with the reasons."""

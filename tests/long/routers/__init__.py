@@ -33,8 +33,7 @@ With the same service, only for ``RingRouter``:
 - ``ring_restart``: a rolling restart, with event streams and tasks of 20 seconds, fails no request.
 - ``ring_download``: downloads of ten seconds survive a move.
 
-``litestream.py`` is a run of its own, for continuous backups.  So is ``existing``, for
-``SessionRouter``, ``drain`` and unmodified libraries.
+``existing`` is a run of its own, for ``SessionRouter``, ``drain`` and unmodified libraries.
 
 ``site.py`` starts the processes, and ``load.py`` has the clients.  ``stubborn_site.py`` and
 ``stubborn_calls.py`` do so for ``stubborn_service.py``, which reports to ``journal.py``.
