@@ -71,7 +71,7 @@ def show_outcome(
     what = (
         f"{files:,} file{'s' * (files != 1)} ({size / 10**6:,.1f} MB) of {describe_vnodes(choices)}"
     )
-    steps = [] if target is None or selection.worker is None else _next_steps(selection)
+    steps = [] if target is None or selection.vnodes else _next_steps(selection, len(choices))
     lines = [
         f"checked {what}, and found no damage"
         if target is None
@@ -139,8 +139,14 @@ def _describe_losses(selection: Selection, choices: Mapping[int, Choice]) -> Ite
         )
 
 
-def _next_steps(selection: Selection) -> list[str]:
-    worker = selection.worker or ""
+def _next_steps(selection: Selection, vnodes: int) -> list[str]:
+    worker = selection.worker
+    if worker is None:
+        return [
+            "to replace one lost worker, restore with --worker instead.  If all are lost, a new "
+            "ring's first worker can adopt these files, but the ring must have the same size:",
+            f"  {ring_command('size', selection.ring, str(vnodes))}",
+        ]
     return [
         f"to bring {worker} back with these files as its root:",
         f"  start {worker} with a new directory; the ring refuses it, and its error has the ID",

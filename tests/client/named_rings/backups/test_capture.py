@@ -15,7 +15,7 @@ from tests.client.named_rings.backups.support import (
     notes,
 )
 from tests.client.named_rings.folders.support import content, fill, write_sparse
-from uring.client.named_rings.backups import capture, live_files
+from uring.client.named_rings.backups import capture, listing, live_files
 from uring.client.named_rings.backups.listing import Listing
 from uring.client.named_rings.backups.live_files import Scratch
 from uring.client.named_rings.backups.records import CHUNK_BYTES
@@ -110,6 +110,17 @@ class SkipTests(BackupTestCase):
     def test_unchanged_files_are_neither_read_nor_given_a_manifest(self):
         self.assertFalse(self.a.back_up().is_new)
         self.assertEqual(self.copies, [])
+
+    def test_unchanged_files_are_not_even_opened(self):
+        self.patch(listing, "_begins_with", self.fail)
+        self.assertFalse(self.a.back_up().is_new)
+
+    def test_a_log_whose_status_cannot_be_read_does_not_count_as_empty(self):
+        log = self.a.folder / "db-wal"
+        log.unlink()
+        log.symlink_to(log.name)
+        self.a.back_up()
+        self.assertIn("db", self.reader().choose(1)[1].stale)
 
     def test_a_new_token_has_every_file_read_again(self):
         self.a.owner = self.a.owner._replace(token=5)
@@ -318,12 +329,13 @@ class DatabaseTests(BackupTestCase):
         self.check_restores(["one"])
 
     def test_a_file_that_only_begins_like_a_database_is_stored_as_it_is(self):
-        self.patch(live_files.time, "sleep", self.fail)
+        waits = []
+        self.after_each(live_files.time, "sleep", lambda: waits.append(None))
         add_note(self.path, bytes(9000))
         files = {"db": self.path.read_bytes()[:9000], "upload": b"SQLite format 3\0" + bytes(5000)}
         self.assertEqual(self.a.back_up(files).stale, "")
         self.assert_restores(files)
-        self.assertFalse(self.a.back_up().is_new)
+        self.assertEqual((self.a.back_up().is_new, waits), (False, []))
 
     def test_a_malformed_database_does_not_replace_its_good_copy(self):
         add_note(self.path, bytes(9000))
@@ -396,6 +408,16 @@ class DatabaseTests(BackupTestCase):
             "c": b"4",
             "c-wal": b"5",
         }
+        self.a.back_up(files)
+        self.assert_restores(files)
+
+    def test_a_databases_sidecars_are_not_part_of_the_set(self):
+        with closing(connect(self.path)) as db:
+            db.executescript("BEGIN; INSERT INTO notes VALUES ('one')")
+            self.assertEqual(self.a.back_up(mapped=["db-journal"]).stale, "")
+
+    def test_only_a_sidecars_name_is_tested_for_an_index(self):
+        files = {"x": b"1", "None-shm": listing._WAL_INDEX_HEADER, "None": b"2"}
         self.a.back_up(files)
         self.assert_restores(files)
 

@@ -117,6 +117,19 @@ class PruningTests(BackupTestCase):
         self.a.back_up()
         self.assertEqual((self.manifests(), len(self.chunks())), ([2], 1))
 
+    def test_the_fullest_state_of_an_hour_outlasts_a_gradual_deletion(self):
+        files = {name: name.encode() for name in "abcd"}
+        self.a.back_up(files)
+        before = self.clock.seconds() + 1
+        for name in files:
+            (self.a.folder / name).unlink()
+            self.a.back_up()
+        self.assertEqual(self.manifests(), [1, 5])
+        self.assert_restores(files, before)
+        self.clock.advance(DAY)
+        self.a.back_up()
+        self.assertEqual((self.manifests(), self.chunks()), ([5], []))
+
     def test_the_last_state_before_a_restart_stays(self):
         self.a.back_up({"x": b"1"})
         self.a.owner = self.a.owner._replace(lease=2)

@@ -65,6 +65,7 @@ class SelectionTests(CommandTestCase):
         result = json.loads(self.restore(self.root, form="--json").stdout)
         self.assertEqual(content(self.root), self.all)
         self.assertEqual((result["files"], result["complete_at"]), (SIZE, self.a.began - SIZE + 1))
+        self.assertIn(f"uring ring size --ring {RING} {SIZE}", result["next"][-1])
 
     def test_a_list_of_vnodes_is_restored(self):
         self.assertIn("vnodes 0,2-3", self.assert_succeeds(self.root, "--vnode=2-3", "--vnode=0"))

@@ -152,6 +152,7 @@ class RoundTests(BackupTestCase):
             if vnode == 1:
                 self.gates.revoke(1)
                 self.rounds.interrupt(1)
+                self.assertFalse(self.child.is_running)
 
         self.child.on_stage = move
         self.run_round()

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import math
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from uring.client.named_rings.backups.folder import Listed, VnodeFolder
@@ -24,30 +25,28 @@ _HOUR_SECONDS = 3600
 
 
 class _Summary(NamedTuple):
+    number: int
     owner: Owner
     time: float
     owned_since: float
-    chunks: set[str]
+    files: int
+
+    @property
+    def period(self) -> tuple[Owner, float, float]:
+        return self.owner, self.owned_since, self.time // _HOUR_SECONDS
 
 
 def prune(folder: VnodeFolder, keep: float, now: float, heartbeat: Heartbeat) -> float:
     """Return the time at which the next manifest expires."""
     listed = folder.list()
-    if not listed.manifests:
-        return math.inf
-    later = _summarize(folder, listed, listed.newest)
-    used = set(later.chunks)
-    expired = []
-    next_expiry = math.inf
-    for number in reversed(listed.manifests[:-1]):
-        summary = _summarize(folder, listed, number)
-        expiry = _expiry(summary, later, keep)
-        if expiry <= now:
-            expired.append(folder.manifest_path(number))
-        else:
-            used |= summary.chunks
-            next_expiry = min(next_expiry, expiry)
-        later = summary
+    summaries = []
+    for number in listed.manifests:
+        summaries.append(_summarize(folder, number))
+        heartbeat()
+    kept = {number: expiry for number, expiry in _expiries(summaries, keep) if expiry > now}
+    unused = {name for name, number in listed.chunks.items() if number <= listed.newest}
+    for number in kept:
+        unused -= _chunks_of(folder, listed, number)
         heartbeat()
 
     def delete(names: Iterable[str]) -> None:
@@ -58,32 +57,44 @@ def prune(folder: VnodeFolder, keep: float, now: float, heartbeat: Heartbeat) ->
 
     # A paused worker could publish what it has staged under a number that is about to be free.
     delete(name for name, number in folder.list().staged.items() if number <= listed.newest)
-    delete(expired)
-    unused = [
-        it for it, number in listed.chunks.items() if number <= listed.newest and it not in used
-    ]
+    delete(folder.manifest_path(number) for number in listed.manifests if number not in kept)
     if unused:
         sync_directory(folder.path)  # a power cut must not bring back a manifest without its chunks
         delete(unused)
-    return next_expiry
+    return min(kept.values(), default=math.inf)
 
 
-def _expiry(summary: _Summary, later: _Summary, keep: float) -> float:
-    """A manifest's age counts from its replacement, so that an idle vnode's state stays, too."""
-    if summary.owned_since != later.owned_since:
-        return later.owned_since + max(keep, TENURE_KEEP_SECONDS)
-    is_same_hour = summary.time // _HOUR_SECONDS == later.time // _HOUR_SECONDS
-    if summary.owner == later.owner and is_same_hour:
-        return -math.inf
-    return later.time + keep
+def _expiries(summaries: Sequence[_Summary], keep: float) -> Iterator[tuple[int, float]]:
+    """Yield the manifests that are worth keeping, and until when.
+
+    A manifest's age counts from its replacement, so that an idle vnode's state stays, too.
+    """
+    # Otherwise, a deletion by mistake would soon take everything from the same hour with it.
+    fullest = {
+        max(group, key=lambda each: (each.files, each.number))
+        for _, group in groupby(summaries, lambda each: each.period)
+    }
+    for summary, later in pairwise(summaries):
+        if summary.owned_since != later.owned_since:
+            yield summary.number, later.owned_since + max(keep, TENURE_KEEP_SECONDS)
+        elif summary.period != later.period or summary in fullest:
+            yield summary.number, later.time + keep
+    for newest in summaries[-1:]:
+        yield newest.number, math.inf
 
 
-def _summarize(folder: VnodeFolder, listed: Listed, number: int) -> _Summary:
+def _summarize(folder: VnodeFolder, number: int) -> _Summary:
     try:
-        manifest = folder.read_manifest(number)
+        found = folder.read_manifest(number)
     except DamagedBackup:
-        # It counts as a tenure of its own that uses every chunk, in case somebody can repair it.
+        # It counts as a tenure of its own, in case somebody can repair it.
         time = os.path.getmtime(folder.manifest_path(number))
-        chunks = {name for name, first in listed.chunks.items() if first <= number}
-        return _Summary(Owner("", 0, 0), time, time, chunks)
-    return _Summary(manifest.owner, manifest.time, manifest.owned_since, manifest.chunks)
+        return _Summary(number, Owner("", 0, 0), time, time, 0)
+    return _Summary(number, found.owner, found.time, found.owned_since, len(found.files))
+
+
+def _chunks_of(folder: VnodeFolder, listed: Listed, number: int) -> set[str]:
+    try:
+        return folder.read_manifest(number).chunks
+    except DamagedBackup:
+        return {name for name, first in listed.chunks.items() if first <= number}
