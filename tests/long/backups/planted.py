@@ -1,7 +1,4 @@
-"""Bugs in a copy of the source, and the steps that make each of them lose data.
-
-The rules are those of docs/internals/ring-backups.md.
-"""
+"""Bugs in a copy of the source, and the steps that make each of them lose data."""
 
 import re
 import shlex
