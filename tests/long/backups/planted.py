@@ -112,8 +112,8 @@ BUGS = {
         "pruning deletes chunks that a kept manifest uses",
         mistaken_abandon,
         "pruning.py",
-        "used |= summary.chunks",
-        "pass",
+        "_chunks_of(folder, listed, number)",
+        "_chunks_of(folder, listed, listed.newest)",
     ),
     "mistake": Bug(
         "a previous owner's last manifest stays only for backup_keep",
