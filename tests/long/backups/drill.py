@@ -102,6 +102,11 @@ class Drill:
     def _lose_receiver(self):
         """The sender's pending copy loses against the restored one, and is kept."""
         site = self._site
+        # The sender must not be leaving.  It could exit with its kept copy, and so remain a
+        # member that is down, for which every later forced recovery would wait.
+        if len(site.running) == len(NAMES):
+            site.remove(self._chance.choice(NAMES))
+            self._note_owners()
         victim = site.pause_at("serve", self._begin_move)
         victim.kill()
         self.counts["kills in a move"] += 1
