@@ -169,6 +169,7 @@ async function look() {
   looking = true;
   askedAt = Date.now();
   clearTimeout(next);
+  const sentToken = token();
   try {
     const answers = await Promise.all(["/status", "/cluster", "/cluster/findings", `/cluster/timeline?last=${span()}`].map((path) => ask(path).then(accepted)));
     answeredAt = Date.now();
@@ -179,8 +180,10 @@ async function look() {
     drawAll(answers);
     for (const text of changes.splice(0)) log("changes", text);
   } catch (error) {
-    if (error instanceof SignInNeeded) signedOut(error);
-    else if (error instanceof Unreachable || error instanceof Refused) unreachable(error);
+    if (error instanceof SignInNeeded) {
+      // A token that was entered during this poll has not been tried yet.
+      if (token() === sentToken) signedOut(error);
+    } else if (error instanceof Unreachable || error instanceof Refused) unreachable(error);
     else throw error;
   } finally {
     looking = false;
