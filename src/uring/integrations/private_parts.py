@@ -280,7 +280,6 @@ UVICORN_SERVER = tuple(
         "servers",
         "server_state",
         "connections",
-        "tasks",
     )
 )
 UVICORN_REQUEST = tuple(
@@ -292,16 +291,6 @@ UVICORN_REQUEST = tuple(
         module="uvicorn.protocols.http.h11_impl",
     )
     for name in ("cycle", "disconnected", "transport")
-)
-UVICORN_CYCLE = tuple(
-    Marker(
-        "uvicorn",
-        "RequestResponseCycle",
-        name,
-        "run a session's request without a further task",
-        module="uvicorn.protocols.http.h11_impl",
-    )
-    for name in ("response_started", "response_complete", "disconnected", "flow", "write_paused")
 )
 
 _THREADS = "wait for a request's threads"

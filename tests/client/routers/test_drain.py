@@ -54,10 +54,10 @@ class SessionDrainTests(SessionScenario):
     def test_a_drain_ends_some_time_after_its_last_successor_has_begun_to_stop(self):
         a, b = self.join_all("ab")
         draining = self.begin(a)
-        self.pass_time(drain.NO_SUCCESSOR_SECONDS)
+        self.pass_time(OPTIONS.successor_timeout)
         self.assertFalse(draining.must_end())
         b.owners.stop(math.inf)
-        self.pass_time(drain.NO_SUCCESSOR_SECONDS)
+        self.pass_time(OPTIONS.successor_timeout)
         self.assertTrue(draining.must_end())
 
     def test_a_stop_ends_a_drain_for_good(self):
@@ -82,6 +82,38 @@ class SessionDrainTests(SessionScenario):
         self.assertEqual([each.is_replaced() for each in drains], [False] * 3)
         self.pass_time(drain.ANNOUNCING_SECONDS + 0.1)
         self.assertEqual([each.is_replaced() for each in drains], [False, True, False])
+
+    def join_sharing(self, names):
+        processes = [self.create(name) for name in names]
+        for each in processes:
+            each.forwarding.sockets = "1"
+            each.start()
+        others = len(processes) - 1
+        self.until(lambda: all(each.has_joined for each in processes))
+        self.until(lambda: all(len(each.membership.successors) == others for each in processes))
+        return processes
+
+    def ends_soon(self, draining):
+        self.pass_time(0.5)
+        draining.must_end()
+        self.pass_time(drain.UNATTENDED_SECONDS + 0.1)
+        return draining.must_end()
+
+    def test_a_drain_that_has_left_its_sockets_ends_once_nobody_accepts_on_them(self):
+        a, b, c = self.join_sharing("abc")
+        draining = self.begin(a)
+        draining.note_closed(for_successor=True)
+        next_drain = self.begin(b)
+        c.owners.stop(math.inf)
+        self.assertFalse(self.ends_soon(draining))
+        next_drain.note_closed(for_successor=True)
+        self.assertTrue(self.ends_soon(draining))
+
+    def test_a_drain_that_has_closed_its_sockets_when_idle_needs_nobody_on_them(self):
+        (a,) = self.join_sharing("a")
+        draining = self.begin(a)
+        draining.note_closed(for_successor=False)
+        self.assertFalse(self.ends_soon(draining))
 
     def test_workers_that_are_signalled_together_do_not_replace_each_other(self):
         processes = [self.create(name) for name in "ab"]

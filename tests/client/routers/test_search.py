@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -152,9 +153,17 @@ class SearchTests(SynchronousTestCase):
 
     def test_only_the_most_recently_used_owners_are_remembered(self):
         self.enterContext(patch.object(search, "REMEMBERED_MAX", 2))
+        self.workers.update({it: replace(each, max_keys=0) for it, each in self.workers.items()})
         for key in "abac":
             self.route(key)
         self.assertEqual(list(self.search._owners), ["a", "c"])
+
+    def test_the_owners_of_as_many_keys_as_the_workers_can_have_are_remembered(self):
+        self.enterContext(patch.object(search, "REMEMBERED_MAX", 2))
+        self.workers.update({it: replace(each, max_keys=1) for it, each in self.workers.items()})
+        for number in range(20):
+            self.route(str(number))
+        self.assertEqual(len(self.search._owners), 2 * len(self.workers))
 
     def stop_all_workers(self):
         self.workers.update({lease: worker(lease, is_stopping=True) for lease in self.workers})

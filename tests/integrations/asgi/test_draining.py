@@ -40,6 +40,9 @@ class FakeWorker:
     def is_replaced(self):
         return self.has_replacement
 
+    def note_closed(self, for_successor):
+        self.closed_for_successor = for_successor
+
     def must_end(self):
         return self.is_due
 
@@ -50,6 +53,8 @@ class FakeWorker:
 class DrainTests(LoopTestCase):
     lame_duck_seconds = 0
     is_accepting = None
+    has_request_limit = False
+    reloads = False
 
     def setUp(self):
         super().setUp()
@@ -102,8 +107,10 @@ class DrainTests(LoopTestCase):
         await self.assertEvents("signal")
 
     async def test_a_worker_leaves_a_shared_socket_to_its_successor_but_goes_on_draining(self):
-        self.add_worker().has_replacement = True
+        worker = self.add_worker()
+        worker.has_replacement = True
         await self.assertEvents("closed")
+        self.assertTrue(worker.closed_for_successor)
         await self.assertEvents("closed", after=SETTLE_SECONDS)
 
     async def test_an_idle_worker_accepts_connections_for_its_lame_duck_period(self):
@@ -130,6 +137,14 @@ class DrainTests(LoopTestCase):
         await self.assertEvents(signal.SIGINT)
         self.stack.close()
         await self.assertEvents(signal.SIGINT, signal.SIGINT)
+
+    async def test_a_request_limit_and_a_reloader_each_cause_a_warning(self):
+        for option, text in (("has_request_limit", "--max-requests"), ("reloads", "--reload")):
+            self.add_worker()
+            self.assertNotIn(text, self.log)
+            setattr(self, option, True)
+            self.add_worker()
+            self.assertIn(text, self.log)
 
     async def test_a_server_without_a_handler_causes_a_warning(self):
         signal.signal(signal.SIGTERM, signal.SIG_DFL)

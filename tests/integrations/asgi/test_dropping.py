@@ -50,12 +50,6 @@ class DroppingTests(SynchronousTestCase):
         self.assertIsNone(Uvicorn.starting({}))
         self.assertEqual((self.aborted, warning.call_count), ([], 2))
 
-    def test_no_request_runs_directly_on_a_uvicorn_with_other_internals(self):
-        self.enterContext(patch.object(private_parts.log, "warning"))
-        self.assertTrue(Uvicorn(None).request_types)
-        self.patch(servers, "UVICORN_CYCLE", (evolve(servers.UVICORN_CYCLE[0], name="gone"),))
-        self.assertFalse(Uvicorn(None).request_types)
-
     def test_looking_for_the_server_does_not_import_uvicorn(self):
         with patch.dict(sys.modules):
             sys.modules.pop("uvicorn.server", None)

@@ -76,6 +76,14 @@ class PatternTests(SynchronousTestCase):
         ):
             self.assertInvalid(pattern, scope, "different values")
 
+    def test_an_invalid_cookie_is_named(self):
+        scope = headers(b"cookie:cart=x")
+        self.assertInvalid("Cookie: cart={key:int}", scope, "delete the cookie 'cart'")
+
+    def test_a_header_whose_name_is_not_in_lowercase_is_read(self):
+        self.assertKey(HEADER, headers(b"X-Tenant:a"), "a")
+        self.assertInvalid(HEADER, headers(b"x-tenant:a", b"X_Tenant:b"), "different values")
+
     def test_the_first_matching_pattern_decides(self):
         patterns = ("/chats/{key}", "/ws/{key:str}", QUERY)
         self.assertKey(patterns, http_scope(path="/ws/a", query_string=b"room=b&room=c"), "a")

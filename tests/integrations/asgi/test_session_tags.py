@@ -36,17 +36,32 @@ class CookieTests(SynchronousTestCase):
         for values in ((OWN, OTHER), (OTHER, OWN)):
             self.assertEqual(self.read(b"worker=%s; worker=%s" % values), OWN)
 
-    def test_only_the_first_cookie_counts_for_the_direct_path(self):
-        for values, expected in (((OWN, OTHER), True), ((OTHER, OWN), False)):
-            scope = with_cookies(b"worker=%s; worker=%s" % values)
-            self.assertIs(self.carrier.has_prefix(OWN, scope), expected)
-        self.assertIs(self.carrier.has_prefix(OWN, with_cookies()), False)
-
     def test_the_cookie_is_hidden_from_scripts_and_secure_over_tls(self):
         for scheme, end in (("http", b""), ("https", b"; Secure"), ("wss", b"; Secure")):
             cookie = dict(self.headers(with_cookies(scheme=scheme)))[b"set-cookie"]
             pattern = rb"^worker=%s\w{8}; Path=/; HttpOnly; SameSite=Lax%s$" % (OWN, end)
             self.assertRegex(cookie, pattern)
+
+    def test_another_sites_request_gets_a_cookie_only_if_it_would_have_sent_one(self):
+        for site, destination, method, expected in (
+            (b"cross-site", b"document", "GET", True),
+            (b"cross-site", b"document", "POST", False),
+            (b"cross-site", b"iframe", "GET", False),
+            (b"same-site", b"document", "POST", True),
+        ):
+            headers = [(b"sec-fetch-site", site), (b"sec-fetch-dest", destination)]
+            scope = http_scope(headers=headers, method=method)
+            self.assertIs(b"set-cookie" in dict(self.headers(scope)), expected)
+
+    def test_with_samesite_none_another_sites_frame_gets_a_partitioned_cookie(self):
+        self.carrier = CookieCarrier("worker", "none")
+        scope = http_scope(headers=[(b"sec-fetch-site", b"cross-site")])
+        cookie = dict(self.headers(scope))[b"set-cookie"]
+        self.assertTrue(cookie.endswith(b"; HttpOnly; SameSite=None; Secure; Partitioned"))
+
+    def test_a_header_whose_name_is_not_in_lowercase_is_read(self):
+        scope = http_scope(headers=[(b"Cookie", b"worker=" + OWN)])
+        self.assertEqual(self.carrier.read(scope, TAG.__eq__).encode(), OWN)
 
     def test_a_response_that_sets_the_cookie_is_private_and_keeps_its_other_headers(self):
         headers = self.headers(
@@ -78,11 +93,6 @@ class HeaderTests(SynchronousTestCase):
         headers = sent(self.carrier, http_scope(), message)["headers"]
         self.assertEqual(headers, [(b"Id", OWN + b"1"), (b"id", b""), (b"other", b"1")])
 
-    def test_only_a_single_own_id_takes_the_direct_path(self):
-        for values in ([OWN], [OTHER], [OWN, OTHER], []):
-            scope = http_scope(headers=[(b"id", each) for each in values])
-            self.assertEqual(self.carrier.has_prefix(OWN, scope), values == [OWN])
-
 
 class OptionTests(SynchronousTestCase):
     def test_invalid_options_are_explained(self):
@@ -93,6 +103,9 @@ class OptionTests(SynchronousTestCase):
             (ValueError, "only a name", {"cookie": ""}),
             (ValueError, "only a name", {"header": "X-Id: {key}"}),
             (ValueError, "instead of header", {"header": "Cookie"}),
+            (ValueError, "samesite must be", {"cookie": "a", "samesite": "strict"}),
+            (TypeError, "only to cookie", {"header": "a", "samesite": "none"}),
+            (ValueError, "successor_timeout", {"cookie": "a", "successor_timeout": -1}),
             (ValueError, "drain", {"cookie": "a", "drain": -1}),
         ):
             self.assertIn(text, str(self.assertRaises(error, SessionRouter, hang, "ui", **options)))

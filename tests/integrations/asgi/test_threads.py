@@ -4,7 +4,9 @@ import asyncio
 import queue
 import threading
 from contextvars import copy_context
+from functools import partial
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import anyio
 
@@ -12,6 +14,7 @@ from tests.integrations.asgi.fakes import LoopTestCase
 from tests.integrations.asgi.support import RouterTestCase, eventually
 from tests.integrations.asgi.thread_support import WAYS, Blocker
 from tests.support.waiting import WAIT_SECONDS
+from uring.integrations.asgi import threads as threads_module
 from uring.integrations.asgi.threads import Threads
 
 OLD_ANYIO = """
@@ -79,6 +82,42 @@ class ThreadTests(RouterTestCase):
         self.addCleanup(idle.queue.put, None)
         await eventually(lambda: idle.queue.not_empty._waiters)
         self.assertFalse(threads.look())
+
+
+class ScanTests(LoopTestCase):
+    def setUp(self):
+        super().setUp()
+        self.scans = self.enterContext(
+            patch.object(threads_module, "_work_in_threads", wraps=threads_module._work_in_threads)
+        )
+
+    async def test_the_looks_of_one_callback_share_a_scan(self):
+        for expected in (1, 2):
+            self.assertFalse(any(Threads().look() for _ in range(100)))
+            self.assertEqual(self.scans.call_count, expected)
+            await asyncio.sleep(0)
+
+    async def test_calls_that_wait_together_share_a_scan(self):
+        await asyncio.gather(*(Threads().wait() for _ in range(100)))
+        self.assertEqual(self.scans.call_count, 1)
+
+    async def test_a_scan_from_before_a_calls_step_does_not_count_in_the_same_iteration(self):
+        blocker = Blocker(self, [])
+        threads = Threads()
+        looks = []
+        loop = asyncio.get_running_loop()
+
+        def start_thread():
+            threads.adopt_context()
+            self.running = loop.run_in_executor(None, partial(copy_context().run, blocker.write))
+            blocker._has_begun.wait(WAIT_SECONDS)
+
+        for callback in (threads.look, start_thread, lambda: looks.append(threads.look())):
+            loop.call_soon(callback)
+        await eventually(lambda: looks)
+        blocker.release()
+        await self.running
+        self.assertEqual(looks, [True])
 
 
 class StackTests(LoopTestCase):

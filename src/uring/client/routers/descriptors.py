@@ -5,11 +5,15 @@ from __future__ import annotations
 import errno
 import math
 import os
+import sys
 import time
+from contextlib import suppress
 from typing import NamedTuple
 
 PLENTY = 10_000
 """More descriptors than a process is expected to open in one second."""
+FILES_PER_REUSE = 100
+"""With fewer free, a listing serves one further call for this many files, both open and free."""
 _UNLIMITED = 1 << 20
 
 
@@ -27,19 +31,34 @@ def is_exhaustion(error: BaseException) -> bool:
 
 
 class DescriptorCounter:
-    """Counting takes longer with each open file, so a count is reused while plenty are free."""
+    """A listing takes longer with each open file, so it is reused while that is safe."""
 
     def __init__(self) -> None:
         self._used = 0
-        self._counted_at = -math.inf
+        self._listed_at = -math.inf
+        self._reuses = 0
 
     def __call__(self) -> Usage:
         limit = _read_limit()
+        return Usage(_ask_kernel() or self._list_or_reuse(limit), limit)
+
+    def _list_or_reuse(self, limit: int) -> int:
         now = time.monotonic()
-        if now >= self._counted_at + (limit - self._used) // PLENTY:
+        age = now - self._listed_at
+        if age < 1 and self._reuses:
+            self._reuses -= 1
+        elif age >= (limit - self._used) // PLENTY:
             self._used = _count(limit)
-            self._counted_at = now
-        return Usage(self._used, limit)
+            self._listed_at = now
+            self._reuses = max(0, min(self._used, limit - self._used)) // FILES_PER_REUSE
+        return self._used
+
+
+def _ask_kernel() -> int:
+    """Return the number of open files on Linux 6.2 and later, or else 0."""
+    with suppress(OSError):
+        return os.stat("/proc/self/fd").st_size if sys.platform == "linux" else 0
+    return 0
 
 
 def _read_limit() -> int:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import Stage
 from uring.client.routers.membership import Membership
+from uring.core.recipes.routers import Worker
 
-NO_SUCCESSOR_SECONDS = 30.0
-"""After this long without a worker that takes new keys, the whole service is probably stopping."""
 ANNOUNCING_SECONDS = 1.0
 """How long workers that were signalled together may still look like each other's successors."""
+UNATTENDED_SECONDS = 2.0
+"""How long nobody may seem to accept connections.  A successor that joins again looks like that."""
 
 
 class Drain:
@@ -24,6 +26,9 @@ class Drain:
         self._announced_at = math.inf
         self._deadline = self._seconds() + seconds
         self._successor_seen_at = self._seconds()
+        self._sockets = membership.record.sockets
+        self._has_left_sockets = False
+        self._acceptor_seen_at = self._seconds()
         membership.announce_drain(seconds)
 
     def must_end(self) -> bool:
@@ -31,10 +36,15 @@ class Drain:
         now = self._seconds()
         if self._membership.successors:
             self._successor_seen_at = now
-        if now >= self._successor_seen_at + NO_SUCCESSOR_SECONDS:
-            text = "{subject} ends its drain, because it has had no successor for {seconds:g} s"
-            subject = self._table.shared.subject
-            self._membership.runtime.log.warn(text, subject=subject, seconds=NO_SUCCESSOR_SECONDS)
+        if not self._has_left_sockets or self._is_shared_with(self._membership.acceptors):
+            self._acceptor_seen_at = now
+        timeout = self._table.shared.options.successor_timeout
+        if now >= self._successor_seen_at + timeout and not self._membership.successors:
+            self._warn(f"it has had no successor for {timeout:g} s; see successor_timeout")
+            return True
+        # gunicorn replaces no worker, not even one at its request limit, until this one has exited.
+        if now >= self._acceptor_seen_at + UNATTENDED_SECONDS:
+            self._warn("no worker accepts its server's connections any longer")
             return True
         return now >= self._deadline or self._table.shared.is_stopping
 
@@ -55,7 +65,17 @@ class Drain:
             self._announced_at = min(self._announced_at, self._seconds())
         if self._seconds() < self._announced_at + ANNOUNCING_SECONDS:
             return False
-        return bool(own.sockets) and any(
-            (each.host, each.sockets) == (own.host, own.sockets)
-            for each in self._membership.successors
-        )
+        return self._is_shared_with(self._membership.successors)
+
+    def note_closed(self, for_successor: bool) -> None:
+        """Tell the other workers that this one's server has closed its listeners."""
+        self._has_left_sockets = for_successor
+        self._membership.announce_closed()
+
+    def _is_shared_with(self, workers: Iterable[Worker]) -> bool:
+        own = self._membership.record.host, self._sockets
+        return bool(self._sockets) and any((each.host, each.sockets) == own for each in workers)
+
+    def _warn(self, reason: str) -> None:
+        text = "{subject} ends its drain, because {reason}"
+        self._membership.runtime.log.warn(text, subject=self._table.shared.subject, reason=reason)

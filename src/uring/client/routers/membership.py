@@ -109,6 +109,12 @@ class Membership(Session):
         return [it for it in self.workers.values() if not it.is_stopping and it.address != own]
 
     @property
+    def acceptors(self) -> list[Worker]:
+        """The other workers whose servers may still accept connections."""
+        others = (it for it in self.workers.values() if it.address != self.record.address)
+        return [it for it in others if it.is_draining or not it.is_stopping]
+
+    @property
     def defers_to_successors(self) -> bool:
         """Whether this worker is draining, and another one can take new keys or sessions.
 
@@ -125,6 +131,10 @@ class Membership(Session):
             until = self.runtime.wall_time() + seconds
             self.record = replace(self.record, is_stopping=True, drain=seconds, drains_until=until)
             self.publish_soon()
+
+    def announce_closed(self) -> None:
+        self.record = replace(self.record, sockets="")
+        self.publish_soon()
 
     def announce_stop(self) -> None:
         self.record = replace(self.record, is_stopping=True, drains_until=0)

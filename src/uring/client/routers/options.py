@@ -18,6 +18,7 @@ from uring.core.recipes.routers import KEYS_MAX, name_problem
 Lifespan: TypeAlias = Callable[[Any], AbstractAsyncContextManager[Any]]
 """Called with the ``LiveKey``."""
 TIMEOUT_SECONDS_MIN = 0.01
+SUCCESSOR_SECONDS = 30
 _TERMS = Terms("forwarding", "requests", "cert_key", "docs/guides/router.md#containers-and-tls")
 
 
@@ -32,6 +33,8 @@ class KeyOptions:
     """None in the simulator, whose runs must not depend on the real process."""
     keeps_idle_keys: bool = False
     """Whether a key that the application has accepted stays after ``idle``."""
+    successor_timeout: float = SUCCESSOR_SECONDS
+    """After this long without a worker that takes new keys, the service is probably stopping."""
 
 
 def check_router_name(name: str) -> str:
@@ -41,7 +44,13 @@ def check_router_name(name: str) -> str:
 
 
 def check_key_options(
-    lifespan: Lifespan | None, *, idle: Any, timeout: Any, shutdown_timeout: Any, max_keys: Any
+    lifespan: Lifespan | None,
+    *,
+    idle: Any,
+    timeout: Any,
+    shutdown_timeout: Any,
+    max_keys: Any,
+    successor_timeout: Any = SUCCESSOR_SECONDS,
 ) -> KeyOptions:
     return KeyOptions(
         lifespan,
@@ -50,6 +59,7 @@ def check_key_options(
         check_seconds("shutdown_timeout", shutdown_timeout, 0, TTL_SECONDS_MAX),
         check_number("max_keys", max_keys, 1, KEYS_MAX),
         DescriptorCounter(),
+        successor_timeout=check_seconds("successor_timeout", successor_timeout, 0, TTL_SECONDS_MAX),
     )
 
 

@@ -94,8 +94,20 @@ class RecordedOwners(MemberOwners):
 
     def _lease_ended(self, lease: int, is_own: bool) -> None:
         if is_own:
+            self._log_loss()
             self.table.lose_all()
         self._forwarding.cut(lease)
+
+    def _log_loss(self) -> None:
+        keys = [live.key for live in self.table.keys.values() if live.stage is Stage.LIVE]
+        if keys and self._membership.error is None:
+            self._context.runtime.log.warn(
+                "{subject} has lost its lease, and so {count} keys, such as {key!r:.100}.  If its "
+                "event loop was blocked, as in a debugger, raise silent_for",
+                subject=self.subject,
+                count=len(keys),
+                key=keys[0],
+            )
 
     def _check_hello(self, hello: Hello) -> None:
         membership = self._membership

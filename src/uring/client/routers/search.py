@@ -15,10 +15,12 @@ from uring.client.routers.membership import Membership
 from uring.client.routers.owners import Attempt, Peer
 from uring.client.routers.records import NOT_JOINED
 from uring.client.routers.refusal import Refusal
+from uring.core.recipes.routers import KEYS_MAX
 from uring.utils.backoff import backoff_delay
 
 REMEMBERED_MAX = 20_000
-"""For how many keys an entry remembers the owner.  The least recently used one is forgotten."""
+"""For how many keys an entry remembers the owner, or twice the workers' ``max_keys`` if that is
+more.  The least recently used one is forgotten, and its next request may try to claim it."""
 PAUSE_SECONDS = 0.02
 PAUSE_SECONDS_MAX = 0.5
 ALL_STOPPING_SECONDS = 2.0
@@ -125,8 +127,11 @@ class Search:
         remaining = [lease for lease in candidates or workers if lease not in refusals]
         return max(remaining, key=partial(rendezvous_score, key.encode()), default=0)
 
+    def _count_places(self) -> int:
+        return sum(min(each.max_keys, KEYS_MAX) for each in self._membership.workers.values())
+
     def _remember(self, key: str, lease: int) -> None:
         self._owners[key] = lease
         self._owners.move_to_end(key)
-        if len(self._owners) > REMEMBERED_MAX:
+        if len(self._owners) > REMEMBERED_MAX and len(self._owners) > 2 * self._count_places():
             self._owners.popitem(last=False)

@@ -7,8 +7,7 @@ See docs/guides/router.md.  Start with ``router.py``, ``ring_router.py`` or ``se
 - ``servers.py`` and ``signals.py`` notice a stop earlier than the lifespan does, and
   ``draining.py`` delays it.
 - ``call.py`` calls the application, and ``owned.py`` is what that sees of its key.  ``threads.py``
-  and ``claims.py`` follow what a call has started and claimed.  ``direct_call.py`` is a cheaper
-  call for own sessions on uvicorn.
+  and ``claims.py`` follow what a call has started and claimed.
 - ``relay.py`` and ``inbound.py`` are the entry's and the owner's ends of a forwarded request.
 - ``exchange.py`` lets all of them interrupt a conversation with a client.
 

@@ -80,7 +80,8 @@ class AppCall(Exchange, Use):
 
     def cancel(self) -> None:
         if self._is_running:
-            self._note_threads()
+            self._may_hide_threads = True
+            self._threads.look()
             self.task.cancel()
 
     async def run(self, app: App, live: LiveKey) -> None:
@@ -138,11 +139,7 @@ class AppCall(Exchange, Use):
             self.interrupt()
         return not self.is_cut
 
-    def _note_threads(self) -> None:
-        self._may_hide_threads = True
-        self._threads.look()
-
-    def _note_disconnect(self) -> None:
+    async def _note_disconnect(self) -> None:
         # Another request can write to this socket, but this call learns nothing from that.
         if self.has_noticed_disconnect or not (self._is_running and self._threads.is_current):
             return
@@ -150,7 +147,8 @@ class AppCall(Exchange, Use):
         # Django and Starlette cancel their view now.  Its thread may be writing to a vnode.
         has_files = self._live is not None and self._live.vnode is not None
         if self.is_cut or (has_files and self.kind != "background"):
-            self._note_threads()
+            self._may_hide_threads = True
+            await self._threads.look_soon()
 
     async def _receive_for_app(self) -> Message:
         if not (self._has_request or self._is_uploading):
@@ -165,7 +163,7 @@ class AppCall(Exchange, Use):
         elif message.get("code") == SERVICE_RESTART:  # the server or the entry is stopping
             self.interrupt()
         if message["type"].endswith(".disconnect"):
-            self._note_disconnect()
+            await self._note_disconnect()
         self._is_uploading = message.get("more_body", False)
         if not self._is_uploading:
             self._has_request = True
@@ -184,13 +182,13 @@ class AppCall(Exchange, Use):
             else:
                 await self._refuse()
         except OSError:
-            self._note_disconnect()
+            await self._note_disconnect()
             raise
         progress = self._unsent or self.progress
         if progress.is_last(message):
             progress.is_complete = True
             if self.is_open_socket:  # the application has closed it
-                self._note_disconnect()
+                await self._note_disconnect()
 
     async def _refuse(self) -> None:
         self._refused += 1

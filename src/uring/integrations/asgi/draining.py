@@ -19,6 +19,7 @@ from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.member_owners import MemberOwners
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import Message, Scope, Send
+from uring.integrations.asgi.servers import Uvicorn
 from uring.integrations.asgi.signals import intercepting_sigterm
 from uring.integrations.asgi.worker import Worker
 from uring.utils.runtime.standard_log import StandardLog
@@ -53,7 +54,7 @@ class ServerDrain:
                 is_idle = all(each.is_idle for each in drains)
                 is_replaced = any(each.is_replaced() for each in drains)
                 if is_replaced or (is_idle and self._has_balancer_had_time(began)):
-                    await self._stop_accepting()
+                    await self._stop_accepting(drains, is_replaced)
                 if is_idle and self._is_entry_idle():
                     break
                 await asyncio.sleep(POLL_SECONDS)
@@ -67,10 +68,12 @@ class ServerDrain:
         server = self._host.uvicorn
         return server is None or self._host.seconds() >= began + server.lame_duck_seconds
 
-    async def _stop_accepting(self) -> None:
+    async def _stop_accepting(self, drains: list[Drain], for_successor: bool) -> None:
         if self._host.uvicorn is not None and self._closed_at == math.inf:
             await self._host.uvicorn.close_listeners()
             self._closed_at = self._host.seconds()
+            for drain in drains:
+                drain.note_closed(for_successor)
 
     def _is_entry_idle(self) -> bool:
         has_settled = self._host.seconds() >= self._closed_at + SETTLE_SECONDS
@@ -98,6 +101,8 @@ def drained_on_sigterm(worker: Worker, seconds: float) -> Iterator[None]:
         subject=worker.owners.subject,
         total=seconds + worker.owners.table.shared.options.shutdown_timeout + MARGIN_SECONDS,
     )
+    if host.uvicorn is not None:
+        _warn_of_server_options(host.uvicorn, worker.owners.subject)
     drain = _drains.get(host.loop)
     if drain is None:
         drain = ServerDrain(host)
@@ -110,6 +115,21 @@ def drained_on_sigterm(worker: Worker, seconds: float) -> Iterator[None]:
         del drain.workers[worker]
         if not drain.workers:
             _drains.pop(host.loop).stack.close()
+
+
+def _warn_of_server_options(server: Uvicorn, subject: str) -> None:
+    if server.has_request_limit:
+        text = (
+            "{subject} has both drain and a request limit.  The limit stops a worker without a "
+            "drain, and can end its predecessor's drain; remove --max-requests"
+        )
+        _log.warn(text, subject=subject)
+    if server.reloads:
+        text = (
+            "{subject} has drain, so each reload waits for its sessions or for successor_timeout; "
+            "pass drain=0 with --reload"
+        )
+        _log.warn(text, subject=subject)
 
 
 def closing_connection(scope: Scope, send: Send) -> Send:

@@ -11,8 +11,11 @@ NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
 def header_values(scope: Scope, name: bytes) -> list[bytes]:
-    """Return each value of the header ``name``, which must be in lowercase."""
-    return [value for each, value in scope["headers"] if each == name]
+    """Return each value of the header ``name``, which must be in lowercase.
+
+    ASGI only recommends that a server passes the names in lowercase.
+    """
+    return [value for each, value in scope["headers"] if each.lower() == name]
 
 
 def cookie_values(scope: Scope, name: str) -> list[str]:

@@ -39,7 +39,7 @@ def read_header(name: str, scope: Scope) -> str | None:
     values = {
         value.strip(b" \t").decode("latin-1")
         for each, value in scope["headers"]
-        if each.replace(b"_", b"-") == hyphenated
+        if each.lower().replace(b"_", b"-") == hyphenated
     }
     if values and not header_values(scope, exact):
         raise InvalidKey(f"the header must be spelled {name!r}")

@@ -80,6 +80,7 @@ class KeyExtractor:
         self.roots: tuple[str, ...] = ()
         """The application's own settings, which replace the server's ``root_path``."""
         self._normalize: Callable[[str], str] | None = None
+        self._cookies: list[str] = []
         patterns = key if isinstance(key, list | tuple) else [key]
         if inspect.iscoroutinefunction(key):
             raise InvalidType("key must be an ordinary function, not `async def`")
@@ -109,6 +110,8 @@ class KeyExtractor:
             return self._path_finder(found["before"], found["after"]), found["converter"]
         for syntax, read in _SOURCES:
             if found := syntax.fullmatch(pattern):
+                if read is read_cookie:
+                    self._cookies.append(found["name"])
                 return partial(read, found["name"]), found["converter"]
         raise InvalidValue(
             f"{pattern!r} is not a valid key; it must be one of four kinds, with exactly one "
@@ -130,7 +133,14 @@ class KeyExtractor:
     def of(self, scope: Scope) -> str | None:
         """Return the request's key, if it has one.  Raises InvalidKey."""
         key = self._find(scope)
-        return None if key is None else self.check(key)
+        try:
+            return None if key is None else self.check(key)
+        except InvalidKey as error:
+            # A browser sends its cookie to every path, and its user cannot see that.
+            for name in self._cookies:
+                if read_cookie(name, scope) == key:
+                    raise InvalidKey(f"{error}; delete the cookie {name!r}") from None
+            raise
 
     def check(self, key: str) -> str:
         """Return the normal form of ``key``, or raise InvalidKey."""

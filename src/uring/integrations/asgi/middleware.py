@@ -62,9 +62,6 @@ class Middleware(ABC):
     def _key_of(self, scope: Scope) -> str | None:
         """Return the request's key, if it has one.  Raises InvalidKey."""
 
-    def _on_started(self, worker: Worker) -> None:  # noqa: B027
-        """Called before a worker's first request."""
-
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         kind = scope["type"]
         if kind == "lifespan":
@@ -116,7 +113,6 @@ class Middleware(ABC):
                 stack.callback(watching.cancel)
             await owners.start(worker)
             self._workers[loop] = worker
-            self._on_started(worker)
             stack.callback(self._workers.pop, loop)
             if server is None:
                 stack.enter_context(on_exit_signal(worker.stop))

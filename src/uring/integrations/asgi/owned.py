@@ -48,7 +48,7 @@ class _Spawned(Use):
         if not task.cancelled() and (error := task.exception()) is not None:
             text = "a task of the key {key!r:.100} has failed"
             log_failure(_runtime, text, error, self._live.key)
-        if (task.cancelling() or task.cancelled()) and self._threads.look():
+        if task.cancelling() or task.cancelled():
             _runtime.spawn(self._leave_after_threads())
         else:
             self._live.leave(self)

@@ -11,7 +11,12 @@ from attrs import evolve
 
 from uring.client.argument_checks import check_timeout, check_ttl
 from uring.client.asyncio import Client
-from uring.client.routers.options import check_forwarding_port, check_key_options, check_router_name
+from uring.client.routers.options import (
+    SUCCESSOR_SECONDS,
+    check_forwarding_port,
+    check_key_options,
+    check_router_name,
+)
 from uring.client.routers.recorded_owners import RecordedOwners
 from uring.integrations.asgi.claims import keep_for_caller
 from uring.integrations.asgi.interface import App
@@ -38,6 +43,8 @@ class Router(KeyedMiddleware):
     :param client: An asyncio client.  By default, the router creates one from the environment.
     :param drain: After SIGTERM, how long this worker goes on serving its keys while they are in
         use.  Other workers take the new ones.
+    :param successor_timeout: A drain ends after this long without a worker that takes new keys.
+        Raise it if your application takes longer to start.
     :param idle: How long a key stays after its last request, socket or task has ended.  The default
         is five minutes with a ``lifespan``.  Without one, keys stay while the process runs.
     :param ttl: If this worker is cut off from the cluster, it loses its keys within this time.
@@ -64,6 +71,7 @@ class Router(KeyedMiddleware):
         lifespan: KeyLifespan | None = None,
         client: Client | None = None,
         drain: float | timedelta = 0,
+        successor_timeout: float | timedelta = SUCCESSOR_SECONDS,
         idle: float | timedelta | None = None,
         ttl: float | timedelta = 30,
         silent_for: float | timedelta | None = 60,
@@ -86,6 +94,7 @@ class Router(KeyedMiddleware):
             timeout=timeout,
             shutdown_timeout=shutdown_timeout,
             max_keys=max_keys,
+            successor_timeout=successor_timeout,
         )
         # Without a lifespan, nothing ends a key's state, so releasing the key would strand it.
         self._options = evolve(options, keeps_idle_keys=lifespan is None and idle is None)

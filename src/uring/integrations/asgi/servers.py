@@ -17,7 +17,7 @@ from typing import Any
 
 from uring.client.routers.endings import POLL_SECONDS
 from uring.integrations.asgi.interface import Scope, Send
-from uring.integrations.private_parts import UVICORN_CYCLE, UVICORN_REQUEST, UVICORN_SERVER
+from uring.integrations.private_parts import UVICORN_REQUEST, UVICORN_SERVER
 
 _STARTUP = ("uvicorn.server", "startup")
 
@@ -47,8 +47,6 @@ class Uvicorn:
     def __init__(self, server: Any, sockets: Iterable[socket] = ()) -> None:
         inodes = (os.fstat(each.fileno()).st_ino for each in sockets)
         self.sockets = " ".join(str(each) for each in inodes if each)  # some systems have none
-        self.request_types = _request_types()
-        """The classes whose method ``send`` the server passes for a request over HTTP/1."""
         self._server = server
 
     @classmethod
@@ -74,6 +72,15 @@ class Uvicorn:
     def lame_duck_seconds(self) -> float:
         return getattr(self._server.config, "timeout_lame_duck", 0)
 
+    @property
+    def has_request_limit(self) -> bool:
+        # gunicorn passes the largest integer if it has none.
+        return 0 < (self._server.config.limit_max_requests or 0) < sys.maxsize
+
+    @property
+    def reloads(self) -> bool:
+        return bool(self._server.config.reload)
+
     async def close_listeners(self) -> None:
         """Stop accepting connections, without stopping the server."""
         while not self._server.started:
@@ -88,10 +95,6 @@ class Uvicorn:
                     listener.get_loop().remove_reader(each.fileno())
                 await asyncio.sleep(0)
             listener.close()
-
-    def abandon(self, task: asyncio.Task[Any]) -> None:
-        """Let the server shut down without waiting for a request's task."""
-        self._server.server_state.tasks.discard(task)
 
     def drop_connection(self, scope: Scope) -> bool:
         """Close the connection of a request.  Return False if it has none of its own."""
@@ -122,13 +125,6 @@ class Uvicorn:
             if notify is not None:
                 await notify()
             await asyncio.sleep(POLL_SECONDS)
-
-
-def _request_types() -> set[type]:
-    if not all(each.check() for each in UVICORN_CYCLE):
-        return set()
-    names = (f"uvicorn.protocols.http.{parser}_impl" for parser in ("h11", "httptools"))
-    return {sys.modules[name].RequestResponseCycle for name in names if name in sys.modules}
 
 
 def _awaiting_frames(task: asyncio.Task[Any]) -> Iterator[FrameType]:

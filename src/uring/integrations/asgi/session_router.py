@@ -2,31 +2,31 @@
 
 from __future__ import annotations
 
-import asyncio
-import math
 import os
 import zlib
 from datetime import timedelta
 from functools import partial
 from os import PathLike
-from typing import cast
+from typing import Literal, cast
 
 from attrs import evolve
 
 from uring.client.argument_checks import check_ttl
 from uring.client.asyncio import Client
 from uring.client.errors import InvalidType
-from uring.client.routers.options import check_forwarding_port, check_key_options, check_router_name
+from uring.client.routers.options import (
+    SUCCESSOR_SECONDS,
+    check_forwarding_port,
+    check_key_options,
+    check_router_name,
+)
 from uring.client.routers.owners import Owners
 from uring.client.routers.session_owners import HERE, SessionOwners
 from uring.client.routers.tags import tag_of
-from uring.integrations.asgi.call import log_unless_disconnected
-from uring.integrations.asgi.direct_call import DirectPath
 from uring.integrations.asgi.headers import header_values
-from uring.integrations.asgi.interface import App, Receive, Scope, Send
+from uring.integrations.asgi.interface import App, Scope
 from uring.integrations.asgi.middleware import Middleware
 from uring.integrations.asgi.session_tags import Carrier, CookieCarrier, HeaderCarrier
-from uring.integrations.asgi.worker import Worker
 
 
 class SessionRouter(Middleware):
@@ -39,6 +39,8 @@ class SessionRouter(Middleware):
         that keep cookies.
     :param header: The header in which the application returns a session's ID, and in which clients
         send it back.
+    :param samesite: Pass "none" if your pages run in another site's frame.  The cookie is then
+        ``Secure`` and ``Partitioned``, so it needs HTTPS.
     :param idle: A draining worker stops once its sessions have been unused for this long.
     :param ttl: If this worker's machine is lost, its sessions start again after this time.
     :param timeout: How long a request waits for a worker that cannot be reached.
@@ -51,8 +53,10 @@ class SessionRouter(Middleware):
         *,
         cookie: str | None = None,
         header: str | None = None,
+        samesite: Literal["lax", "none"] = "lax",
         client: Client | None = None,
         drain: float | timedelta = 0,
+        successor_timeout: float | timedelta = SUCCESSOR_SECONDS,
         idle: float | timedelta = 60,
         ttl: float | timedelta = 30,
         timeout: float | timedelta = 15,
@@ -64,12 +68,16 @@ class SessionRouter(Middleware):
         plaintext: bool = False,
     ) -> None:
         self._name = check_router_name(name)
-        self._carrier = _choose_carrier(cookie, header)
+        self._carrier = _choose_carrier(cookie, header, samesite)
         super().__init__(app, client, drain)
-        self._direct_path: DirectPath | None = None
         self._ttl = check_ttl(ttl)
         options = check_key_options(
-            None, idle=idle, timeout=timeout, shutdown_timeout=shutdown_timeout, max_keys=1
+            None,
+            idle=idle,
+            timeout=timeout,
+            shutdown_timeout=shutdown_timeout,
+            max_keys=1,
+            successor_timeout=successor_timeout,
         )
         self._options = evolve(options, keeps_idle_keys=True)
         self._port = check_forwarding_port(
@@ -89,27 +97,6 @@ class SessionRouter(Middleware):
         enter = partial(self._carrier.enter, prefix)
         return lambda scope, receive, send: self.app(scope, receive, enter(scope, send))
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Run a request of an own session directly, or else route it."""
-        path = self._direct_path
-        call = None if path is None else path.admit(scope, send)
-        if call is None:
-            await super().__call__(scope, receive, send)
-            return
-        try:
-            await self.app(scope, receive, call.send)
-        except (Exception, asyncio.CancelledError) as error:
-            if call.interrupted_at == math.inf:
-                raise
-            log_unless_disconnected(error, call.sessions.key)
-        finally:
-            call.sessions.leave(call)
-
-    def _on_started(self, worker: Worker) -> None:
-        # Telling several event loops apart would cost a system call for each request.
-        server = worker.host.uvicorn if len(self._workers) == 1 else None
-        self._direct_path = None if server is None else DirectPath(worker, server, self._carrier)
-
     def _key_of(self, scope: Scope) -> str:
         owners = cast(SessionOwners, self._worker().owners)
         key = self._carrier.read(scope, owners.knows)
@@ -122,10 +109,12 @@ class SessionRouter(Middleware):
         return f"{tag}.{zlib.crc32(key.encode() or os.urandom(4)):x}"
 
 
-def _choose_carrier(cookie: str | None, header: str | None) -> Carrier:
+def _choose_carrier(cookie: str | None, header: str | None, samesite: str) -> Carrier:
     if header is None and cookie is not None:
-        return CookieCarrier(cookie)
+        return CookieCarrier(cookie, samesite)
     if cookie is None and header is not None:
+        if samesite != "lax":
+            raise InvalidType("samesite applies only to cookie=; remove it")
         return HeaderCarrier(header)
     raise InvalidType(
         'pass either cookie=, as in cookie="worker" for browsers, or header=, as in '

@@ -31,25 +31,20 @@ class Carrier(ABC):
         """Return the key of the request's session, or "".  Raises InvalidKey."""
 
     @abstractmethod
-    def has_prefix(self, prefix: bytes, scope: Scope) -> bool:
-        """Return whether the key begins with ``prefix``.  This is quick, and False if in doubt."""
-
-    @abstractmethod
     def enter(self, prefix: bytes, scope: Scope, send: Send) -> Send:
         """Prepare ``scope`` for the application, and return the application's ``send``.
 
         That gives the client ``prefix``, which is this process's tag and a dot.
         """
 
-    def enter_own(self, prefix: bytes, scope: Scope, send: Send) -> Send:
-        """Like :meth:`enter`, for a request that has the prefix."""
-        return self.enter(prefix, scope, send)
-
 
 class CookieCarrier(Carrier):
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, samesite: str = "lax") -> None:
+        if samesite not in ("lax", "none"):
+            raise InvalidValue(f'samesite must be "lax" or "none", not {samesite!r}')
         self._name = name
         self._start = _check_name("cookie", name, "worker") + b"="
+        self._is_lax = samesite == "lax"
 
     def read(self, scope: Scope, is_known: Callable[[str], bool]) -> str:
         # Another site of the domain can add a cookie of this name, which the router cannot replace.
@@ -61,25 +56,21 @@ class CookieCarrier(Carrier):
             key = value
         return key
 
-    def has_prefix(self, prefix: bytes, scope: Scope) -> bool:
-        value: bytes
-        for name, value in scope["headers"]:
-            if name == b"cookie":
-                return value.partition(self._start)[2].startswith(prefix)
-        return False
-
-    def enter_own(self, prefix: bytes, scope: Scope, send: Send) -> Send:
-        return send
-
     def enter(self, prefix: bytes, scope: Scope, send: Send) -> Send:
         if any(value.startswith(prefix.decode()) for value in cookie_values(scope, self._name)):
             return send
+        if self._is_lax and _hides_lax_cookies(scope):
+            return send  # a new cookie would replace the one that the browser has withheld
         # The random part spreads this process's sessions over the others, once it is gone.
         value = prefix + os.urandom(4).hex().encode()
-        cookie = self._start + value + b"; Path=/; HttpOnly; SameSite=Lax"
-        if scope.get("scheme") in ("https", "wss"):
-            cookie += b"; Secure"
+        cookie = self._start + value + b"; Path=/; HttpOnly; " + self._site_attributes(scope)
         return _editing_headers(send, partial(_set_cookie, cookie))
+
+    def _site_attributes(self, scope: Scope) -> bytes:
+        if not self._is_lax:
+            return b"SameSite=None; Secure; Partitioned"
+        is_secure = scope.get("scheme") in ("https", "wss")
+        return b"SameSite=Lax; Secure" if is_secure else b"SameSite=Lax"
 
 
 class HeaderCarrier(Carrier):
@@ -94,13 +85,9 @@ class HeaderCarrier(Carrier):
             raise InvalidKey(f"the header {self._name.decode()} has several different values")
         return values[0].decode("latin-1") if values else ""
 
-    def has_prefix(self, prefix: bytes, scope: Scope) -> bool:
-        values = header_values(scope, self._name)
-        return len(values) == 1 and values[0].startswith(prefix)
-
     def enter(self, prefix: bytes, scope: Scope, send: Send) -> Send:
         scope["headers"] = [
-            (name, _without_tag(value) if name == self._name else value)
+            (name, _without_tag(value) if name.lower() == self._name else value)
             for name, value in scope["headers"]
         ]
         return _editing_headers(send, partial(self._add_tag, prefix))
@@ -116,6 +103,14 @@ def _check_name(option: str, name: str, example: str) -> bytes:
     if not NAME.fullmatch(check_text(option, name)):
         raise InvalidValue(f'{option} must be only a name, such as "{example}", not {name!r}')
     return name.encode()
+
+
+def _hides_lax_cookies(scope: Scope) -> bool:
+    """Return whether another site has made the request, other than by a top-level GET."""
+    if b"cross-site" not in header_values(scope, b"sec-fetch-site"):
+        return False
+    is_top_level = b"document" in header_values(scope, b"sec-fetch-dest")
+    return not (is_top_level and scope.get("method") == "GET")
 
 
 def _without_tag(value: bytes) -> bytes:

@@ -22,7 +22,7 @@ def _close_all() -> None:
     # would also affect the parent.
     for sock in list(_sockets):
         with suppress(OSError):
-            sock.close()
+            os.close(sock.detach())  # ``close`` does nothing while uvloop uses the socket
     _sockets.clear()
 
 

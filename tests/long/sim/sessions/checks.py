@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from tests.long.sim.actors import violated
-from uring.client.routers import drain, known_processes
+from uring.client.routers import known_processes
 from uring.client.routers.refusal import UNREACHABLE
 from uring.client.routers.session_owners import HERE
 
@@ -160,7 +160,7 @@ class Checks:
         ends = {
             "idle": not self._calls and self._used_at <= now - self._process.options.idle,
             "overdue": now >= self._drain_until,
-            "alone": now >= self._successor_at + drain.NO_SUCCESSOR_SECONDS,
+            "alone": now >= self._successor_at + self._process.options.successor_timeout,
             "interrupted": self._process.is_stopping,
         }
         reasons = [f"drain {name}" for name, holds in ends.items() if holds]

@@ -12,7 +12,7 @@ from tests.long.sim.routers.plots import OUTAGE, Outage, Replacement
 from tests.long.sim.routers.world import RouterWorld
 from tests.long.sim.sessions.faults import LongOutage, SessionFaults
 from tests.long.sim.sessions.process import SessionMachine
-from uring.client.routers import drain, known_processes, session_owners
+from uring.client.routers import known_processes, session_owners
 from uring.client.routers.session_owners import HERE
 from uring.client.routers.tags import number_of
 
@@ -31,7 +31,9 @@ class SessionWorld(RouterWorld):
         if isinstance(self.plot, Outage) or (may_swap and choices.random() < 0.4):
             self.plot = LongOutage(self)
         idle = choices.choice((0.0, 0.3, 2.0))
-        self.key_options = evolve(self.key_options, idle=idle, keeps_idle_keys=True)
+        self.key_options = evolve(
+            self.key_options, idle=idle, keeps_idle_keys=True, successor_timeout=1.0
+        )
         self.worker_faults = SessionFaults(self, options.amount)
         self.machines = [SessionMachine(self, each.name) for each in self.machines]
 
@@ -40,7 +42,6 @@ class SessionWorld(RouterWorld):
         with (
             super()._environment(),
             patch.object(session_owners, "host_id", lambda: "host"),
-            patch.object(drain, "NO_SUCCESSOR_SECONDS", 1.0),
             patch.object(known_processes, "REJOIN_SECONDS", 1.5),
         ):
             yield

@@ -1,4 +1,4 @@
-"""Own sessions on uvicorn, whose requests run in the server's own tasks."""
+"""Own sessions on a real uvicorn."""
 
 import asyncio
 import logging
@@ -14,7 +14,7 @@ from uring.client.routers import endings
 from uring.integrations.asgi import draining
 
 
-class DirectCallTests(SessionTestCase):
+class UvicornTests(SessionTestCase):
     def setUp(self):
         super().setUp()
         self.patch(endings, "GRACE_SECONDS", 0.01)
@@ -22,10 +22,9 @@ class DirectCallTests(SessionTestCase):
         logging.getLogger("uvicorn").addHandler(self._log)
         self.addCleanup(logging.getLogger("uvicorn").removeHandler, self._log)
 
-    async def test_a_request_runs_in_the_servers_task_and_passes_its_exception_on(self):
+    async def test_a_request_keeps_its_session_and_passes_its_exception_on(self):
         @self.view
         async def show(scope, receive, send):
-            self.events.append(asyncio.current_task() in server.server_state.tasks)
             await send({**start(), "headers": [(b"id", dict(scope["headers"])[b"id"])]})
             await send(body())
 
@@ -37,12 +36,12 @@ class DirectCallTests(SessionTestCase):
         async with serving(router) as server:
             session = {"id": (await server.http.get("/show", headers={"id": "7"})).headers["id"]}
             response = await server.http.get("/show", headers=session)
-            self.assertEqual((response.headers["id"], self.events), (session["id"], [False, True]))
+            self.assertEqual(response.headers["id"], session["id"])
             await server.http.get("/fail", headers=session)
             self.assertRegex(self.log, "(?s)Exception in ASGI application.*on purpose")
             self.assertEqual(router._worker().owners._sessions.uses, {})
 
-    async def test_a_socket_and_a_request_after_the_sessions_end_take_the_ordinary_path(self):
+    async def test_a_stop_closes_a_socket_and_refuses_later_requests(self):
         router = self.router(self.application("a"))
         async with serving(router) as server:
             cookie = (await server.http.get("/")).headers["set-cookie"].encode()
