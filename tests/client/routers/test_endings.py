@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.routers.scenario import Use
 from uring.client.routers import endings
-from uring.client.routers.endings import LISTENERS, SOCKETS, Attempt, Move, Outcome, Phase, Stop
+from uring.client.routers.endings import LISTENERS, SOCKETS, Move, MoveAttempt, Outcome, Phase, Stop
 from uring.client.routers.options import KeyOptions
 from uring.client.routers.uses import UseKind
 
@@ -153,7 +153,7 @@ class MoveTests(SynchronousTestCase):
 class AttemptTests(SynchronousTestCase):
     def setUp(self):
         self.move = Move(OPTIONS)
-        self.attempt = Attempt(self.move, began=0)
+        self.attempt = MoveAttempt(self.move, began=0)
 
     def interrupted(self, now):
         return {kind for kind in KINDS if self.attempt.must_interrupt(use(kind), now)}

@@ -92,6 +92,13 @@ class Cases:
         await eventually(lambda: "end k" in self.events)
 
     @slow
+    async def test_a_lost_lease_names_a_key_and_silent_for(self):
+        await (await self.begin()).request("/rooms/k")
+        await self.revoke(self.owner)
+        await eventually(lambda: "and so 1 keys, such as 'k'" in self.log)
+        self.assertIn("raise silent_for", self.log)
+
+    @slow
     async def test_a_lost_key_starts_again_for_the_next_request(self):
         entry = await self.begin()
         await entry.request("/rooms/k")

@@ -14,7 +14,7 @@ from tests.selection import slow
 from tests.support.servers import HOST
 from uring.core.recipes.routers import workers_prefix
 from uring.integrations.asgi import Router
-from uring.integrations.asgi.lifespan import Lifespan
+from uring.integrations.asgi.lifespan import ServerLifespan
 
 
 class LifespanTestCase(RouterTestCase):
@@ -123,7 +123,7 @@ class ProtocolTests(LifespanTestCase):
 class EventTests(LoopTestCase):
     async def begin(self, app, *events):
         async def run(scope, receive, send):
-            await Lifespan(nullcontext(), receive, send).run(app, scope)
+            await ServerLifespan(nullcontext(), receive, send).run(app, scope)
 
         lifespan = Conversation(run, {"type": "lifespan"}, *events)
         await settle()

@@ -30,7 +30,7 @@ from tests.support.servers import HOST
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.named_rings.transfers.sender import Transfer
-from uring.client.routers import endings, evictions
+from uring.client.routers import endings, moves
 from uring.client.routers.refusal import STOPPING
 from uring.integrations.asgi.exchange import BrokenResponse
 
@@ -40,7 +40,7 @@ class EndingTestCase(RingRouterTestCase):
         super().setUp()
         self.patch(endings, "GRACE_SECONDS", 0.05)
         self.patch(endings, "BACKOFF_SECONDS", 0)
-        self.patch(evictions, "REVIEW_SECONDS", 0.02)
+        self.patch(moves, "REVIEW_SECONDS", 0.02)
         self.may_end = asyncio.Event()
 
         @self.view

@@ -35,7 +35,7 @@ from uring.client.named_rings.directory import directory
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.transfers.sender import Transfer
-from uring.client.routers import endings, evictions, ring_owners
+from uring.client.routers import endings, moves, ring_owners
 from uring.client.routers.links import SILENCE_SECONDS
 from uring.client.workers.channel import Channel, Hello
 from uring.client.workers.errors import SessionEnded, StepFailed
@@ -272,7 +272,7 @@ class MovingTests(RingRouterTestCase):
 
     async def test_no_further_eviction_begins_while_the_overlong_request_runs(self):
         self.patch(endings, "BACKOFF_SECONDS", 0)
-        self.patch(evictions, "REVIEW_SECONDS", 0.01)
+        self.patch(moves, "REVIEW_SECONDS", 0.01)
         release = self.held_view()
         first = await self.worker(shutdown_timeout=0)
         request = await self.hold(first)
@@ -299,7 +299,7 @@ class MovingTests(RingRouterTestCase):
         original = Transfer.offer
         self.patch(Transfer, "offer", offer)
         self.patch(endings, "BACKOFF_SECONDS", NEVER)
-        self.patch(evictions, "REVIEW_SECONDS", 0.05)
+        self.patch(moves, "REVIEW_SECONDS", 0.05)
         self.storages["b"].is_failing = True
         first = await self.worker()
         (self.storages["a"].path(1) / "file").write_text("data")

@@ -1,4 +1,4 @@
-"""A worker of the first release with routers, and one of this checkout, forward to each other."""
+"""A worker of the latest release, and one of this checkout, forward to each other."""
 
 import asyncio
 import hashlib
@@ -20,7 +20,7 @@ from tests.releases.catalog import BY_NAME
 from tests.releases.installation import install_release
 from uring.integrations.asgi import RingRouter, Router
 
-RELEASE = BY_NAME["0.11.0"]
+RELEASE = BY_NAME["0.12.0"]
 UPLOAD = random.Random(0).randbytes(3_000_000)
 PIECE_BYTES = 500_000
 

@@ -84,6 +84,12 @@ class HostProgramTests(SynchronousTestCase):
         imports = "import asyncio; from uring.utils.runtime.asyncio import AsyncioRuntime"
         self.check(f"{FORK}{imports}; asyncio.run(main(AsyncioRuntime()))")
 
+    def test_a_uvloop_listeners_child_inherits_no_socket(self):
+        if not find_spec("uvloop"):
+            raise SkipTest("uvloop is not installed")
+        imports = "import uvloop; from uring.utils.runtime.asyncio import AsyncioRuntime"
+        self.check(f"{FORK}{imports}; uvloop.run(main(AsyncioRuntime()))")
+
     def test_a_twisted_listeners_child_inherits_no_socket(self):
         imports = "from uring.utils.runtime.twisted import TwistedRuntime"
         imports += "; from twisted.internet.task import react"

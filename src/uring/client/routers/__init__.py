@@ -4,12 +4,13 @@ Start with ``recorded_owners.py``.  docs/reference/router.md has the guarantees.
 
 - ``live_key.py`` runs one ownership of a key, and ``key_table.py`` has those of a worker.
 - ``endings.py`` has the rules by which a key ends, in terms of its ``uses.py``.  ``stopping.py``,
-  ``evictions.py`` and ``interruptions.py`` carry them out.
+  ``moves.py`` and ``interruptions.py`` carry them out.
 - ``capacity.py`` enforces ``max_keys``, and chooses the key that ends for a new one.
 - ``file_budget.py`` ends idle keys when ``descriptors.py`` counts too many open files.
 - ``owners.py`` is the interface through which a request finds its key's owner.
 - ``recorded_owners.py`` implements it for ``Router``: ``membership.py`` registers the worker,
-  ``records.py`` claims and releases keys, and ``search.py`` decides which worker to ask.
+  ``records.py`` claims keys, ``releases.py`` gives them up, and ``search.py`` decides which worker
+  to ask.
 - ``ring_owners.py`` implements it for ``RingRouter``, and ``vnode_keys.py`` ties keys to vnodes.
 - ``session_owners.py`` implements it for ``SessionRouter``, whose ``tags.py`` name the
   ``known_processes.py``.

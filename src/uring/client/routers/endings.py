@@ -12,7 +12,7 @@ a thread, which a cancellation would hide but not stop.  So a use is ended in up
 A stop and a move first wait for the uses that would suffer, and serve meanwhile; see :func:`phase`.
 A loss interrupts everything immediately.
 
-``stopping.py`` applies these rules to a stop, ``evictions.py`` to a move, ``live_key.py`` to a
+``stopping.py`` applies these rules to a stop, ``moves.py`` to a move, ``live_key.py`` to a
 loss, and ``interruptions.py`` to the calls that any of them has interrupted.
 """
 
@@ -66,11 +66,15 @@ class Phase(Enum):
     """Only listeners are left, and they are interrupted."""
 
 
+def _lasting_since(now: float, options: KeyOptions) -> float:
+    return now - min(LASTING_SECONDS, grace(options))
+
+
 def phase(
     uses: Iterable[Use], listeners: frozenset[UseKind], now: float, options: KeyOptions
 ) -> Phase:
     """Return what keys that are about to end do, as long as they have time to wait."""
-    lasting_since = now - min(LASTING_SECONDS, grace(options))
+    lasting_since = _lasting_since(now, options)
     overdue_since = now - grace(options) - CANCELLED_SECONDS
     found = Phase.CLOSED
     for use in uses:
@@ -88,7 +92,7 @@ def serves_after_release(
     uses: Iterable[Use], released_at: float, now: float, options: KeyOptions
 ) -> bool:
     """Return whether a released key will take so long to end that requests should not wait."""
-    lasting_since = now - min(LASTING_SECONDS, grace(options))
+    lasting_since = _lasting_since(now, options)
     return any(
         use.kind in LISTENERS or use.kind == "task" or max(use.began, released_at) <= lasting_since
         for use in uses
@@ -233,7 +237,7 @@ def _is_straggler(use: Use) -> bool:
 
 
 @define
-class Attempt:
+class MoveAttempt:
     """One attempt to end a vnode's keys, which admit nothing meanwhile."""
 
     move: Move

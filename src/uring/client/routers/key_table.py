@@ -17,7 +17,7 @@ from uring.utils.runtime.base import Condition
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-LOST_SECONDS = 1.0
+PREVIOUS_OWNERSHIP_SECONDS = 1.0
 """How long a request waits for a lost ownership to end, before it tries another worker."""
 STOPPING_SECONDS = 0.5
 """How long it waits for a key that a stop has closed, before its entry looks for an owner again."""
@@ -73,7 +73,7 @@ class KeyTable:
                 return live.refusal or self._explain_delay(live)
             if live.stage is Stage.DONE:
                 return live.refusal
-            if now >= live.lost_at + LOST_SECONDS:
+            if now >= live.lost_at + PREVIOUS_OWNERSHIP_SECONDS:
                 return Refusal("busy", "the key's previous ownership has not ended")
             if "stop" in live.closed_for and now >= began + STOPPING_SECONDS:
                 return STOPPING

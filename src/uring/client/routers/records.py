@@ -26,7 +26,8 @@ from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey, Stage
 from uring.client.routers.membership import Membership
 from uring.client.routers.refusal import NO_CLUSTER, STOPPING, Refusal
-from uring.client.transactions import compare, delete_op, get_op, put_op
+from uring.client.routers.releases import Releases, delete_records
+from uring.client.transactions import compare, get_op, put_op
 from uring.core.recipes.routers import key_of, record_of, worker_subject
 from uring.errors import Conflict, UringError
 from uring.utils.runtime.base import Condition
@@ -54,6 +55,7 @@ class Records:
         self._process = process_name()
         # Only a key that stays is ever idle for longer than `idle`.
         self._capacity = Capacity(table.shared, min_idle=table.shared.options.idle)
+        self._releases = Releases(membership, self._note_failure)
         self._has_doubts = False
         self._doubted = Condition(context.runtime)
         self._failing = LapsingProblem(context, worker_subject(name), kind="cluster", grace=3)
@@ -120,8 +122,7 @@ class Records:
             return NOT_JOINED
         if not self._table.shared.is_stopping:
             await live.serve(lease, outcome)
-        if self._membership.held is lease:  # otherwise, the record ends with the lease
-            await self._release(live.key, outcome)
+        await self._releases.release(record_of(self._name, live.key), outcome, lease)
         return None
 
     async def _claim(self, key: str, lease: HeldLease) -> int | Refusal:
@@ -151,21 +152,12 @@ class Records:
             return None
         if not record.lease:
             # Only a restore or a person writes such a record, and no worker would release it.
-            await self._delete(record.key, record.revision)
+            await delete_records(self._calls, {record.key: record.revision})
         elif record.lease != lease.id:
             return Refusal("moved", "the key's owner does not respond", record.lease)
         elif self._membership.held is lease:  # a new cluster can reuse the ID
-            await self._delete(record.key, record.revision)
+            await delete_records(self._calls, {record.key: record.revision})
         return None
-
-    async def _release(self, key: str, revision: int) -> None:
-        try:
-            await self._delete(record_of(self._name, key), revision)
-        except UringError as error:
-            self._note_failure(error)
-
-    async def _delete(self, record: str, revision: int) -> None:
-        await self._calls.txn([compare(record, "revision", revision)], [delete_op(record)])
 
     def _note_failure(self, error: UringError) -> None:
         self._failing.report(f"cannot claim or release keys: {error}")

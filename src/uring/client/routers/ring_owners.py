@@ -17,9 +17,9 @@ from uring.client.named_rings.serving.blocks import Admission
 from uring.client.named_rings.storage.storage import VnodeStorage
 from uring.client.named_rings.worker import RingWorker
 from uring.client.problems import Problem
-from uring.client.routers.evictions import Evictions
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
+from uring.client.routers.moves import Moves
 from uring.client.routers.options import KeyOptions
 from uring.client.routers.owners import (
     CONTACT_SECONDS,
@@ -232,8 +232,8 @@ class RingOwners:
 
     # -- moving vnodes -----------------------------------------------------------------------------
 
-    def create_drain_policy(self, resources: Resources) -> Evictions:
-        return Evictions(self.table, resources)
+    def create_drain_policy(self, resources: Resources) -> Moves:
+        return Moves(self.table, resources)
 
     def lose(self, vnode: int) -> None:
         if self._keys is not None:

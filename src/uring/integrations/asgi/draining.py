@@ -21,7 +21,7 @@ from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import Message, Scope, Send
 from uring.integrations.asgi.servers import Uvicorn
 from uring.integrations.asgi.signals import intercepting_sigterm
-from uring.integrations.asgi.worker import Worker
+from uring.integrations.asgi.worker import AsgiWorker
 from uring.utils.runtime.standard_log import StandardLog
 
 MARGIN_SECONDS = 10.0
@@ -35,7 +35,7 @@ class ServerDrain:
     """Drains all workers of one server together."""
 
     def __init__(self, host: Host) -> None:
-        self.workers: dict[Worker, float] = {}
+        self.workers: dict[AsgiWorker, float] = {}
         """The option ``drain`` of each worker."""
         self.stack = ExitStack()
         self._host = host
@@ -82,7 +82,7 @@ class ServerDrain:
         return not any(worker.has_lasting_relays() for worker in self.workers)
 
 
-def _begin(worker: Worker, seconds: float) -> Drain:
+def _begin(worker: AsgiWorker, seconds: float) -> Drain:
     text = "{subject} is draining for up to {seconds:g} seconds; `kill -INT {pid}` stops it now"
     _log.warn(text, subject=worker.owners.subject, seconds=seconds, pid=os.getpid())
     worker.is_draining = True
@@ -93,7 +93,7 @@ _drains: dict[asyncio.AbstractEventLoop, ServerDrain] = {}
 
 
 @contextmanager
-def drained_on_sigterm(worker: Worker, seconds: float) -> Iterator[None]:
+def drained_on_sigterm(worker: AsgiWorker, seconds: float) -> Iterator[None]:
     host = worker.host
     # Servers show other programs' messages only from the level of warnings.
     _log.warn(

@@ -10,7 +10,7 @@ from uring.utils.runtime.standard_log import StandardLog
 _log = StandardLog()
 
 
-class Lifespan:
+class ServerLifespan:
     """Passes the lifespan's events on, and answers them if the application does not, like Django.
 
     :param running: The router runs while this context manager is entered.

@@ -21,10 +21,10 @@ from uring.integrations.asgi.exchange import answer
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import App, Receive, Scope, Send
 from uring.integrations.asgi.key_sources import InvalidKey
-from uring.integrations.asgi.lifespan import Lifespan
+from uring.integrations.asgi.lifespan import ServerLifespan
 from uring.integrations.asgi.servers import Uvicorn
 from uring.integrations.asgi.signals import on_exit_signal
-from uring.integrations.asgi.worker import Worker
+from uring.integrations.asgi.worker import AsgiWorker
 
 NOT_RUNNING = (
     "the router is not running, because it has received no lifespan events; wrap the outermost "
@@ -49,7 +49,7 @@ class Middleware(ABC):
         self._closes_client = client is None
         self._context = context_of(self.client)
         self._drain = check_seconds("drain", drain, 0, TTL_SECONDS_MAX)
-        self._workers: dict[asyncio.AbstractEventLoop, Worker] = {}
+        self._workers: dict[asyncio.AbstractEventLoop, AsgiWorker] = {}
 
     @abstractmethod
     def _create_owners(self) -> Owners: ...
@@ -67,7 +67,7 @@ class Middleware(ABC):
         if kind == "lifespan":
             scope.setdefault("state", {})
             running = self._run(scope, contextvars.copy_context())
-            await Lifespan(running, receive, send).run(self.app, scope)
+            await ServerLifespan(running, receive, send).run(self.app, scope)
             return
         worker = self._workers.get(asyncio.get_running_loop()) if self._workers else None
         if worker is not None:
@@ -87,7 +87,7 @@ class Middleware(ABC):
         else:
             await (worker or self._worker()).handle(key, scope, receive, send)
 
-    def _worker(self) -> Worker:
+    def _worker(self) -> AsgiWorker:
         worker = self._workers.get(asyncio.get_running_loop())
         if worker is None:
             raise RuntimeError(NOT_RUNNING)
@@ -107,7 +107,7 @@ class Middleware(ABC):
             owners = self._create_owners()
             app = self._prepare_app(owners, scope)
             host = Host(app, loop, self._context.runtime.seconds, own, variables, server)
-            worker = Worker(self._context, host, owners)
+            worker = AsgiWorker(self._context, host, owners)
             if server is not None:
                 watching = self._context.runtime.spawn(self._watch(server, worker))
                 stack.callback(watching.cancel)
@@ -121,7 +121,7 @@ class Middleware(ABC):
             stack.push_async_callback(worker.close)
             yield
 
-    async def _watch(self, server: Uvicorn, worker: Worker) -> None:
+    async def _watch(self, server: Uvicorn, worker: AsgiWorker) -> None:
         # After gunicorn's SIGHUP, a RingRouter's startup waits for the previous worker's exit.
         await server.beat_until(lambda: worker in self._workers.values())
         await server.wait_for_stop()

@@ -26,7 +26,7 @@ from uring.integrations.asgi.relay import Relay, forwarded_scope
 from uring.utils.runtime.base import Condition, resolve
 
 
-class Worker:
+class AsgiWorker:
     def __init__(self, context: Context, host: Host, owners: Owners) -> None:
         self.owners = owners
         self.host = host

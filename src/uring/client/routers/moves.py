@@ -9,7 +9,14 @@ from functools import partial
 
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.transfers.drains import FIRST_SECONDS
-from uring.client.routers.endings import POLL_SECONDS, Attempt, Move, Outcome, Phase, has_listeners
+from uring.client.routers.endings import (
+    POLL_SECONDS,
+    Move,
+    MoveAttempt,
+    Outcome,
+    Phase,
+    has_listeners,
+)
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.uses import Use
@@ -25,7 +32,7 @@ def _uses_of(keys: Sequence[LiveKey]) -> list[Use]:
     return [use for live in keys for use in live.uses]
 
 
-class Eviction:
+class RunningAttempt:
     """Carries out one attempt, while the vnode's gate is draining."""
 
     def __init__(self, resources: Resources, number: int, move: Move) -> None:
@@ -33,7 +40,7 @@ class Eviction:
         self.keys = keys_of(resources.gates, number)
         self._resources = resources
         self._seconds = resources.runtime.seconds
-        self._attempt = Attempt(move, self._seconds())
+        self._attempt = MoveAttempt(move, self._seconds())
         self._outcome: Outcome | None = None
         self._has_interrupted = False
         self._timer: Cancellable | None = None
@@ -86,7 +93,7 @@ class Eviction:
         return "a key's lifespan has not ended in time"
 
 
-class Evictions:
+class Moves:
     """See :class:`uring.client.named_rings.transfers.drains.DrainPolicy`."""
 
     def __init__(self, table: KeyTable, resources: Resources) -> None:
@@ -118,25 +125,25 @@ class Evictions:
 
     def patience(self, number: int) -> float:
         if self.goes_alone(number):
-            return Attempt.seconds_max(self._shared.options)
+            return MoveAttempt.seconds_max(self._shared.options)
         return FIRST_SECONDS
 
     @contextmanager
     def draining(self, numbers: Sequence[int]) -> Iterator[None]:
-        evictions = [
-            Eviction(self._resources, number, self._move(number))
+        attempts = [
+            RunningAttempt(self._resources, number, self._move(number))
             for number in numbers
             if number in self._moves or not self._gates.is_idle(number)
         ]
         try:
-            for eviction in evictions:
-                eviction.begin()
+            for attempt in attempts:
+                attempt.begin()
             yield
         finally:
-            for eviction in evictions:
-                if eviction.conclude() is Outcome.FAILED and eviction.number in self._moves:
-                    text = f"vnode {eviction.number} cannot be sent: {eviction.describe_failure()}"
-                    self._problems.report(eviction.number, text)
+            for attempt in attempts:
+                if attempt.conclude() is Outcome.FAILED and attempt.number in self._moves:
+                    text = f"vnode {attempt.number} cannot be sent: {attempt.describe_failure()}"
+                    self._problems.report(attempt.number, text)
 
     def forget(self, number: int) -> None:
         if self._moves.pop(number, None) is not None:

@@ -11,7 +11,7 @@ from tests.client.routers.table_scenario import GRACE, MOMENT, TIMEOUT, TableSce
 from uring.client.named_rings.serving.gates import Gates
 from uring.client.named_rings.transfers.drains import FIRST_SECONDS
 from uring.client.routers.endings import LASTING_SECONDS
-from uring.client.routers.evictions import Evictions
+from uring.client.routers.moves import Moves
 from uring.utils.runtime.base import Condition
 
 VNODE = 1
@@ -25,7 +25,7 @@ class Problems(dict):
         self.pop(number, None)
 
 
-class EvictionTestCase(TableScenario):
+class MoveTestCase(TableScenario):
     def setUp(self):
         super().setUp()
         self.problems = Problems()
@@ -37,7 +37,7 @@ class EvictionTestCase(TableScenario):
             changes=Condition(self.runtime),
             problems=lambda *arguments: self.problems,
         )
-        self.evictions = Evictions(self.table, resources)
+        self.moves = Moves(self.table, resources)
 
     async def operate(self, live):
         self.gates.enter(VNODE, live, is_urgent=False)
@@ -53,25 +53,25 @@ class EvictionTestCase(TableScenario):
     @contextmanager
     def attempt(self):
         self.gates.drain(VNODE)
-        with self.evictions.draining([VNODE]):
+        with self.moves.draining([VNODE]):
             yield
         self.gates.reopen(VNODE)
 
 
-class BatchTests(EvictionTestCase):
+class BatchTests(MoveTestCase):
     def assertGoesAlone(self):
-        self.assertTrue(self.evictions.goes_alone(VNODE))
-        self.assertGreater(self.evictions.patience(VNODE), TIMEOUT)
+        self.assertTrue(self.moves.goes_alone(VNODE))
+        self.assertGreater(self.moves.patience(VNODE), TIMEOUT)
 
     def assertJoinsBatch(self):
-        self.assertFalse(self.evictions.goes_alone(VNODE))
-        self.assertEqual(self.evictions.patience(VNODE), FIRST_SECONDS)
+        self.assertFalse(self.moves.goes_alone(VNODE))
+        self.assertEqual(self.moves.patience(VNODE), FIRST_SECONDS)
 
     def test_a_vnode_without_keys_joins_a_batch_and_is_not_reviewed(self):
         for lifespan in (self.lifespan, None):
             self.configure(lifespan=lifespan)
             self.assertJoinsBatch()
-            self.assertEqual(self.evictions.review(0), math.inf)
+            self.assertEqual(self.moves.review(0), math.inf)
 
     def test_a_vnode_with_a_lifespan_to_end_goes_alone(self):
         self.begin()
@@ -92,7 +92,7 @@ class BatchTests(EvictionTestCase):
         self.assertGoesAlone()
 
 
-class AttemptTests(EvictionTestCase):
+class AttemptTests(MoveTestCase):
     def test_the_gate_and_the_keys_reopen_once_a_request_turns_out_to_be_long(self):
         self.begin()
         with self.attempt():
@@ -104,13 +104,13 @@ class AttemptTests(EvictionTestCase):
     def test_an_attempt_that_was_cut_short_interrupts_nothing_later(self):
         stream = self.begin("events")
         self.gates.drain(VNODE)
-        with self.evictions.draining([VNODE]):
+        with self.moves.draining([VNODE]):
             self.pass_time(MOMENT)
         self.pass_time(GRACE + MOMENT)
         self.assertFalse(stream.is_interrupted)
 
 
-class ReportTests(EvictionTestCase):
+class ReportTests(MoveTestCase):
     def fail_attempt(self):
         with self.attempt():
             self.pass_time(TIMEOUT + MOMENT)
@@ -145,5 +145,5 @@ class ReportTests(EvictionTestCase):
         self.begin_overlong_request()
         self.fail_attempt()
         self.assertIn(VNODE, self.problems)
-        self.evictions.forget(VNODE)
+        self.moves.forget(VNODE)
         self.assertEqual(self.problems, {})
