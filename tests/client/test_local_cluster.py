@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
+from contextlib import chdir
 from pathlib import Path
+from unittest import TestCase
+from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client import Client, local_cluster
-from uring.client.local_cluster import announced, running
+from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS
+from uring.client import Client, local_cluster, local_search, sync
+from uring.client.internal import context_of
+from uring.client.local_cluster import Access, announced, choose, record_service, running
+from uring.errors import Unavailable
+from uring.testing.node import fresh_node
 
 
 class DiscoveryTests(SynchronousTestCase):
@@ -60,3 +70,145 @@ class DiscoveryTests(SynchronousTestCase):
         self.assertEqual(running(), ())
         with self.assertRaises(OSError), announced(["b:1"], Path("/data")):
             pass
+
+
+class ServiceTestCase(SynchronousTestCase):
+    def setUp(self):
+        self.root = Path(self.mktemp()).resolve()
+        self.shop = self.root / "home/shop"
+        self.blog = self.root / "home/blog"
+        (self.shop / "jobs").mkdir(parents=True)
+        self.blog.mkdir()
+        self.patch(local_cluster, "DIRECTORY", self.root / "up")
+        self.patch(local_cluster, "RECORDS", self.root / "records")
+        self.patch(local_search, "DEFAULT_ENDPOINT", "127.0.0.1:1")
+        self.enterContext(patch.dict(os.environ, HOME=str(self.root / "home")))
+        self._starts = 0
+
+    def start(self, directory, endpoint, name=None):
+        """Announce a service whose data is elsewhere, and return a function that stops it."""
+        folder = self.root / "state" / (name or directory.name)
+        (folder / "node").mkdir(parents=True, exist_ok=True)
+        (folder / "token").write_text(f"token-{folder.name}")
+        record_service(directory, folder / "node")
+        context = announced([endpoint], folder, Access(None, str(folder / "token")), directory)
+        context.__enter__()
+        self.addCleanup(context.__exit__, None, None, None)
+        self._starts += 1
+        path = self.root / f"up/{os.getpid()}.json"
+        os.utime(path, (self._starts, self._starts))
+        return path.rename(path.with_name(f"service-{self._starts}.json")).unlink
+
+    def client(self, directory, **options):
+        with chdir(directory):
+            client = sync.Client(**{"timeout": WAIT_SECONDS, **options})
+        self.addCleanup(client.close)
+        return client
+
+
+class ChoiceTests(ServiceTestCase):
+    def chosen(self, directory):
+        choice = choose(directory)
+        return choice.cluster and choice.cluster.endpoints[0], choice.is_own
+
+    def test_the_service_of_the_nearest_directory_wins(self):
+        self.start(self.shop / "jobs", "jobs:1")
+        self.start(self.shop, "shop:1")
+        self.start(self.blog, "blog:1")
+        self.assertEqual(self.chosen(self.shop), ("shop:1", True))
+        self.assertEqual(self.chosen(self.shop / "a/b"), ("shop:1", True))
+        self.assertEqual(self.chosen(self.shop / "jobs/a"), ("jobs:1", True))
+        self.assertEqual(self.chosen(self.root / "state"), ("blog:1", False))
+
+    def test_root_and_home_count_only_for_programs_that_run_there(self):
+        self.start(Path("/"), "root:1", "root")
+        self.start(self.root / "home", "home:1")
+        self.start(self.blog, "blog:1")
+        self.assertEqual(self.chosen(self.shop), ("blog:1", False))
+        self.assertEqual(self.chosen(self.root / "home"), ("home:1", True))
+        self.assertEqual(self.chosen(Path("/")), ("root:1", True))
+
+    def test_an_old_announcement_belongs_to_the_directory_that_has_its_folder(self):
+        self.enterContext(announced(["new:1"], self.root / "data", directory=self.blog))
+        path = self.root / f"up/{os.getpid()}.json"
+        old = {"endpoints": ["old:1"], "data": str(self.shop / "uring-node"), "access": [None, "t"]}
+        self.assertEqual(json.loads(path.read_text()).keys() - {"directory"}, old.keys())
+        path.write_text(json.dumps(old))
+        self.assertEqual(self.chosen(self.shop), ("old:1", True))
+        self.assertEqual(self.chosen(self.shop / "jobs"), ("old:1", False))
+
+    def test_a_stopped_service_keeps_its_directory_through_a_reboot_while_it_has_data(self):
+        self.start(self.shop, "shop:1")
+        self.start(self.shop, "trial:1", "trial")
+        shutil.rmtree(self.root / "state/trial")
+        shutil.rmtree(self.root / "up")
+        self.start(self.blog, "blog:1")
+        self.assertEqual(self.chosen(self.shop / "jobs"), (None, False))
+        self.assertIn(str(self.root / "state/shop"), choose(self.shop).obstacle)
+        (self.root / "state/shop/node").rmdir()
+        self.assertEqual(self.chosen(self.shop), ("blog:1", False))
+
+    def test_a_service_that_was_restarted_from_elsewhere_is_not_taken_for_stopped(self):
+        self.start(self.shop, "shop:1")()
+        self.start(self.root / "elsewhere", "shop:2", "shop")
+        self.start(self.blog, "blog:1")
+        self.assertEqual(self.chosen(self.shop), ("shop:2", True))
+
+    def test_the_name_of_a_directory_need_not_be_utf_8(self):
+        directory = self.root / os.fsdecode(b"caf\xe9 100%25")
+        self.start(directory, "cafe:1", "cafe")
+        self.assertEqual(choose(directory).cluster.directory, directory)
+
+    def test_a_program_warns_once_if_it_takes_the_node_of_another_service(self):
+        self.start(self.blog, "blog:1")
+        with TestCase().assertLogs("uring.client") as logs:
+            for directory in (self.blog, self.shop, self.shop):
+                self.assertEqual(self.client(directory).address, "blog:1")
+        (warning,) = logs.output
+        self.assertIn(f"blog:1 ({self.root}/state/blog)", warning)
+
+    def test_a_client_is_created_without_its_token_file_and_in_a_deleted_directory(self):
+        self.start(self.blog, "blog:1")
+        (self.root / "state/blog/token").unlink()
+        self.client(self.blog)
+        with chdir(self.shop / "jobs"):
+            (self.shop / "jobs").rmdir()
+            sync.Client()
+
+    def test_a_call_says_that_the_service_is_stopped(self):
+        self.start(self.shop, "shop:1")()
+        client = self.client(self.shop, wait_for_ready=False)
+        error = self.assertRaises(Unavailable, client.get, "key")
+        self.assertIn(f"of {self.shop} is not running", str(error))
+
+    def test_a_later_service_brings_its_token_unless_the_program_has_one(self):
+        clients = self.client(self.shop), self.client(self.shop, token="own")
+        self.start(self.shop, "shop:1")
+        locators = [context_of(each).configuration.locator for each in clients]
+        self.assertEqual([it.look_again().token.token for it in locators], ["token-shop", "own"])
+
+    def test_a_client_follows_its_service_to_another_port_and_avoids_the_old_one(self):
+        stop = self.start(self.shop, "host:1")
+        locator = context_of(self.client(self.shop)).configuration.locator
+        locator.settle(locator.destination)
+        stop()
+        self.start(self.blog, "host:1")
+        self.assertIn("is not running", locator.look_again().obstacle)
+        self.start(self.shop, "host:2")
+        found = locator.look_again()
+        self.assertEqual((found.endpoints, found.obstacle), (("host:2",), None))
+
+
+@slow
+class ConnectionTests(ServiceTestCase):
+    def test_a_client_searches_until_it_has_reached_a_node_and_then_stays(self):
+        first = self.enterContext(fresh_node()).endpoint
+        for name in ("URING_ENDPOINTS", "URING_TESTING"):
+            os.environ.pop(name, None)
+        client = self.client(self.shop / "jobs", wait_for_ready=False)
+        self.assertRaises(Unavailable, client.get, "key")
+        self.start(self.shop, first)
+        client.put("key", "value")
+        client.close()
+        self.start(self.shop / "jobs", "127.0.0.1:1")
+        self.assertEqual(client.get("key"), "value")

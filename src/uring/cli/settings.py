@@ -27,7 +27,7 @@ from uring.utils.inputs.misspellings import mistaken_variables
 from uring.utils.runtime.endpoints import ETCD, SECURE, endpoint
 
 if TYPE_CHECKING:
-    from uring.client.local_cluster import LocalCluster
+    from uring.client.local_cluster import Choice, LocalCluster
     from uring.client.sync import Client
 
 NO_CLUSTER = """\
@@ -100,6 +100,8 @@ class Settings:
         self._warn_of_ignored_variables()
         if self._local is not None:
             return self._local.endpoints
+        if not self.endpoints and self._choice.obstacle is not None:
+            raise Stop(exit_codes.UNAVAILABLE, self._choice.obstacle)
         # Keep the address out of the error message, because it may contain a password.
         if _is_etcd(self.endpoints) and not self.accepts_etcd:
             raise Stop(
@@ -123,20 +125,28 @@ class Settings:
                 warn(warning)
 
     @cached_property
+    def _choice(self) -> Choice:
+        from uring.client import local_cluster
+
+        return local_cluster.choose(local_cluster.current_directory())
+
+    @cached_property
     def _local(self) -> LocalCluster | None:
         """The running ``uring up`` cluster, or None if there is none or endpoints were given."""
         if self.endpoints:
             return None
         from uring.client import local_cluster
 
-        found = local_cluster.clusters()
-        if len(found) > 1:
+        found = self._choice.cluster
+        text = self._choice.warning
+        if found is not None and (number := len(local_cluster.clusters())) > 1:
             text = (
-                f'uring: {len(found)} "uring up" clusters are running; using the one at '
-                f"{found[0].endpoints[0]} ({found[0].data}).  To choose another, use --endpoint."
+                f'{number} "uring up" clusters are running; using the one at '
+                f"{found.endpoints[0]} ({found.data})"
             )
-            click.echo(printable(text), err=True)
-        return found[0] if found else None
+        if text is not None:
+            click.echo(printable(f"uring: {text}.  To choose another, use --endpoint."), err=True)
+        return found
 
     @property
     def authority(self) -> str | None:

@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Any, NamedTuple
 
 from uring.client.argument_checks import check_flag, check_seconds
+from uring.client.transport.destination import Locator
 from uring.client.transport.failover import Limits
 from uring.client.transport.requests import authorization
 from uring.client.transport.token_source import TokenSource
@@ -46,26 +47,43 @@ class Configuration(NamedTuple):
     """Whether a running test node overrides the configured endpoints."""
     token_file: str | None = None
     """The file that ``token`` came from.  It is read again when a node rejects the token."""
+    locator: Locator | None = None
+    """Finds the cluster if no endpoints were named.  The fields above have its first choice."""
 
     @property
     def token_source(self) -> TokenSource:
+        if self.locator is not None:
+            return self.locator.destination.token
         return TokenSource(self.token, self.token_file)
+
+    def located(self) -> Configuration:
+        """Return these settings with the locator's latest choice."""
+        if self.locator is None:
+            return self
+        found = self.locator.destination
+        token, file = found.token
+        return self._replace(endpoints=found.endpoints, ca=found.ca, token=token, token_file=file)
 
     @property
     def is_for_one_machine(self) -> bool:
         """Whether the endpoint is a node of ``uring up -- COMMAND``."""
-        if self.etcd or len(self.endpoints) != 1:
+        if self.locator is not None and self.locator.destination.obstacle is not None:
+            return True
+        endpoints = self.located().endpoints
+        if self.etcd or len(endpoints) != 1:
             return False
-        _, token_file = _access_to(self.endpoints)
+        _, token_file = _access_to(endpoints)
         # The variable also works where the node cannot be announced, as with a read-only /tmp.
-        return token_file is not None or self.endpoints[0] == getenv(ONE_MACHINE_VARIABLE)
+        return token_file is not None or endpoints[0] == getenv(ONE_MACHINE_VARIABLE)
 
     def in_effect(self) -> Configuration:
         """Return a copy of these settings, pointed at the test node if the client should use it."""
         if not (self.follows_tests and getenv(TESTING_VARIABLE)):
             return self._replace()
-        nodes, etcd = _addresses(_variable("URING_ENDPOINTS"))
-        return self._replace(endpoints=nodes, etcd=etcd)
+        if not (named := _variable("URING_ENDPOINTS")) and self.locator is not None:
+            return self._replace()
+        nodes, etcd = _addresses(named)
+        return self._replace(endpoints=nodes, etcd=etcd, locator=None)
 
 
 UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), None, None)
@@ -90,7 +108,6 @@ def configure(
     nodes, etcd = _addresses(named)
     if not named:
         _warn_of_mistaken_variables()
-    local_ca, local_token_file = (None, None) if named else _access_to(nodes)
     timeout = _timeout(timeout)
     if attempt_timeout is not None:
         attempt_timeout = check_seconds("attempt_timeout", attempt_timeout, _TIMEOUT_SECONDS_MIN)
@@ -103,18 +120,17 @@ def configure(
         text = "patience and repeat are deprecated; use timeout, attempt_timeout and retry"
         warnings.warn(text, DeprecationWarning, stacklevel=3)
         limits = patient_limits(timeout, patience or 0.0, bool(repeat), len(nodes))
-    ca = os.fspath(ca) if ca is not None else getenv("URING_CA") or local_ca
+    ca = os.fspath(ca) if ca is not None else getenv("URING_CA")
     if ca is not None:
         from uring.utils.runtime.tls_contexts import authorities
 
         authorities(ca)
         ca = os.path.abspath(expand(ca))  # the file is reread later, possibly after a chdir
-    token_file = None
-    if token is None:
-        token, token_file = _default_token(local_token_file)
+    own_token = _default_token() if token is None else TokenSource(token)
+    token, token_file = own_token or TokenSource()
     authorization(token)
     certificate = _certificate(cert, key)
-    return Configuration(
+    configuration = Configuration(
         nodes,
         etcd,
         timeout,
@@ -124,7 +140,9 @@ def configure(
         certificate,
         follows_tests=not endpoints,
         token_file=token_file,
+        locator=None if named else _locator(ca, own_token),
     )
+    return configuration.located()
 
 
 def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
@@ -168,7 +186,7 @@ def _warn_of_mistaken_variables() -> None:
 def _addresses(given: Sequence[Any]) -> tuple[tuple[str, ...], str | None]:
     """Parse the given addresses into a tuple of node endpoints and an etcd address or None."""
     if not given:
-        return _running() or (DEFAULT_ENDPOINT,), None
+        return (DEFAULT_ENDPOINT,), None
     if any(str(each).startswith(ETCD) for each in given):
         if len(given) > 1:
             raise ValueError("specify one address for etcd: etcd://HOST:PORT,HOST:PORT")
@@ -183,13 +201,13 @@ def _split(given: Any) -> list[Any]:
     return split_list(given)
 
 
-def _running() -> tuple[str, ...]:
-    """Return the endpoints of the cluster that ``uring up`` runs on this machine."""
+def _locator(ca: str | None, token: TokenSource | None) -> Locator | None:
+    """Start the search for a cluster that ``uring up`` runs on this machine."""
     if os.name != "posix":
-        return ()
-    from uring.client import local_cluster
+        return None
+    from uring.client.local_search import LocalSearch
 
-    return local_cluster.running()
+    return LocalSearch(ca, token)
 
 
 def _access_to(nodes: tuple[str, ...]) -> tuple[str | None, str | None]:
@@ -211,16 +229,11 @@ def _timeout(given: float | timedelta | None) -> float:
     return check_seconds("timeout", given, _TIMEOUT_SECONDS_MIN)
 
 
-def _default_token(local_file: str | None) -> TokenSource:
-    """Return the access token from the environment, or else the one in ``local_file``.
-
-    ``local_file`` is the token file that ``uring up`` wrote, if any.
-    """
+def _default_token() -> TokenSource | None:
+    """Return the access token from the environment, or None if a stored one may be used."""
     if file := getenv("URING_TOKEN_FILE"):
         return TokenSource(read_token(file, "URING_TOKEN_FILE"), os.path.abspath(expand(file)))
-    if local_file is None or has_token_variable():
-        return TokenSource(token_in_environment())
-    return TokenSource(read_token(local_file, local_file), local_file)
+    return TokenSource(token_in_environment()) if has_token_variable() else None
 
 
 def has_token_variable() -> bool:

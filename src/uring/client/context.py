@@ -166,6 +166,7 @@ class Context:
                 given.token_source,
                 certificate=given.certificate,
                 cluster=state.transport.cluster,
+                locator=given.locator,
             )
         return state.witness
 
@@ -210,10 +211,16 @@ class Context:
 
     def _open_nodes(self) -> Transport:
         runtime = self.runtime
-        given = self.configuration
-        network = runtime.network(given.ca, given.certificate)
+        given = self.configuration.located()
         return NodeTransport(
-            runtime, network, given.endpoints, given.limits, given.token_source, self._http
+            runtime,
+            runtime.network(given.ca, given.certificate),
+            given.endpoints,
+            given.limits,
+            given.token_source,
+            self._http,
+            locator=given.locator,
+            certificate=given.certificate,
         )
 
     def _forget_ended_loops(self) -> None:

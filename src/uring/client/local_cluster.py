@@ -3,24 +3,36 @@
 While its cluster is running, ``uring up`` holds a lock on a small file that describes the cluster.
 The file is in a per-user directory under /tmp, so that every shell of that user can find it.  Set
 URING_UP_DIR to use another directory.
+
+A *service* is a ``uring up -- COMMAND``.  It also leaves a record of the directory that it was
+started in, so that programs there wait for it while it is stopped.  :func:`choose` has the rules.
 """
 
 from __future__ import annotations
 
 import fcntl
+import hashlib
 import os
 import socket
 import stat
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import quote, unquote_to_bytes
 
 from uring.client.transport.json_text import decode, encode
 from uring.utils.inputs.environment import getenv
 from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, host_and_port
 
 DIRECTORY = Path(getenv("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
+RECORDS = (
+    DIRECTORY / "services"
+    if getenv("URING_UP_DIR")
+    else Path(os.path.expanduser("~/.local/state/uring/services"))
+)
+"""The services' records, which must survive a reboot.  XDG_STATE_HOME is ignored, because a shell
+may set it, whereas cron and systemd do not."""
 
 
 class Access(NamedTuple):
@@ -37,24 +49,50 @@ class LocalCluster(NamedTuple):
     data: str
     ca: str | None = None
     token_file: str | None = None
+    directory: Path | None = None
+    """Where ``uring up`` was started.  Releases up to 0.12.0 do not announce it."""
+
+    @property
+    def is_service(self) -> bool:
+        return len(self.endpoints) == 1 and self.token_file is not None and self.ca is None
 
 
-def _is_safe() -> bool:
-    """Return whether DIRECTORY belongs to this user, and nobody else can write to it.
+class Choice(NamedTuple):
+    """The cluster for a program or command without endpoints."""
+
+    cluster: LocalCluster | None
+    is_own: bool = False
+    """Whether the cluster belongs to the program's directory."""
+    obstacle: str | None = None
+    """Why the program must use no cluster at the moment, not even the default address."""
+
+    @property
+    def warning(self) -> str | None:
+        found = self.cluster
+        if found is None or self.is_own or not found.is_service:
+            return None
+        return (
+            f'no "uring up" was started in this directory; using the node of another service, at '
+            f"{found.endpoints[0]} ({found.data})"
+        )
+
+
+def _is_safe(directory: Path) -> bool:
+    """Return whether ``directory`` belongs to this user, and nobody else can write to it.
 
     The check is needed because any user could have created that directory in /tmp.
     """
     try:
-        found = DIRECTORY.lstat()
+        found = directory.lstat()
     except OSError:
         return False
     return stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o022
 
 
-def _create_directory() -> None:
-    DIRECTORY.mkdir(mode=0o700, exist_ok=True)
-    if not _is_safe():
-        raise OSError(f"{DIRECTORY} belongs to another user, or others can write to it")
+def _create(directory: Path) -> None:
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if not _is_safe(directory):
+        raise OSError(f"{directory} belongs to another user, or others can write to it")
 
 
 def lock_ports() -> int:
@@ -62,24 +100,31 @@ def lock_ports() -> int:
 
     Returns a file descriptor.  Close it to release the lock.
     """
-    _create_directory()
+    _create(DIRECTORY)
     descriptor = os.open(DIRECTORY, os.O_RDONLY)
     fcntl.flock(descriptor, fcntl.LOCK_EX)
     return descriptor
 
 
 @contextmanager
-def announced(endpoints: Sequence[str], data: Path, access: Access | None = None) -> Iterator[None]:
+def announced(
+    endpoints: Sequence[str],
+    data: Path,
+    access: Access | None = None,
+    directory: Path | None = None,
+) -> Iterator[None]:
     """Make a cluster discoverable by :func:`running` for the duration of the block.
 
-    Raises OSError if the cluster's file cannot be written.
+    ``directory`` is where the cluster was started.  Raises OSError if the file cannot be written.
     """
-    _create_directory()
+    _create(DIRECTORY)
+    content = {"endpoints": list(endpoints), "data": str(data), "access": list(access or Access())}
+    if directory is not None:
+        content["directory"] = quote(os.fsencode(directory))  # a name need not be valid UTF-8
     path = DIRECTORY / f"{os.getpid()}.json"
     with path.with_suffix(".new").open("wb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        files = list(access or Access())
-        file.write(encode({"endpoints": list(endpoints), "data": str(data), "access": files}))
+        file.write(encode(content))
         file.flush()
         os.rename(file.name, path)  # rename last, so that readers never see the file unlocked
         try:
@@ -88,20 +133,95 @@ def announced(endpoints: Sequence[str], data: Path, access: Access | None = None
             path.unlink(missing_ok=True)
 
 
+def record_service(directory: Path, node_data: Path) -> None:
+    """Record that a service was started in ``directory``.  Raises OSError.
+
+    The record is a symbolic link to ``node_data``, which is in the service's folder.  So it is
+    never half-written, and it counts only while that data exists.
+    """
+    if not RECORDS.is_absolute() and not RECORDS.is_relative_to(DIRECTORY):
+        raise OSError("this user has no home directory")
+    if RECORDS.is_relative_to(DIRECTORY):
+        _create(DIRECTORY)
+    _create(RECORDS)
+    for each in _records(directory):
+        if not os.path.exists(each):
+            each.unlink(missing_ok=True)
+    with suppress(FileExistsError):
+        (RECORDS / f"{_digest(directory)}-{_digest(node_data)}").symlink_to(node_data)
+
+
+def _records(directory: Path) -> list[Path]:
+    return sorted(RECORDS.glob(f"{_digest(directory)}-*")) if _is_safe(RECORDS) else []
+
+
+def _digest(path: Path) -> str:
+    return hashlib.sha256(os.fsencode(path)).hexdigest()[:32]
+
+
+def _recorded_folders(directory: Path) -> list[str]:
+    """Return the folders of the services that were started in ``directory`` and have data."""
+    found = []
+    with suppress(OSError):
+        found = [os.readlink(each) for each in _records(directory) if os.path.exists(each)]
+    return [os.path.dirname(each) for each in found]
+
+
+def current_directory() -> Path | None:
+    """Return the current directory, or None if it was deleted."""
+    try:
+        return Path.cwd()
+    except OSError:
+        return None
+
+
+def choose(directory: Path | None) -> Choice:
+    """Choose the cluster for a program or command that runs in ``directory``.
+
+    The nearest directory with a running cluster or a stopped service decides.  If there is none,
+    the first of :func:`clusters` is chosen.
+    """
+    found = clusters()
+    for place in _places(directory):
+        own = [each for each in found if each.directory == place]
+        if place == directory:
+            own += [it for it in found if it.directory is None and Path(it.data).parent == place]
+        folders = _recorded_folders(place)
+        # The service may have been restarted from elsewhere, or by an earlier release.
+        own += [each for each in found if each.data in folders]
+        if own:
+            return Choice(own[0], is_own=True)
+        if folders:
+            obstacle = (
+                f'the "uring up -- COMMAND" of {place} is not running; start it, set '
+                f"URING_ENDPOINTS, or delete {folders[0]} if you no longer need its data"
+            )
+            return Choice(None, obstacle=obstacle)
+    return Choice(found[0] if found else None)
+
+
+def _places(directory: Path | None) -> list[Path]:
+    """Return ``directory`` and its parents, except those that unrelated programs have in common."""
+    if directory is None:
+        return []
+    common = {Path("/")}
+    with suppress(OSError):
+        common.add(Path(os.path.realpath(os.path.expanduser("~"))))
+    return [directory, *(each for each in directory.parents if each not in common)]
+
+
 def clusters() -> list[LocalCluster]:
     """Return the running clusters, newest first.
 
-    Clusters that were started in the current directory come before all others.
+    Clusters whose folder is in the current directory come before all others.
     """
+    here = current_directory()
     found = sorted(
         _announcements(),
-        key=lambda each: (os.path.dirname(each[1]["data"]) == os.getcwd(), each[0]),
+        key=lambda each: (Path(each[1].data).parent == here, each[0]),
         reverse=True,
     )
-    return [
-        LocalCluster(tuple(each["endpoints"]), each["data"], *each.get("access", ()))
-        for _, each in found
-    ]
+    return [each for _, each in found]
 
 
 def running(data: Path | None = None) -> tuple[str, ...]:
@@ -119,9 +239,9 @@ def access_to(endpoints: Sequence[str]) -> Access:
     return next((Access(each.ca, each.token_file) for each in found), Access())
 
 
-def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
+def _announcements() -> Iterator[tuple[float, LocalCluster]]:
     """Yield the modification time and decoded contents of each running cluster's file."""
-    for path in DIRECTORY.glob("*.json") if _is_safe() else ():
+    for path in DIRECTORY.glob("*.json") if _is_safe(DIRECTORY) else ():
         try:
             with path.open("rb") as file:
                 try:
@@ -131,9 +251,16 @@ def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
                 except BlockingIOError:
                     cluster = decode(file.read())
             if "data" in cluster and "endpoints" in cluster:
-                yield path.stat().st_mtime, cluster
+                yield path.stat().st_mtime, _parse(cluster)
         except (OSError, ValueError):
             continue  # the file has just been removed
+
+
+def _parse(content: dict[str, Any]) -> LocalCluster:
+    quoted = content.get("directory")
+    directory = Path(os.fsdecode(unquote_to_bytes(quoted))) if quoted else None
+    access = Access(*content.get("access", ()))
+    return LocalCluster(tuple(content["endpoints"]), content["data"], *access, directory)
 
 
 def default_node() -> tuple[str, ...]:

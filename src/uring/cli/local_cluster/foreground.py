@@ -29,7 +29,7 @@ from uring.cli.local_cluster.server import NodeStopped, UringServer
 from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
-from uring.client.local_cluster import Access, announced, lock_ports, running
+from uring.client.local_cluster import Access, announced, current_directory, lock_ports, running
 from uring.errors import UringError
 from uring.utils.inputs.files import read_text
 from uring.utils.runtime.endpoints import SECURE
@@ -212,7 +212,9 @@ async def _run(cluster: Cluster, formed: Callable[[Cluster, float], None]) -> No
         try:
             addresses = [cluster.scheme + server.address for server in cluster.servers]
             access = Access(cluster.ca, cluster.token_file)
-            context.enter_context(announced(addresses, cluster.directory, access))
+            context.enter_context(
+                announced(addresses, cluster.directory, access, current_directory())
+            )
         except OSError as error:
             click.echo(f'"uring" will not find this cluster by itself: {error}')
         formed(cluster, time.monotonic() - began)

@@ -20,7 +20,7 @@ from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.one_machine.node import SupervisedNode, listen
 from uring.cli.progress import warn
 from uring.client.configuration import ONE_MACHINE_VARIABLE
-from uring.client.local_cluster import Access, announced
+from uring.client.local_cluster import Access, announced, current_directory, record_service
 from uring.utils.inputs.escaping import printable
 
 _BUSY_SECONDS = 0.02
@@ -36,6 +36,7 @@ class Supervisor:
 
     def __init__(self, folder: NodeFolder) -> None:
         self._folder = folder
+        self._directory = current_directory()
         self._signals: SimpleQueue[int] = SimpleQueue()
         self._resources = ExitStack()
         is_nohup = signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
@@ -73,6 +74,7 @@ class Supervisor:
         except OSError as error:
             place = error.filename or self._folder.path
             raise Stop(FAILED, f"{place}: {error.strerror}; choose a writable --data-dir") from None
+        self._record()
         node = keep(closing(SupervisedNode(self._folder, lock, listener)))
         while not node.is_ready:
             self._exit_on_signal(_BUSY_SECONDS)
@@ -83,15 +85,23 @@ class Supervisor:
         self._announce(node.address)
         return node
 
+    def _record(self) -> None:
+        try:
+            if self._directory is not None:
+                record_service(self._directory, self._folder.data)
+        except OSError as error:
+            warn(f"while this node is stopped, programs here may use another one: {error}")
+
     def _announce(self, address: str) -> None:
         path = self._folder.path
         access = Access(token_file=str(self._folder.token_file))
         try:
-            self._resources.enter_context(announced([address], path, access))
+            self._resources.enter_context(announced([address], path, access, self._directory))
         except OSError as error:
             warn(f"other uring commands will not find this node by themselves: {error}")
         text = f"uring: one node for this machine only, at http://{address}/, with data in {path}"
         click.echo(printable(text), err=True)
+        click.echo(printable(f"uring: the dashboard's token is in {access.token_file}"), err=True)
 
     def _start_command(self, words: Sequence[str], node: SupervisedNode) -> Command:
         environment = self._environment(node.address)

@@ -158,7 +158,7 @@ class RingMember:
     @property
     def endpoints(self) -> Sequence[str]:
         """The addresses of the uring nodes that the client uses."""
-        return self._client._context.configuration.endpoints
+        return self._client._context.configuration.located().endpoints
 
     @property
     def timeout(self) -> float:
@@ -168,13 +168,13 @@ class RingMember:
     @property
     def trust(self) -> Trust | None:
         """The client's CA file and certificate, or None if it has neither."""
-        given = self._client._context.configuration
+        given = self._client._context.configuration.located()
         return Trust(given.ca, given.certificate) if given.ca or given.certificate else None
 
     @property
     def token(self) -> str | None:
         """The client's access token, or None."""
-        return self._client._context.configuration.token
+        return self._client._context.configuration.located().token
 
     @property
     def waiting(self) -> int:

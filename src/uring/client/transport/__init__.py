@@ -4,6 +4,8 @@ Start with ``failover.py``, which chooses a node and retries failed calls.  ``no
 makes the individual attempts.  Commands (``commands.py``) go over the shared WebSocket
 (``websocket_connection.py``), and other requests (``requests.py``) go over HTTP.
 
+A client without endpoints may find its cluster only later; see ``destination.py``.
+
 Each event loop has its own transport.  A ``put`` on the blocking client takes this path:
 
 - ``client/sync/generated.py`` submits ``KeyCalls.put`` to the event loop and blocks.

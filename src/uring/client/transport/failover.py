@@ -166,6 +166,10 @@ class Transport(ABC):
         """
         return {}
 
+    def _settle(self) -> None:
+        """Note that a node has answered, so that the client stays with its cluster."""
+        return
+
     @property
     def has_websocket(self) -> bool:
         """False if the current node is known to be behind a proxy without WebSocket support."""
@@ -322,8 +326,7 @@ class Transport(ABC):
                 has_new_token = error is not None and self._has_new_token([error], authorization)
                 if error is None or not (has_new_token or _may_try_elsewhere(request, error)):
                     if answer is not None:
-                        self.outage = None
-                        self.has_reached_cluster = True
+                        self._note_answer()
                     return _decided(answer, error, is_in_doubt)
                 failures.pop(endpoint, None)
                 failures[endpoint] = error
@@ -342,6 +345,12 @@ class Transport(ABC):
             await self._pause(backoff_delay(retries, PAUSE_SECONDS, longest))
             left = began + limits.timeout - self.seconds()
             retries += 1
+
+    def _note_answer(self) -> None:
+        self.outage = None
+        if not self.has_reached_cluster:
+            self.has_reached_cluster = True
+            self._settle()
 
     def _has_new_token(self, errors: Collection[UringError], used: Mapping[str, str]) -> bool:
         """Return whether a node refused the token in ``used``, and its file has another one.

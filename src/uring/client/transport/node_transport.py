@@ -11,8 +11,10 @@ from copy import copy
 from functools import partial
 from typing import NamedTuple
 
+from uring.client.errors import Unreachable
 from uring.client.transport import rest
 from uring.client.transport.commands import Command
+from uring.client.transport.destination import Destination, Locator
 from uring.client.transport.failover import Limits, Transport
 from uring.client.transport.json_text import encode
 from uring.client.transport.node_search import Finder, Node, Plan
@@ -43,6 +45,9 @@ class NodeTransport(Transport):
 
     If ``http`` is given, every request goes through that HTTP client instead.  Its connections
     cannot be pinged, so a silent node is detected only when an attempt times out.
+
+    If ``locator`` is given, it is asked for the endpoints, the token and the CA before each search
+    for a node.  ``certificate`` is the client's own, for the network with another CA.
     """
 
     def __init__(
@@ -54,24 +59,34 @@ class NodeTransport(Transport):
         token: TokenSource = NO_TOKEN,
         http: Http | None = None,
         cluster: KnownCluster | None = None,
+        locator: Locator | None = None,
+        certificate: tuple[str, str] | None = None,
     ) -> None:
         super().__init__(runtime, endpoints, limits, token, cluster)
-        self._network = network
         self._http = http
-        self._finder = Finder(
-            runtime, network, self.cluster, self._headers, self._liveness_changed, self.note_failure
-        )
+        self._use_network(network)
+        self._locator = locator
+        self._certificate = certificate
+        self._destination: Destination | None = None
         self._node: Node | None = None
         self._searches: dict[bool, _Search] = {}
         """The latest searches for a node, keyed by whether they need a WebSocket.  The two kinds
         are separate because a node without a leader rejects WebSocket connections."""
-        self._new_spare = partial(
-            NodeTransport, runtime, network, endpoints, limits, token, cluster=self.cluster
-        )
         self._spare: NodeTransport | None = None
         """A second transport, which resends a lease renewal if the reply is late."""
         self._closes_when_idle = False
         self._has_warned = False
+
+    def _use_network(self, network: Network) -> None:
+        self._network = network
+        self._finder = Finder(
+            self._runtime,
+            network,
+            self.cluster,
+            self._headers,
+            self._liveness_changed,
+            self.note_failure,
+        )
 
     def _headers(self) -> dict[str, str]:
         return {**self._authorization, HEADER: str(self.cluster.expectation)}
@@ -94,6 +109,10 @@ class NodeTransport(Transport):
                 members=members,
                 endpoint=self.endpoint,
             )
+
+    def reload_token(self) -> None:
+        self._relocate()  # another service may have taken the port
+        super().reload_token()
 
     def move_on(self) -> None:
         super().move_on()
@@ -134,6 +153,7 @@ class NodeTransport(Transport):
         answer = await self._send(Request("GET", path), endpoint, limit, write)
         self._note_refusal(endpoint, answer, generation)
         answer.expect(200)
+        self._settle()
 
     async def open_websocket(
         self, on_text: Callable[[bytes], None], on_close: Callable[[str], None], timeout: float
@@ -150,6 +170,7 @@ class NodeTransport(Transport):
             self._note_refusal(endpoint, error.answer, generation)
             raise
         self.cluster.answered(0, socket.headers.get(HEADER.lower(), ""))
+        self._settle()
         return socket
 
     def _note_refusal(self, endpoint: str, answer: Answer | None, generation: int) -> None:
@@ -187,6 +208,18 @@ class NodeTransport(Transport):
         attempts = [partial(each, command, limits) for each in (self.ask, self._ask_spare)]
         return race(self._runtime, attempts, limits.delay)
 
+    def _new_spare(self) -> NodeTransport:
+        return NodeTransport(
+            self._runtime,
+            self._network,
+            self.endpoints,
+            self.limits,
+            self._token,
+            cluster=self.cluster,
+            locator=self._locator,
+            certificate=self._certificate,
+        )
+
     def _ask_spare(self, command: Sendable, limits: Limits) -> Awaitable[Answer]:
         spare = self._spare = self._spare or self._new_spare()
         spare._closes_when_idle = True
@@ -223,12 +256,43 @@ class NodeTransport(Transport):
         if request is None:
             return Answer(0, NotSupported.status, None)
         if self._http is not None:
+            if self._locator is not None and (self.outage or not self.has_reached_cluster):
+                if obstacle := self._relocate():
+                    raise obstacle
+                endpoint = self.endpoint
             return await rest.send(self._http, endpoint, request, self._headers(), limit, write)
         assert self._node is not None
         self._node.rest.closes_when_idle |= self._closes_when_idle
         return await self._node.rest.send(request, self._headers(), limit, write)
 
     # -- the choice of the node ------------------------------------------------------------------
+
+    def _relocate(self) -> Unreachable | None:
+        """Switch to the locator's choice, or return the reason why no node may be used."""
+        if self._locator is None:
+            return None
+        found = self._locator.look_again()
+        known = self._destination
+        self._destination = found
+        if found != known:
+            if known is None or found.ca != known.ca:
+                self._use_network(self._runtime.network(found.ca, self._certificate))
+            if list(found.endpoints) != self.endpoints:
+                self.endpoints = list(found.endpoints)
+                self._current = 0
+            self._token = found.token
+            self._authorization = found.token.headers()
+            self._rereads_credentials = found.token.file is not None
+            while self._searches:
+                self._searches.popitem()[1].task.cancel()
+            self._replace(None)
+        if found.obstacle is None:
+            return None
+        return Unreachable(f"the local service ({found.obstacle})")
+
+    def _settle(self) -> None:
+        if self._locator and self._destination and not self._locator.settle(self._destination):
+            self._relocate()  # another event loop has just reached another cluster
 
     def _has_node(self, request: Sendable) -> bool:
         return self._serves(_needs_websocket(request))
@@ -269,6 +333,8 @@ class NodeTransport(Transport):
 
         If this caller times out, the search continues for the benefit of other calls.
         """
+        if obstacle := self._relocate():
+            return {self.endpoint: obstacle}
         task, failures = self._search(needs_websocket, limits.delay)
         if await task.wait(limits.timeout):
             if task.error is None or task.is_cancelled:
@@ -301,7 +367,7 @@ class NodeTransport(Transport):
 
     async def _adopt_first(self, plan: Plan, failures: dict[str, UringError]) -> None:
         node = await self._finder.find(plan, failures)
-        if self._serves(plan.needs_websocket):
+        if self._serves(plan.needs_websocket) or node.endpoint not in self.endpoints:
             node.retire()
             return
         if plan.is_replacement or node.endpoint != self.endpoint:
@@ -310,6 +376,8 @@ class NodeTransport(Transport):
         if node.connection is not None:
             self.cluster.answered(0, node.connection.socket.headers.get(HEADER.lower(), ""))
         self._replace(node)
+        if node.connection is not None:
+            self._settle()
 
     def _replace(self, node: Node | None) -> None:
         former, self._node = self._node, node

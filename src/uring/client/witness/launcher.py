@@ -15,6 +15,7 @@ from typing import IO, Any
 import msgspec
 from attrs import define, field
 
+from uring.client.transport.destination import Locator
 from uring.client.transport.token_source import TokenSource
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import MEMORY_BYTES, RELEASED, VARIABLE, WAKE, receive
@@ -86,6 +87,8 @@ class Witness:
     """The paths of the client certificate and its private key."""
     _cluster: KnownCluster | None = None
     """The cluster that the leases belong to.  The witness leaves any other cluster alone."""
+    _locator: Locator | None = None
+    """Has the CA and the token if the client may find its cluster only later."""
     _control: socket.socket | None = field(default=None, init=False)
     _process: subprocess.Popen[bytes] | None = field(default=None, init=False)
     _has_failed: bool = field(default=False, init=False)
@@ -106,6 +109,9 @@ class Witness:
 
         The keyword arguments are passed to :class:`uring.client.witness.program.LeaseWatcher`.
         """
+        if self._locator is not None:
+            self._ca = self._locator.destination.ca
+            self._token = self._locator.destination.token
         expected = self._cluster and self._cluster.expectation
         order |= {
             "pid": os.getpid(),
