@@ -10,12 +10,24 @@ from twisted.trial.unittest import SkipTest
 
 from contrib import sandbox
 from contrib.cluster import free_ports
-from tests.end_to_end.one_machine.base import IDLE, UP, UpTestCase, command_line, process_tree
+from tests.end_to_end.one_machine.base import IDLE, UP, Up, UpTestCase, command_line, process_tree
 from tests.selection import slow
 from tests.support.programs import paused, python
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.utils.runtime.endpoints import host_and_port
 
+EARLY_WORKER = f"""
+from pathlib import Path
+from uring.client.internal import context_of
+from uring.client.sync import Client
+
+client = Client(timeout={WAIT_SECONDS})
+print("waiting")
+with client.lock("lock", witness=True) as lock:
+    lock.put("key", "shop")
+    (state,) = context_of(client).states
+    print("witness has the token of", Path(state.witness._token.file).parent.name)
+"""
 REMOTE_WORKERS = """
 import asyncio
 from uring.client.sync import Client
@@ -96,7 +108,8 @@ class NodeTests(UpTestCase):
         done = self.complete(*python("-c", REMOTE_WORKERS))
         refused = [line for line in done.stdout.splitlines() if "this machine only" in line]
         self.assertEqual(len(refused), 4, done)
-        self.assertFails(self.complete(*UP, "--", "true"), 6, "is in use")
+        self.assertFails(self.complete(*UP, "--", "true"), 6, 'command without "uring up"')
+        self.assertIn(f"the dashboard's token is in {token}", up.output)
         self.assertFails(self.complete(*UP, "-d", self.data), 6, "belongs to the single node")
         other = self.complete(*UP, "-d", "other", f"--port={port}", "--", "true")
         self.assertFails(other, 6, "choose another --port")
@@ -118,6 +131,55 @@ class NodeTests(UpTestCase):
         self.assertEqual(up.wait(), 6)
         self.assertEqual(up.output.count("has lost its data"), 2)
         self.assertGone(processes)
+
+    def test_a_node_that_hangs_is_reported(self):
+        hasty = (
+            "import sys, uring.cli.main, uring.cli.one_machine.node as node; "
+            "node.SILENT_SECONDS = 0.2; uring.cli.main.main(sys.argv[4:])"
+        )
+        up = self.start(*IDLE, wrapper=python("-c", hasty))
+        up.wait_for("started")
+        node = up.child("node_program")
+
+        def is_reported():
+            return up.output.count("has not responded") > up.output.count("responds again")
+
+        wait_until(lambda: not is_reported())  # a slow start is reported, too
+        with paused(node):
+            wait_until(is_reported)
+        wait_until(lambda: not is_reported())
+        self.assertIn(f"(process {node})", up.output)
+        self.assertNotIn("restarting", up.output)
+
+    def test_missing_data_is_replaced_only_after_the_token_is_deleted(self):
+        self.assertEqual(self.complete(*UP, "--", "true").returncode, 0)
+        shutil.rmtree(self.data / "node")
+        self.assertFails(self.complete(*UP, "--", "true"), 6, f"{self.data}/node is missing")
+        (self.data / "token").unlink()
+        self.assertEqual(self.complete(*UP, "--", "true").returncode, 0)
+
+
+@slow
+class SearchTests(UpTestCase):
+    def test_a_stopped_service_is_awaited_although_another_one_is_running(self):
+        self.assertEqual(self.complete(*UP, "-d", "state/shop", "--", "true").returncode, 0)
+        (self.folder / "blog").mkdir()
+        self.start(*IDLE, wrapper=("sh", "-c", 'cd blog; exec "$@"', "sh")).wait_for("started")
+        done = self.complete(*python("-m", "uring", "get", "key"))
+        self.assertFails(done, 4, "is not running")
+        log = self.folder / "worker.log"
+        words = python("-c", EARLY_WORKER)
+        worker = self.enterContext(Up(words, log, cwd=self.folder, env=self.environment))
+        worker.wait_for("waiting")
+        self.start(*IDLE, options=["-d", "state/shop"])
+        worker.wait_for("witness has the token of shop")
+        self.assertEqual(worker.wait(), 0, worker.output)
+        self.assertIn("shop", self.complete(*python("-m", "uring", "get", "key")).stdout)
+
+    def test_the_command_runs_although_the_record_cannot_be_written(self):
+        (self.folder / "up").mkdir(0o700)
+        (self.folder / "up/services").touch()
+        self.assertFails(self.complete(*UP, "--", "true"), 0, "may use another one")
 
 
 @slow
@@ -147,6 +209,11 @@ class RefusalTests(UpTestCase):
             (self.data / name).mkdir(parents=True)
             self.assertFails(self.complete(*UP, "--", "true"), 6, text)
 
+    def test_a_backup_that_was_restored_into_the_folder_itself_is_explained(self):
+        (self.data / "state").mkdir(parents=True)
+        (self.data / "journal").touch()
+        self.assertFails(self.complete(*UP, "--", "true"), 6, f"--data-dir {self.data}/node")
+
     def test_a_read_only_folder_is_refused(self):
         if reason := sandbox.lacking():
             raise SkipTest(reason)
@@ -158,6 +225,7 @@ class RefusalTests(UpTestCase):
     def test_the_command_is_not_run_with_a_damaged_token(self):
         self.data.mkdir()
         (self.data / "up.lock").touch()
+        (self.data / "node.new").mkdir()
         (self.data / "token").write_text("damaged")
         done = self.complete(*UP, "--", "echo", "ran")
         self.assertFails(done, 6, "delete the file to get a new one")

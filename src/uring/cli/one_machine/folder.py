@@ -32,6 +32,11 @@ class NodeFolder:
         return self.path / "node"
 
     @property
+    def _unfinished_data(self) -> Path:
+        """Where the node creates its data.  It shows that the first start has not finished."""
+        return self.path / "node.new"
+
+    @property
     def token_file(self) -> Path:
         return self.path / "token"
 
@@ -60,6 +65,12 @@ class NodeFolder:
             raise ValueError(
                 f"{self.path} belongs to a three-node cluster; choose another --data-dir"
             )
+        if "journal" in names and not self.exists:
+            raise ValueError(
+                f'{self.path} has a node\'s files, but "uring up" expects them in {self.data}; '
+                f'move them there, or empty the folder and run "uring restore" with --data-dir '
+                f"{self.data}"
+            )
         if names and not self.exists:
             raise ValueError(
                 f"{self.path} is not empty (it has {min(names)}); choose a new or empty --data-dir"
@@ -77,7 +88,8 @@ class NodeFolder:
                 if time.monotonic() >= deadline:
                     raise ValueError(
                         f'{self.path} is in use: another "uring up" is already running there; '
-                        "stop it, or choose another --data-dir"
+                        'to share its node, run this command without "uring up", in the same '
+                        "directory.  Otherwise, stop it, or choose another --data-dir"
                     )
                 time.sleep(_POLL_SECONDS)
             yield descriptor
@@ -96,9 +108,18 @@ class NodeFolder:
         finally:
             os.close(descriptor)
 
+    def _require_data(self) -> None:
+        # The data may have moved to another node, and an empty one would grant its locks again.
+        if not (self.data.exists() or self._unfinished_data.exists()):
+            raise ValueError(
+                f"{self.data} is missing, although a node has run here; put it back, restore a "
+                f"backup into it, or delete {self.token_file} to start an empty cluster"
+            )
+
     def _prepare_token(self) -> None:
         with self._private_file(self.token_file) as descriptor:
             if os.fstat(descriptor).st_size:
+                self._require_data()
                 return
         # Imported here, because they load Twisted, which only the first start needs.
         from uring.core.auth.tokens import new_id_and_secret
@@ -107,6 +128,7 @@ class NodeFolder:
         if self.data.exists():  # restored from a backup, or the token was deleted
             token = admin_token.create(self.data)
         else:
+            self._unfinished_data.mkdir(0o700, exist_ok=True)
             token = ".".join(new_id_and_secret())
         replace_file(self.token_file, f"{token}\n".encode())
 

@@ -20,6 +20,9 @@ PORTS = range(7481, 7981)
 """Apart from the ports of a three-node cluster, and from those that web servers prefer."""
 FAILED_STARTS_MAX = 5
 STOP_SECONDS = 10.0
+SILENT_SECONDS = 10.0
+"""How long the node may take to start, or to answer a ping, before that is reported."""
+_PING_SECONDS = 1.0
 _TUNING = tuple(
     f"URING_{name}"
     for name in (
@@ -66,6 +69,9 @@ class SupervisedNode:
         arguments = [str(self._folder.path), str(self._listener.fileno()), mode]
         self._channel, other = socket.socketpair()
         self._channel.setblocking(False)
+        self._asked_at = time.monotonic()
+        self._has_answered = False
+        self._is_silent = False
         with other, signals.blocked():
             self.process = subprocess.Popen(
                 [sys.executable, "-P", "-m", "uring.cli.one_machine.node_program", *arguments],
@@ -89,12 +95,34 @@ class SupervisedNode:
                 self._on_exit(f"cannot be run ({error.strerror})")
 
     def _check_process(self) -> None:
-        with suppress(BlockingIOError):
+        with suppress(BlockingIOError, ConnectionError):
             if self._channel.recv(1):
                 self.is_ready = True
                 self._has_served = True
+                self._has_answered = True
         if (code := self.process.returncode) is not None:
             self._on_exit("was killed" if code < 0 else f"stopped with exit code {code}")
+        else:
+            with suppress(OSError):  # the node may have just exited, or the terminal may be gone
+                self._check_silence()
+
+    def _check_silence(self) -> None:
+        """Report a node that hangs.  It is not killed, because it may be waiting for its disk."""
+        waited = time.monotonic() - self._asked_at
+        if not self._has_answered:
+            if waited >= SILENT_SECONDS and not self._is_silent:
+                self._is_silent = True
+                warn(
+                    f"the node (process {self.process.pid}) has not responded for {waited:.0f} s; "
+                    "check its disk, or restart it with kill -KILL"
+                )
+        elif self._is_silent:
+            self._is_silent = False
+            warn("the node responds again")
+        elif waited >= _PING_SECONDS:
+            self._asked_at = time.monotonic()
+            self._has_answered = False
+            self._channel.send(b"?")
 
     def _on_exit(self, how: str) -> None:
         self._channel.close()

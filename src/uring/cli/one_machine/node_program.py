@@ -1,7 +1,8 @@
 """The process of the node that ``node.py`` starts.
 
-Its stdin is a socket to the parent.  It sends a byte there once it serves, and stops when the
-socket closes.  Signals stay blocked, so that it outlives the command's shutdown.
+Its stdin is a socket to the parent.  It sends a byte there once it serves, and one for each byte
+that it receives.  It stops when the socket closes.  Signals stay blocked, so that it outlives the
+command's shutdown.
 """
 
 from __future__ import annotations
@@ -74,8 +75,7 @@ class SoleNode(NodeProcess):
         if self.node.raft.conf_state.voters != (self.settings.node_id,):
             self.fail_stop(f"{self._folder.data} belongs to a cluster of several nodes")
         elif is_current and access.find(self._token):
-            with suppress(OSError):  # the parent has exited
-                os.write(0, b"r")
+            _answer_parent()
         elif is_current and not is_adding_token:
             self.fail_stop(_WRONG_TOKEN.format(self._folder.token_file))
         else:
@@ -83,9 +83,15 @@ class SoleNode(NodeProcess):
 
     def stop_with_parent(self) -> None:
         with suppress(OSError):
-            os.read(0, 1)
+            while os.read(0, 1):
+                self.reactor.callFromThread(_answer_parent)
         self.reactor.callFromThread(self._stop_reactor)
         exit_after(STOP_SECONDS, 1)
+
+
+def _answer_parent() -> None:
+    with suppress(OSError):  # the parent has exited
+        os.write(0, b"r")
 
 
 def _show_warning(event: LogEvent) -> None:
