@@ -17,7 +17,8 @@ _OF_CLIENTS = {
     "URING_TRUST_CLOCK": "`1` makes a worker trust its own [clock](workers.md#clocks), even if "
     "it is far ahead of the cluster's",
     "URING_UP_DIR": "The directory where `uring up` registers its cluster "
-    "(default: `/tmp/uring-UID`)",
+    "(default: `/tmp/uring-UID`). If set, it also holds the "
+    "[records of services](../operations/one-node.md#how-programs-find-the-node)",
     "URING_OUTPUT": "CLI only: `text` or `json`",
     "URING_SETTINGS": "CLI only: the [settings file](command-line.md#which-cluster)",
     "URING_PATIENCE": "CLI only, deprecated: how long to keep retrying. When this variable is "

@@ -96,8 +96,8 @@ class Machines:
 
 def follow(machines):
     text = PAGE.read_text("utf-8")
-    (machines.folder / "admin/count.py").write_text(re.search(r"(?s)```python\n(.*?)```", text)[1])
     _, up, start, restore, program, grow = map(blocks, re.split(r"(?m)^## ", text))
+    (machines.folder / "admin/count.py").write_text(program[0].text)
     admin, data = machines.terminal("admin"), machines.folder / "db1/node-1/data"
 
     def set_shared_name(*nodes):

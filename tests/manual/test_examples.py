@@ -118,6 +118,14 @@ class PageTests(ReaderTestCase):
         """``uring up -- COMMAND`` refuses an environment that names a cluster."""
         self.read("docs/guides/router.md", has_node=False)
 
+    def test_a_job_worker_finds_the_node_of_its_web_server(self):
+        """``tests.end_to_end.test_one_node`` follows the other sections of the page."""
+        if shutil.which("curl") is None:
+            raise SkipTest("curl is not installed")
+        page = (ROOT / "docs/operations/one-node.md").read_text("utf-8")
+        _, section, _ = page.split("\n### ")
+        self.follow(self.reader(has_node=False), section)
+
     def test_ring_join(self):
         """The guide starts a node of its own, which it restores."""
         self.read("docs/guides/ring-join.md", has_node=False)
