@@ -7,14 +7,18 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from tests.support.commands import put
+from tests.support.commands import put, values
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node_harness import TICK, make_harness
-from uring.core.keyspace.commands import Grant, PutResult
+from uring.core.keyspace.commands import Grant, PutResult, Range
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.work_budget import Budget
 from uring.raft_node import applier
 from uring.raft_node.maintenance import log_compaction
 from uring.raft_node.maintenance.log_compaction import THROTTLE_SECONDS
 from uring.raft_node.raft.messages import Vote, VoteResponse
+from uring.raft_node.requests import queries
 from uring.raft_node.store.state_writer import DatabaseWriter
 
 VALUE = "v" * (JOURNAL_BYTES // 64)
@@ -33,8 +37,28 @@ class WriteTests(SynchronousTestCase):
         harness.clock.advance(0)
         harness.disk.run_all()
         self.assertTrue(state.is_behind)
-        harness.reader.run_all()
+        harness.writer.run_all()
         self.assertFalse(state.is_behind)
+
+    def test_writes_are_applied_while_queries_wait_for_the_reader(self):
+        """The waiting queries still see the state from before these writes."""
+        self.patch(queries, "SMALL_BUDGET", Budget(0, 0))  # as if the listing were long
+        harness = make_harness(self.mktemp())
+        self.addCleanup(harness.close)
+        harness.settle()
+        harness.directory.state.gather_bytes = 100
+        listings = []
+        for number in range(10):
+            answers = harness.submit(put("k", f"{number}{VALUE}"))
+            for _ in range(3):
+                harness.clock.advance(TICK)
+                harness.disk.run_all()
+                harness.writer.run_all()
+            self.assertEqual(list(map(type, answers)), [PutResult], number)
+            listings.append(harness.query(Range(CLIENT, after(CLIENT)), stale=True))
+        self.assertFalse(any(listings))
+        harness.settle()
+        self.assertEqual([values(each)[0][0] for each in listings], list("0123456789"))
 
     def test_work_since_the_flush(self):
         """A few entries that take long to apply lead to a flush, so that a restart is short."""
@@ -98,10 +122,10 @@ class WriteTests(SynchronousTestCase):
             harness.node.engine.submit([put("k", "v")] * count, lambda results: None)
             harness.clock.advance(0)
             harness.disk.run_all()
-            harness.reader.run_all()
+            harness.writer.run_all()
             self.assertEqual(state.has_room, not is_delayed)
             harness.clock.advance(log_compaction.CLIENTS_FIRST_SECONDS)
-            harness.reader.run_all()
+            harness.writer.run_all()
             self.assertTrue(state.has_room)
 
     def test_size_of_the_log(self):

@@ -60,6 +60,7 @@ class NodeHarness:
     node: Node
     clock: Clock
     disk: ManualDisk
+    writer: ManualDisk
     background: ManualDisk
     reader: ManualDisk
     mesh: RecordingMesh
@@ -68,7 +69,7 @@ class NodeHarness:
 
     def settle(self) -> None:
         """Let turns pass and disks work until neither has anything left to do."""
-        disks = (self.disk, self.background, self.reader)
+        disks = (self.disk, self.writer, self.background, self.reader)
         for _ in range(100):
             self.clock.advance(0)
             if not any(disk.pending for disk in disks):
@@ -127,7 +128,7 @@ def make_harness(
         found_cluster(directory, f"127.0.0.1:808{node_id}", b"c" * 16)
     clock, mesh = Clock(), RecordingMesh()
     stopped: list[str] = []
-    disk, background, reader = ManualDisk(), ManualDisk(), ManualDisk()
+    disk, writer, background, reader = ManualDisk(), ManualDisk(), ManualDisk(), ManualDisk()
     context = Context(
         settings=NodeSettings(
             node_id=node_id,
@@ -142,6 +143,7 @@ def make_harness(
         raft=make_core(directory),
         directory=directory,
         disk=disk,
+        writer=writer,
         background=background,
         reader=reader,
         mesh=mesh,
@@ -151,4 +153,4 @@ def make_harness(
     )
     node = Node(context)
     node.start()
-    return NodeHarness(node, clock, disk, background, reader, mesh, directory, stopped)
+    return NodeHarness(node, clock, disk, writer, background, reader, mesh, directory, stopped)

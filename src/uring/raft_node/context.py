@@ -30,6 +30,11 @@ class Context:
     directory: Directory
     disk: Thread
     """The thread that writes the log."""
+    writer: Thread
+    """The thread that writes applied changes to the database.
+
+    Applying stops if this thread falls behind, so it must do nothing else.
+    """
     background: Thread
     """A thread for long reads, writes and computations."""
     reader: Thread

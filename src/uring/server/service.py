@@ -87,7 +87,7 @@ class NodeService(ApiService):
         reactor = self.reactor
         threads = {
             name: DiskThread(reactor, f"uring-{name}", reactor.seconds)
-            for name in ("log", "background", "reader", "scanner", "planner", "probe")
+            for name in ("log", "writer", "background", "reader", "scanner", "planner", "probe")
         }
         archive = DiskThread(reactor, "uring-archive", reactor.seconds)
         self._add(stop=partial(self._stop_archive, archive))
@@ -198,6 +198,7 @@ class NodeService(ApiService):
             raft=self._create_core(),
             directory=directory,
             disk=threads["log"],
+            writer=threads["writer"],
             background=threads["background"],
             reader=threads["reader"],
             scanner=threads["scanner"],

@@ -222,6 +222,7 @@ class Life:
             raft=RawNode(settings, directory.log, chance),
             directory=directory,
             disk=SimDisk(self, "log", chance),
+            writer=SimDisk(self, "writer", chance),
             background=SimDisk(self, "background", chance),
             reader=SimDisk(self, "reader", chance),
             mesh=self.mesh,

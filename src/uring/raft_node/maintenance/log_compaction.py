@@ -112,7 +112,8 @@ class Compaction:
     def _write_if_needed(self, is_heavy: bool = False) -> None:
         """Write the pending changes to the database, if enough have accumulated.
 
-        This uses the reader thread, because a flush can occupy the background thread for seconds.
+        This has a thread of its own, because a flush can occupy the background thread for seconds,
+        and clients can queue any amount of work for the reader thread.
         """
         context = self.context
         state = self.context.directory.state
@@ -131,7 +132,7 @@ class Compaction:
         def begin() -> None:
             if context.runner.is_running:
                 failed = "the state could not be written"
-                context.runner.run_in_thread(context.reader, job, failed, done)
+                context.runner.run_in_thread(context.writer, job, failed, done)
 
         if is_heavy:
             self._delayed_write = context.clock.callLater(CLIENTS_FIRST_SECONDS, begin)
