@@ -248,6 +248,13 @@ class ReadTests(LeaderTestCase):
         self.harness.settle()
         self.assertEqual([values(each) for each in answers], [["x" * 600]] * 4)
 
+    def test_freshness_check_does_not_wait_for_large_answers(self):
+        self.patch(queries, "TURN_BYTES", 1000)
+        answers = [self.harness.query(get(key), stale=True) for key in "abcd"]
+        checked = []
+        self.harness.node.queries.run((), checked.append)
+        self.assertEqual((checked, answers[-1]), ([[]], []))
+
     def test_token_removed_meanwhile(self):
         """A query that has waited for a thread may see later changes, so it is checked again."""
         self.add_token(ADMIN)

@@ -189,7 +189,12 @@ class QueryRunner:
                 self._answered += self._run(group)
                 continue
             for read in group:
-                self._later.append(replace(read, done=self._checked_again(read)))
+                if read.queries:
+                    self._later.append(replace(read, done=self._checked_again(read)))
+                else:
+                    # The node's check that it is up to date must not wait for clients' reads,
+                    # because the next check starts only after this one.
+                    call_back(read.done, [])
             self._continue_later()
 
     def stop(self) -> None:
