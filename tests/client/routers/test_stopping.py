@@ -62,6 +62,16 @@ class RouterStopTests(StopScenario):
         self.assert_happens_at(100 + TIMEOUT, lambda: finishing.called)
         self.assertTrue(self.has_exited())
 
+    def test_the_exits_get_their_time_if_the_loop_is_blocked_after_the_interruption(self):
+        self.exiting = Deferred()
+        self.begin()
+        self.stop()
+        finishing = self.finish()
+        self.clock.advance(self.table.shared.stop.interrupt_at)
+        self.clock.advance(100 - self.clock.seconds())
+        self.assert_happens_at(100 + TIMEOUT, lambda: finishing.called)
+        self.assertTrue(self.has_exited())
+
     def test_an_idle_key_ends_while_a_busy_one_serves_until_the_last_seconds(self):
         idle = self.begin(key="idle")
         self.live.leave(idle)

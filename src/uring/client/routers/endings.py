@@ -128,12 +128,12 @@ class Stop:
     def abandon_at(self) -> float:
         return self.cancel_at + CANCELLED_SECONDS
 
-    def give_up_at(self, interrupted_at: float) -> float:
+    def give_up_at(self, abandoned_at: float) -> float:
         """Return when the worker leaves a hanging exit behind, and lets its lease expire.
 
-        A blocked event loop can delay the interruption, which must not cost the exits their time.
+        A blocked event loop can delay the abandonment, which must not cost the exits their time.
         """
-        return max(self.abandon_at, interrupted_at) + self.options.timeout
+        return max(self.abandon_at, abandoned_at) + self.options.timeout
 
     def deadline_of(self, began: float) -> float:
         """Return when the worker interrupts a call that it relays.  Late ones get the full time."""

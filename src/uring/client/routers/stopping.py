@@ -33,7 +33,7 @@ class Stopping:
         self._listeners = listeners or (endings.LISTENERS if is_only_owner else endings.SOCKETS)
         self._waits_for_server = is_only_owner
         self._has_lasting_uses = False
-        self._interrupted_at = math.inf
+        self._abandoned_at = math.inf
         self._timer: Cancellable | None = None
 
     @property
@@ -46,7 +46,7 @@ class Stopping:
         stop = self._shared.stop
         now = self._runtime.seconds()
         has_exited = all(live.stage is Stage.LINGERING for live in self._table.keys.values())
-        return now >= (stop.abandon_at if has_exited else stop.give_up_at(self._interrupted_at))
+        return now >= (stop.abandon_at if has_exited else stop.give_up_at(self._abandoned_at))
 
     def holds_up_server(self, kind: UseKind) -> bool:
         """Return whether a server that waits for its connections would wait for this in vain."""
@@ -85,10 +85,13 @@ class Stopping:
         if now < stop.interrupt_at:
             seconds = min(POLL_SECONDS, stop.interrupt_at - now)
             self._timer = self._runtime.call_later(seconds, self._review)
+            return
+        for live in keys:
+            live.end(stop.abandon_at)
+        if now < stop.abandon_at:
+            self._timer = self._runtime.call_later(stop.abandon_at - now, self._review)
         else:
-            self._interrupted_at = min(self._interrupted_at, now)
-            for live in keys:
-                live.end(stop.abandon_at)
+            self._abandoned_at = min(self._abandoned_at, now)
 
     def _review_group(self, keys: Collection[LiveKey], now: float) -> Phase:
         """Open or close keys that do so together."""
