@@ -64,8 +64,7 @@ class SimDisk:
         world = self.life.world
         faults = world.faults
         seconds = self.random.expovariate(1 / 0.002)
-        may_stall = faults.active and world.stalls_queries and self.name == "reader"
-        if may_stall and self.random.random() < LONG_SHARE:
+        if faults.active and self.name == "reader" and self.random.random() < LONG_SHARE:
             seconds += self.random.uniform(0.0, LONG_SECONDS_MAX)
             world.stalled_until = max(world.stalled_until, world.now + seconds)
         return seconds + faults.disk_delay(self.life, self.random)

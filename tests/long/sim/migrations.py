@@ -110,12 +110,7 @@ class Operator:
         return results[0]
 
     def _back_up(self):
-        began = self.world.now
-
         def is_ready():
-            # With many queries, one stall can follow the other, and the node never catches up.
-            if self.world.now > began + PATIENCE_SECONDS / 2:
-                self.world.stalls_queries = False
             leader = self.world.leader()
             return leader is not None and leader.node.serving.refusal() is None
 

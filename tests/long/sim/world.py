@@ -109,7 +109,6 @@ class World:
     def __init__(self, seed: int, options: Options) -> None:
         self.seed, self.options = seed, options
         self.now = 0.0
-        self.stalls_queries = True
         self.stalled_until = 0.0
         """When the last stalled query ends, which can be after the faults have."""
         self.steps = 0

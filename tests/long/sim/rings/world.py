@@ -184,7 +184,6 @@ class RingWorld(World):
         if self.key_options is not None and self.random("busy move").random() < BUSY_MOVE_SHARE:
             self._move_busy_vnodes()
         self._visit_every_vnode()
-        self.run_until(max(self.now, self.stalled_until))
         self.is_over = True
         self.wait_until_nothing(self.unfinished)
         if self.key_options is not None:

@@ -200,7 +200,6 @@ class RouterWorld(World):
         self.wait_until_nothing(self._unsettled)
         for key in self.keys:
             self._expect_answer(key)
-        self.run_until(max(self.now, self.stalled_until))
         if self._visitors.random() < BUSY_STOP_SHARE:
             self._occupy_workers()
         self.is_over = True
