@@ -66,7 +66,7 @@ A program:
     the workers that choose and claim their runs.
   - ``data_types``: converts and validates the data of timers and items.
   - ``partitions`` and ``assignments``: the workers that run partitions and named items.
-  - ``named_rings`` and ``mring``: the workers that serve vnodes and hand their data over.
+  - ``named_rings`` and ``mring``: the workers that serve vnodes, and move and back up their data.
   - ``routers``: which process owns a web request's key.
   - ``workers``: what all workers share: joining again, restarting work, and their ports.
   - ``witness``: the helper process that revokes a dead program's leases.
@@ -85,7 +85,8 @@ A program:
 
 - ``cli``: the ``uring`` command, its settings and its output.  Subcommands begin in ``commands``.
 
-  - ``doctor``, ``incident``, ``import_export`` and ``init``: the work behind those commands.
+  - ``doctor``, ``incident``, ``import_export``, ``init`` and ``ring_restore``: the work behind
+    those commands.
   - ``command_under_lock`` and ``child_guard``: run, signal and end the program of ``uring lock``,
     ``elect`` and ``cron``.
   - ``one_machine``: runs the node and the command of ``uring up -- COMMAND``.

@@ -92,7 +92,7 @@ class WorkerTestCase(LoopTestCase):
         self.owners = FakeOwners()
         self.transport = SimpleNamespace(has_reached_cluster=True)
         context = SimpleNamespace(runtime=AsyncioRuntime(), transport=self.transport)
-        self.worker = worker.Worker(context, host_of(app, lambda: self.now), self.owners)
+        self.worker = worker.AsgiWorker(context, host_of(app, lambda: self.now), self.owners)
 
     async def request(self, scope):
         conversation = Conversation(lambda *call: self.worker.handle("k", *call), scope)

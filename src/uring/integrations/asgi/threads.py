@@ -90,7 +90,7 @@ class _Scan:
 
     def __init__(self) -> None:
         self.work: dict[Threads | None, list[object]] = {}
-        self._has_expired = False
+        self.has_expired = False
         for work, context in _work_in_threads():
             self.work.setdefault(context.get(_current), []).append(work)
         asyncio.get_running_loop().call_soon(self._expire)
@@ -98,13 +98,13 @@ class _Scan:
     @classmethod
     def current(cls) -> _Scan:
         scan = _scan.get()
-        if scan is None or scan._has_expired:
+        if scan is None or scan.has_expired:
             scan = cls()
             _scan.set(scan)
         return scan
 
     def _expire(self) -> None:
-        self._has_expired = True
+        self.has_expired = True
         self.work = {}
 
 

@@ -1,7 +1,7 @@
 """Backs up the files of a ``FolderStorage``, and restores them.
 
-docs/internals/ring-backups.md has the format and the rules.  In code, the format is ``records.py``,
-and ``folder.py`` finds, reads and writes its files.
+docs/internals/ring-backups.md has the format and the rules.  Start with ``records.py``, which
+defines the format, and ``folder.py``, which finds, reads and writes its files.
 
 In the worker:
 

@@ -31,7 +31,7 @@ class Child:
         self._options = options
         self._directory = directory
         self._process: Process | None = None
-        self._connection: tuple[socket.socket, IO[bytes]] | None = None
+        self._socket_and_replies: tuple[socket.socket, IO[bytes]] | None = None
         self._is_killed = False
 
     @property
@@ -46,7 +46,7 @@ class Child:
         options = self._options
         arguments = os.getpid(), options.root, self._directory, options.folder, options.keep
         own, other = socket.socketpair()
-        self._connection = own, own.makefile("rb")
+        self._socket_and_replies = own, own.makefile("rb")
         self._is_killed = False
         try:
             with other:
@@ -56,8 +56,8 @@ class Child:
 
     def call(self, request: Request, kind: type[R]) -> R:
         """Return the reply.  Raises BackupError."""
-        assert self._connection is not None
-        connection, replies = self._connection
+        assert self._socket_and_replies is not None
+        connection, replies = self._socket_and_replies
         reply: Reply = Working(holds_database=False)
         try:
             connection.settimeout(STALL_SECONDS)
@@ -86,9 +86,9 @@ class Child:
 
     def close(self) -> None:
         self.kill()
-        for each in self._connection or ():
+        for each in self._socket_and_replies or ():
             each.close()
-        self._connection = None
+        self._socket_and_replies = None
         if self._process is not None:
             self._process.wait(EXIT_SECONDS)
 

@@ -30,7 +30,7 @@ class Draft:
         self.damage = ""
         """Why the newest manifest is unusable.  This one then stores every file again."""
         self._heartbeat = heartbeat
-        self._present = listed.chunks
+        self._listed_chunks = listed.chunks
         self._names: dict[str, str] = {}
         """The name of each chunk that need not be stored again, by its digest."""
         self._staged: dict[str, str] = {}
@@ -45,11 +45,11 @@ class Draft:
         except DamagedBackup as error:
             self.damage = str(error)
             return
-        names = self.previous.chunks & self._present.keys()
+        names = self.previous.chunks & self._listed_chunks.keys()
         self._names = {name.partition("-")[2]: name for name in names}
 
     def has_chunks(self, entry: Entry) -> bool:
-        return all(chunk.name in self._present for chunk in entry.chunks)
+        return all(chunk.name in self._listed_chunks for chunk in entry.chunks)
 
     def store(self, copy: Copy) -> tuple[Chunk, ...]:
         """Stage the chunks of a copy that are new, and delete the copy."""
