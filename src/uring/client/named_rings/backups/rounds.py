@@ -117,11 +117,12 @@ class Rounds:
     def status(self) -> Status:
         served = sorted(self._resources.gates.served(), key=lambda it: self._coverage[it].time)
         coverages = [self._coverage[vnode] for vnode in served] or [self._last_round]
-        failures = [(it, reason) for it in served if (reason := self._failures.get(it))]
+        failing = [vnode for vnode in served if self._failures.get(vnode)]
         cause = self._failure
-        if failures and not cause:
-            others = f" (and {len(failures) - 1} more vnodes)" if len(failures) > 1 else ""
-            cause = f"vnode {failures[0][0]}: {failures[0][1]}{others}"
+        if failing and not cause:
+            oldest, *others = failing
+            more = f" (and {len(others)} more vnodes)" if others else ""
+            cause = f"vnode {oldest}: {self._failures[oldest]}{more}"
         return Status(coverages[0].time, all(it.is_known for it in coverages), self._id, cause)
 
     # -- in the thread -----------------------------------------------------------------------------
