@@ -61,12 +61,10 @@ class SimDisk:
         return succeed(None)
 
     def _duration(self) -> float:
-        world = self.life.world
-        faults = world.faults
+        faults = self.life.world.faults
         seconds = self.random.expovariate(1 / 0.002)
         if faults.active and self.name == "reader" and self.random.random() < LONG_SHARE:
             seconds += self.random.uniform(0.0, LONG_SECONDS_MAX)
-            world.stalled_until = max(world.stalled_until, world.now + seconds)
         return seconds + faults.disk_delay(self.life, self.random)
 
     def _begin(self) -> None:

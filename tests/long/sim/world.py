@@ -109,8 +109,6 @@ class World:
     def __init__(self, seed: int, options: Options) -> None:
         self.seed, self.options = seed, options
         self.now = 0.0
-        self.stalled_until = 0.0
-        """When the last stalled query ends, which can be after the faults have."""
         self.steps = 0
         self.trace: deque[str] = deque(maxlen=None if options.trace else 60)
         self.problem = ""

@@ -61,7 +61,7 @@ class SessionWorld(RouterWorld):
         self.faults.end()
         self.worker_faults.end()
         # A late fault can still cost a worker its lease.
-        self.run_until(max(self.now, self.stalled_until) + self.plot.ttl)
+        self.run_until(self.now + self.plot.ttl)
         self.wait_until_nothing(self._unsettled)
         self._check_placement()
         self.is_over = True
