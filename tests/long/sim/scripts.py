@@ -206,7 +206,9 @@ def returning_leader(runner: ScriptRunner, random: Random) -> Script:
         4.0,
     )
     if flushes and a.alive:
-        a.later(0.0, "", lambda: a.node.compaction.flush(lambda: flushed.append(a)))
+        # As in the node's own callers, a disk that has failed meanwhile stops the node.
+        guard = a.node.context.runner.guard
+        a.later(0.0, "", lambda: guard(a.node.compaction.flush, lambda: flushed.append(a)))
         yield lambda: flushed or not a.alive, 1.0
     if a.alive:
         runner.restart(a, random)
