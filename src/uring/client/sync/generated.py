@@ -2057,6 +2057,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
           ``alive``.  ``vnodes`` is the number that it holds now, ``target`` the number after all
           moves, and ``missing`` the number whose data it lacks.  ``ranges`` lists its vnodes, and
           ``kept`` the copies that it keeps but does not serve, both as ``[first, last]``.
+          ``backup`` is None, or has the ``age`` of its oldest vnode's backup in seconds (None if
+          that is unknown), the ``interval``, the backup's ``id``, whether it is ``failing``, and
+          the ``cause`` of any delay.
         - ``settled``: Whether all vnodes have moved, and are served.
         - ``pending``: How many vnodes still have to move.  ``moves`` groups them, each group with a
           ``source``, a ``target``, its number of ``vnodes`` and their ``ranges``.
