@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 import sqlite3
-import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -171,15 +169,10 @@ def _idle_cost(worker: Server, plain_percent: float) -> float:
     return _idle_percent(IDLE_SECONDS, worker.pid, _find_child(worker)) - plain_percent
 
 
-def _has_backups(library: Library) -> bool:
-    """Return False for a baseline from before 0.13."""
-    command = [sys.executable, "-c", "from uring.client.named_rings.backups import options"]
-    environment = library.cluster.environment()
-    return subprocess.call(command, env=environment, stderr=subprocess.DEVNULL) == 0
-
-
 def back_up(library: Library, rows: int) -> Figures:
-    if library.kind != "asyncio" or not _has_backups(library):
+    if library.kind != "asyncio" or not library.can_import(
+        "uring.client.named_rings.backups", "options"
+    ):
         return {}
     databases = rows // KEYS_PER_DATABASE
     busy = max(len(JOURNAL_MODES), databases // DATABASES_PER_BUSY)

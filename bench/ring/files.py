@@ -6,7 +6,6 @@ import os
 import shutil
 import socket
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -81,15 +80,8 @@ def _under_load(server: Server, path: str) -> Iterator[list[float]]:
         sending.result()
 
 
-def _has_ring_router(library: Library) -> bool:
-    """Return False for a baseline from before 0.11."""
-    command = [sys.executable, "-c", "from uring.integrations.asgi import RingRouter"]
-    environment = library.cluster.environment()
-    return subprocess.call(command, env=environment, stderr=subprocess.DEVNULL) == 0
-
-
 def move_files(library: Library, rows: int) -> Figures:
-    if library.kind != "asyncio" or not _has_ring_router(library):
+    if library.kind != "asyncio" or not library.can_import("uring.integrations.asgi", "RingRouter"):
         return {}
     cluster = library.cluster
     with (

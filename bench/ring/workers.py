@@ -35,6 +35,12 @@ class Library:
     def name(self) -> str:
         return self.kind if self.cluster.name == "uring" else f"{self.cluster.name} {self.kind}"
 
+    def can_import(self, module: str, name: str) -> bool:
+        """Return False for a baseline from before that feature."""
+        command = [sys.executable, "-c", f"from {module} import {name}"]
+        environment = self.cluster.environment()
+        return subprocess.call(command, env=environment, stderr=subprocess.DEVNULL) == 0
+
 
 class Worker:
     def __init__(self, library: Library, ring: str, directory: Path) -> None:

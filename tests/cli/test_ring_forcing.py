@@ -1,4 +1,4 @@
-"""What ``uring ring recover --force`` says and asks before it gives up data."""
+"""The warnings and prompts of ``uring ring recover --force`` before it gives up data."""
 
 import json
 import re

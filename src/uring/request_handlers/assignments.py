@@ -7,11 +7,12 @@ from typing import Any
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
+from uring.core.keyspace.ranges import prefix_range
 from uring.core.recipes import partitions
 from uring.core.recipes.assignments import AssignmentKeys, Failure, ItemRecord, placement
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.named_sets import prefix_range, read_keys
+from uring.request_handlers.named_sets import read_keys
 from uring.request_handlers.partitions import GetPartitions
 
 

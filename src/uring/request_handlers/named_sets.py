@@ -12,14 +12,10 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import after
+from uring.core.keyspace.ranges import prefix_range
 from uring.core.keyspace.records import CLIENT, KeyValue
 
 NAMES_PER_READ = 1000
-
-
-def prefix_range(prefix: str, **options: Any) -> Range:
-    key = CLIENT + prefix.encode()
-    return Range(key, after(key), **options)
 
 
 def key_range(start: str, end: str, **options: Any) -> Range:

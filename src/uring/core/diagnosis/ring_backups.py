@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
@@ -28,7 +28,8 @@ def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, s
     backups = {each["name"]: each["backup"] for each in running if each.get("backup")}
     if not backups:
         return {}
-    ids = [each["id"] for each in backups.values() if each["id"]]
+    ids = Counter(each["id"] for each in backups.values() if each["id"])
+    usual_id = max(ids, key=ids.__getitem__, default="")
     failing = {}
     for name in (each["name"] for each in running):
         backup = backups.get(name)
@@ -37,14 +38,10 @@ def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, s
                 failing[name] = _without_backup(next(iter(backups)))
         elif backup["failing"]:
             failing[name] = _overdue(backup)
-        elif backup["id"] and backup["id"] != _most_common(ids):
-            peer = next(it for it, each in backups.items() if each["id"] == _most_common(ids))
+        elif backup["id"] and backup["id"] != usual_id:
+            peer = next(it for it, each in backups.items() if each["id"] == usual_id)
             failing[name] = _separate(peer)
     return failing
-
-
-def _most_common(ids: Sequence[str]) -> str:
-    return Counter(ids).most_common(1)[0][0]
 
 
 def _without_backup(peer: str) -> tuple[str, str, str]:

@@ -9,9 +9,7 @@ from attrs import Factory, define
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
-from uring.core.keyspace.commands import Range
-from uring.core.keyspace.keys import after
-from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.ranges import prefix_range
 from uring.core.recipes import problems
 from uring.core.recipes.rings import RingState
 from uring.core.recipes.routers import ring_reports_prefix
@@ -46,13 +44,9 @@ async def read_reports(engine: Engine, states: Sequence[RingState]) -> Reports:
     return reports
 
 
-def _under(prefix: str, limit: int, size: int = 0) -> Range:
-    start = CLIENT + prefix.encode()
-    return Range(start, after(start), limit=limit, size=size)
-
-
 async def _read_problems(engine: Engine, reports: Reports) -> None:
-    (found,) = await read(engine, _under(problems.PREFIX, problems.PROCESSES_MAX), stale=True)
+    query = prefix_range(problems.PREFIX, limit=problems.PROCESSES_MAX)
+    (found,) = await read(engine, query, stale=True)
     for process in filter(None, map(problems.ProcessProblems.of, found.items)):
         for report in process.reports:
             if report.is_stuck:
@@ -62,7 +56,10 @@ async def _read_problems(engine: Engine, reports: Reports) -> None:
 
 
 async def _read_backups(engine: Engine, rings: Sequence[str], reports: Reports) -> None:
-    queries = (_under(ring_reports_prefix(ring), REPORTS_MAX, _REPORTS_BYTES) for ring in rings)
+    queries = (
+        prefix_range(ring_reports_prefix(ring), limit=REPORTS_MAX, size=_REPORTS_BYTES)
+        for ring in rings
+    )
     for ring, found in zip(rings, await read(engine, *queries, stale=True), strict=True):
         for item in found.items:
             if (report := WorkerReport.of(item)) is not None and report.backup is not None:

@@ -21,7 +21,7 @@ FAILING_STEP = "keeps failing"
 _STUCK_WITHOUT_TOPIC = ("has a stuck handoff", "keeps failing")
 """The same for workers up to 0.10, whose reports have no topic.  These texts can never change."""
 Topic: TypeAlias = Literal["", "stuck", "kept", "backup", "disk"]
-"""What a ring worker reports: a stuck handoff or step, a kept copy, its backup or its full disk."""
+"""The topic of a ring worker's report: a stuck handoff or step, a kept copy, its backup or disk."""
 ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
 
 

@@ -37,7 +37,7 @@ class BackupReport(Stored, frozen=True):
     id: Annotated[str, Meta(max_length=64)] = ""
     """The ID of the backup, unless the worker cannot use its folder."""
     cause: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
-    """What holds the backup up, if anything does."""
+    """The cause of the backup's delay, if there is one."""
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import GetLease, GetLeases, Range, RangeResult
-from uring.core.keyspace.keys import after
+from uring.core.keyspace.ranges import prefix_range
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes import routers
 from uring.core.recipes.locks import is_lock_key, lock_key
@@ -118,13 +118,8 @@ def _single(key: str) -> Range:
     return Range(CLIENT + key.encode())
 
 
-def _under(prefix: str, limit: int) -> Range:
-    start = CLIENT + prefix.encode()
-    return Range(start, after(start), limit)
-
-
 def _workers_range(name: str) -> Range:
-    return replace(_under(routers.workers_prefix(name), WORKERS_MAX), size=_WORKERS_BYTES)
+    return prefix_range(routers.workers_prefix(name), limit=WORKERS_MAX, size=_WORKERS_BYTES)
 
 
 async def _read_names(
@@ -138,7 +133,7 @@ async def _read_names(
         if "/" in prefix.removeprefix(routers.PREFIX):
             folders.add(prefix)
             continue
-        query = _under(prefix, ROUTERS_MAX)
+        query = prefix_range(prefix, limit=ROUTERS_MAX)
         query = replace(query, keys_only=True, delimiter=b"/", prefix=len(query.key))
         (found,) = await read(engine, query, stale=stale)
         folders.update(each[1:].decode(errors="surrogateescape") for each in found.folders)

@@ -7,10 +7,10 @@ from uring.core.diagnosis.diagnose import diagnose_from_node
 from uring.core.diagnosis.jobs import process_gaps
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
+from uring.core.keyspace.ranges import prefix_range
 from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems
 from uring.errors import UringError
 from uring.request_handlers.arguments import Outcome, Revision, Task
-from uring.request_handlers.named_sets import prefix_range
 
 
 class GetCluster(Task, frozen=True):

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read
 from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.ranges import prefix_range
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.give_up_calls import calls_keys
 from uring.core.recipes.retry_and_crash_rules import (
@@ -41,7 +42,7 @@ from uring.core.recipes.timers import (
 )
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.named_sets import prefix_range, read_keys
+from uring.request_handlers.named_sets import read_keys
 from uring.request_handlers.timers.give_up_calls import count_calls
 from uring.request_handlers.timers.keyed_counts import FEW_KEYS, KeyedCounter, read_limits
 from uring.request_handlers.timers.stored_timers import is_held

@@ -21,11 +21,12 @@ from attrs import define, field, frozen
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read
 from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.ranges import prefix_range
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timers import TimerKeys, WorkerInfo
-from uring.request_handlers.named_sets import key_range, prefix_range
+from uring.request_handlers.named_sets import key_range
 from uring.utils.batching import batched
 
 FEW_KEYS = 100

@@ -12,11 +12,11 @@ from attrs import frozen
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
+from uring.core.keyspace.ranges import prefix_range
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.timer_history import Event, History, keep_of
 from uring.core.recipes.timers import ClaimInfo, TimerKeys
 from uring.request_handlers import kv
-from uring.request_handlers.named_sets import prefix_range
 from uring.utils.batching import batched
 
 NAMES_PER_READ = 40

@@ -8,6 +8,7 @@ import stat
 import time
 from collections.abc import Iterator
 from itertools import islice
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -35,12 +36,11 @@ _TENURE_GAP_SECONDS = 0.002
 """Lets a ``--before`` in milliseconds separate two tenures, whatever their workers' clocks say."""
 
 
-class _SetFailed(Exception):
+class _SetFailure(NamedTuple):
     """The other files cannot be copied together, because of the file ``name``."""
 
-    def __init__(self, name: str, reason: object) -> None:
-        self.name = name
-        self.reason = str(reason)
+    name: str
+    reason: str
 
 
 class Capture:
@@ -142,7 +142,7 @@ class Capture:
             failure = self._copy_set(before)
             after = Listing(self._folder, self._previous)
             if change := before.find_change(after):
-                failure = _SetFailed(change[0], Changed(change[1]))
+                failure = _SetFailure(change[0], str(Changed(change[1])))
             else:
                 break
         if failure is None:
@@ -160,10 +160,10 @@ class Capture:
             if stat.S_ISREG(status.st_mode) and self._unchanged(name, status) is None
         }
 
-    def _copy_set(self, listing: Listing) -> _SetFailed | None:
+    def _copy_set(self, listing: Listing) -> _SetFailure | None:
         for name in self._request.mapped:
             if name in listing.others:
-                return _SetFailed(name, "the worker has mapped it for writing")
+                return _SetFailure(name, "the worker has mapped it for writing")
         changed = self._changed_files(listing)
         wanted = {(name, status_text(status)) for name, status in changed.items()}
         for outdated in self._copies.keys() - wanted:
@@ -173,7 +173,7 @@ class Capture:
             try:
                 self._copies[name, status] = self._scratch.copy_file(self._path_of(name))
             except OSError as error:
-                return _SetFailed(name, _describe(error))
+                return _SetFailure(name, _describe(error))
         return None
 
     def _store_set(self, listing: Listing) -> None:
@@ -185,7 +185,7 @@ class Capture:
             else:
                 self._entries[name] = self._previous[name]
 
-    def _keep_set(self, listing: Listing, failure: _SetFailed) -> None:
+    def _keep_set(self, listing: Listing, failure: _SetFailure) -> None:
         self._stale[failure.name] = failure.reason
         for name in islice(self._changed_files(listing), _NAMED_MAX):
             self._stale.setdefault(name, f"it can be copied only together with {failure.name}")

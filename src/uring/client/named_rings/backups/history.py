@@ -35,7 +35,6 @@ class _Summary(NamedTuple):
 class Choice(NamedTuple):
     number: int
     worker: str
-    time: float
     complete_at: float | None
     files: int
     size: int
@@ -44,7 +43,7 @@ class Choice(NamedTuple):
     """Like ``stale``, for the files that have no previous entry."""
     losses: list[Loss]
     damage: list[str]
-    """What is wrong with the vnode's other manifests."""
+    """The errors from reading the vnode's other manifests."""
 
 
 def choose(
@@ -121,7 +120,6 @@ def _describe(
     return Choice(
         manifest.number,
         manifest.owner.worker,
-        manifest.time,
         complete_at(manifest, passes),
         len(manifest.files),
         sum(entry.size for entry in entries.values()),

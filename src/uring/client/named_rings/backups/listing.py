@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from uring.client.named_rings.backups.records import Entry, encode_name
-from uring.client.named_rings.folders.snapshot import version_of
+from uring.client.named_rings.folders.snapshot import find_change, version_of
 from uring.client.named_rings.folders.tree import SQLITE_HEADER, SQLITE_SUFFIXES, walk_all
 
 _WAL_INDEX_HEADER = (3_007_000).to_bytes(4, sys.byteorder)
@@ -63,14 +63,7 @@ class Listing:
 
     def find_change(self, later: Listing) -> tuple[str, str] | None:
         """Return one of the other files, and what has happened to it since this listing."""
-        if appeared := later.others.keys() - self.others.keys():
-            return max(appeared), "appeared"
-        for name, status in reversed(self.others.items()):
-            if name not in later.others:
-                return name, "vanished"
-            if _version(status) != _version(later.others[name]):
-                return name, "changed"
-        return None
+        return find_change(self.others, later.others, _version)
 
 
 def _version(status: os.stat_result) -> tuple[int, ...]:

@@ -7,7 +7,7 @@ import os
 import re
 import stat
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
@@ -29,6 +29,22 @@ _SHARED_WRITABLE = re.compile(rb"w[-x]s \w+ \w+:\w+ \d+ +(.*)")
 def version_of(status: os.stat_result) -> tuple[int, ...]:
     # A program can restore a file's mtime, but not its ctime.
     return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def find_change(
+    before: dict[str, os.stat_result],
+    after: dict[str, os.stat_result],
+    version: Callable[[os.stat_result], tuple[int, ...]] = version_of,
+) -> tuple[str, str] | None:
+    """Return a path and what has happened to it.  A file takes precedence over its folder."""
+    if appeared := after.keys() - before.keys():
+        return max(appeared), "appeared"
+    for path, status in reversed(before.items()):
+        if path not in after:
+            return path, "vanished"
+        if version(status) != version(after[path]):
+            return path, "changed"
+    return None
 
 
 def wait_for_next_tick(statuses: Iterable[os.stat_result]) -> None:
@@ -60,19 +76,8 @@ class Snapshot:
             )
 
     def check_unchanged(self) -> None:
-        if change := self.find_change(Snapshot(self.folder)):
+        if change := find_change(self.entries, Snapshot(self.folder).entries):
             raise self.changed(*change)
-
-    def find_change(self, later: Snapshot) -> tuple[str, str] | None:
-        """Return a path and what has happened to it.  A file takes precedence over its folder."""
-        if appeared := later.entries.keys() - self.entries.keys():
-            return max(appeared), "appeared"
-        for path, status in reversed(self.entries.items()):
-            if path not in later.entries:
-                return path, "vanished"
-            if version_of(status) != version_of(later.entries[path]):
-                return path, "changed"
-        return None
 
     def changed(self, path: str, event: str) -> FilesInUse:
         return self._error(
@@ -93,7 +98,8 @@ class _Watch:
     def is_quiet(self) -> bool:
         previous = self._latest
         self._latest = Snapshot(previous.folder)
-        return not (previous.find_change(self._latest) or self._latest.find_open_file())
+        change = find_change(previous.entries, self._latest.entries)
+        return not (change or self._latest.find_open_file())
 
 
 def expose_mapped_writes(descriptor: int) -> None:
