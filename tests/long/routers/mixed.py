@@ -20,7 +20,7 @@ from tests.releases.catalog import BY_NAME
 from tests.releases.installation import install_release
 from uring.integrations.asgi import RingRouter, Router
 
-RELEASE = BY_NAME["0.12.0"]
+RELEASE = BY_NAME["0.13.0"]
 UPLOAD = random.Random(0).randbytes(3_000_000)
 PIECE_BYTES = 500_000
 
