@@ -72,12 +72,32 @@ class BackupTestCase(TokenTestCase):
         )
 
 
+class DatabaseTests(BackupTestCase):
+    async def test_a_damaged_database_is_a_failure(self):
+        await self.start("a")
+        self.report("a", damage="vnode 1: db")
+        self.assertEqual(await self.failures(), {"a": "has a damaged database: vnode 1: db"})
+        self.assertEqual((await self.metrics())[1], {"r": 1})
+
+    async def test_an_overdue_backup_does_not_hide_a_damaged_database(self):
+        await self.start("a")
+        self.report("a", age=1000, damage="vnode 1: db")
+        self.assertIn("vnode 1: db", str((await self.ring())["findings"]))
+
+    async def test_a_locked_database_is_only_a_notice(self):
+        await self.start("a")
+        self.report("a", locked="1/db")
+        self.assertIn("must lock 1/db for its backup", str((await self.ring())["notices"]))
+        self.assertEqual(await self.failures(), {})
+
+
 class AgeTests(BackupTestCase):
     async def test_each_worker_has_its_own_age(self):
         await self.start("a", "b")
         self.report("a")
         self.report("b", age=0)
         expected = {"id": "one", "age": 5, "interval": 10, "failing": False, "cause": ""}
+        expected |= {"damage": "", "locked": ""}
         self.assertEqual(await self.backups(), {"a": expected, "b": expected | {"age": 0}})
         self.assertEqual(await self.failures(), {})
         self.assertEqual(await self.metrics(), ({"a": 5, "b": 0}, {"r": 0}))

@@ -59,6 +59,9 @@ def _parse_before(text: str) -> float:
 )
 @click.option("--check", is_flag=True, help="Verify the backup, but write nothing.  Omit TARGET.")
 @click.option(
+    "--list", "lists", is_flag=True, help="List the kept states of each vnode.  Omit TARGET."
+)
+@click.option(
     "--skip-damaged",
     is_flag=True,
     help="Leave out and name the files whose chunks are damaged, instead of failing.",
@@ -73,6 +76,7 @@ def restore(
     vnodes: tuple[list[int], ...],
     before: float | None,
     check: bool,
+    lists: bool,
     skip_damaged: bool,
 ) -> None:
     """Restore a ring's files from the BACKUP of its FolderStorage into TARGET.
@@ -82,16 +86,18 @@ def restore(
     write.  The workers can keep running.
     """
     # These need a POSIX system, unlike the other commands.
-    from uring.cli.ring_restore.command import check_backup, restore_backup
+    from uring.cli.ring_restore.command import check_backup, list_backup, restore_backup
     from uring.cli.ring_restore.output import Selection
 
     if worker is not None and vnodes:
         raise click.UsageError("pass either --worker or --vnode")
-    if check == bool(target):
-        raise click.UsageError("pass either a TARGET to restore into, or --check")
+    if [bool(target), check, lists].count(True) != 1:
+        raise click.UsageError("pass either a TARGET to restore into, or --check, or --list")
     numbers = sorted({number for each in vnodes for number in each})
     selection = Selection(os.path.abspath(backup), name, worker, numbers, before)
     if target:
         restore_backup(settings, selection, Path(os.path.realpath(target)), skip_damaged)
+    elif lists:
+        list_backup(settings, selection)
     else:
         check_backup(settings, selection)

@@ -1,4 +1,4 @@
-"""Chooses the vnodes, and restores or checks them."""
+"""Chooses the vnodes, and restores, checks or lists them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,15 @@ from pathlib import Path
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.progress import progress_bar
-from uring.cli.ring_restore.output import Selection, describe_gaps, show_outcome, stop_for_faults
+from uring.cli.progress import progress_bar, warn
+from uring.cli.ring_restore.output import (
+    Selection,
+    describe_damaged_databases,
+    describe_gaps,
+    show_outcome,
+    show_states,
+    stop_for_faults,
+)
 from uring.cli.settings import Settings
 from uring.client.internal import ring_state_of
 from uring.client.named_rings.backups.history import Choice
@@ -62,6 +69,7 @@ def restore_backup(
                             break
             if faults:
                 stop_for_faults(faults, "nothing was restored")
+            reader.write_record(root)
     show_outcome(settings, selection, choices, reader.damaged_progress, target)
 
 
@@ -76,11 +84,25 @@ def check_backup(settings: Settings, selection: Selection) -> None:
             except BackupError as error:
                 damage = [str(error)]
             damage += _find_lasting_gaps(choices[vnode])
+            damage += describe_damaged_databases(selection, vnode, choices[vnode])
             if damage:
                 faults[vnode] = damage
     if faults:
         stop_for_faults(faults, "the backup has failed the check")
     show_outcome(settings, selection, choices, reader.damaged_progress, None)
+
+
+def list_backup(settings: Settings, selection: Selection) -> None:
+    before = selection.before
+    states: list[tuple[int, Choice]] = []
+    with _explained():
+        reader = Reader(selection.backup, selection.ring, before)
+        for vnode in _select(settings, selection, reader):
+            found, damage = reader.list_states(vnode)
+            states += ((vnode, it) for it in found if before is None or it.moment < before)
+            for text in damage:
+                warn(text)
+    show_states(settings, states)
 
 
 def _find_lasting_gaps(choice: Choice) -> list[str]:

@@ -12,11 +12,11 @@ from typing import NamedTuple, NoReturn
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.output import local_time, show
+from uring.cli.output import local_time, show, show_list
 from uring.cli.progress import warn
 from uring.cli.ring_output import describe_vnodes
 from uring.cli.settings import Settings
-from uring.client.named_rings.backups.history import Choice
+from uring.client.named_rings.backups.history import Choice, before_argument, describe_damage
 from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.diagnosis.ring_backups import GUIDE
 from uring.core.recipes.partitions import ranges
@@ -60,6 +60,13 @@ def show_outcome(
     warnings = [
         *_first_of([f"{it}/{gap}" for it, each in choices.items() for gap in describe_gaps(each)]),
         *_first_of([text for each in choices.values() for text in each.damage]),
+        *_first_of(
+            [
+                f"{vnode}/{text}"
+                for vnode, each in choices.items()
+                for text in describe_damaged_databases(selection, vnode, each)
+            ]
+        ),
         *(f"{path} is damaged, so the time may be too early" for path in damaged_progress),
         *_describe_other_writers(selection.worker, choices),
         *_describe_losses(selection, choices),
@@ -79,6 +86,12 @@ def show_outcome(
         _describe_time(complete_at),
         *steps,
     ]
+    unchecked = sum(each.unchecked_databases for each in choices.values())
+    if unchecked and target is None:
+        lines.append(
+            f"only the checksums were verified for {unchecked:,} of the databases, because "
+            "SQLite's own check would need an extension or a newer version"
+        )
     result = {
         "ring": selection.ring,
         "target": None if target is None else str(target).encode(errors="replace").decode(),
@@ -89,9 +102,43 @@ def show_outcome(
         "time": local_time(complete_at),
         "stale": [f"{vnode}/{name}" for vnode, it in choices.items() for name in it.stale],
         "missing": [f"{vnode}/{name}" for vnode, it in choices.items() for name in it.missing],
+        "damaged": [
+            f"{vnode}/{name}" for vnode, it in choices.items() for name in it.damaged_databases
+        ],
+        "unchecked": unchecked,
         "next": steps,
     }
     show(settings, result, "\n".join(lines))
+
+
+def show_states(settings: Settings, states: Sequence[tuple[int, Choice]]) -> None:
+    result = []
+    rows = []
+    for vnode, state in states:
+        before = before_argument(state.moment)
+        faults = {
+            "stale": list(state.stale),
+            "missing": list(state.missing),
+            "damaged": list(state.damaged_databases),
+        }
+        result.append(
+            {
+                "vnode": vnode,
+                "before": before,
+                "worker": state.worker,
+                "files": state.files,
+                "bytes": state.size,
+                "complete_at": state.complete_at,
+                **faults,
+            }
+        )
+        notes = ", ".join(f"{len(names):,} {kind}" for kind, names in faults.items() if names)
+        rows.append((vnode, before, state.worker, state.files, f"{state.size / 10**6:.1f}", notes))
+    show_list(settings, result, rows, "vnode", "--before", "worker", "files", "MB", "faults")
+
+
+def describe_damaged_databases(selection: Selection, vnode: int, choice: Choice) -> Iterator[str]:
+    return describe_damage(choice.damaged_databases, selection.ring, selection.backup, vnode)
 
 
 def _describe_time(complete_at: float | None) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.diagnosis.partitions_and_rings import as_text
-from uring.core.diagnosis.ring_backups import check_backups
+from uring.core.diagnosis.ring_backups import backup_notices, check_backups
 from uring.core.recipes.partitions import count_in
 from uring.core.recipes.problems import ring_worker_subject
 from uring.core.recipes.rings import FORMAT, restore_command, ring_command
@@ -42,6 +42,7 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
 
 def ring_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
     """Yield advice that does not make the cluster unhealthy."""
+    yield from backup_notices(ring)
     # A ring that nobody has joined yet takes the format of its first worker.
     if ring.get("format") == 1 and ring["hold"] and ring["workers"]:
         yield Finding(

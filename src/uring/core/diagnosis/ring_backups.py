@@ -8,6 +8,7 @@ from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.recipes.problems import ring_worker_subject
+from uring.core.recipes.worker_reports import describe_locking
 
 GUIDE = "docs/guides/ring-files.md"
 _TOO_SLOW = (
@@ -20,6 +21,15 @@ def check_backups(ring: Mapping[str, Any]) -> Iterator[Finding]:
     for worker, (text, evidence, advice) in find_failing_backups(ring).items():
         subject = ring_worker_subject(ring["name"], worker)
         yield Finding(Kind.FAILING_BACKUPS, subject, text, [evidence], [advice])
+
+
+def backup_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
+    for worker in ring["workers"]:
+        if locked := (worker.get("backup") or {}).get("locked"):
+            # The doctor shows one notice for each subject, and the worker's router may have one.
+            subject = f"the backup of {ring_worker_subject(ring['name'], worker['name'])}"
+            text = f"the worker {describe_locking(locked)}"
+            yield Finding(Kind.NOTICE, subject, text, next=[f"see {GUIDE}#sqlite-databases"])
 
 
 def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, str]]:
@@ -41,6 +51,8 @@ def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, s
         elif backup["id"] and backup["id"] != usual_id:
             peer = next(it for it, each in backups.items() if each["id"] == usual_id)
             failing[name] = _separate(peer)
+        elif backup.get("damage"):
+            failing[name] = _damaged(backup)
     return failing
 
 
@@ -58,8 +70,16 @@ def _overdue(backup: Mapping[str, Any]) -> tuple[str, str, str]:
         text = f"has a backup that is {backup['age']:,.0f} s old"
     return (
         f"{text}: {backup['cause'] or _TOO_SLOW}",
-        f"its backup_interval is {backup['interval']:g} s",
+        backup.get("damage") or f"its backup_interval is {backup['interval']:g} s",
         f"fix the cause, and the worker continues by itself; see {GUIDE}#when-the-doctor-fails",
+    )
+
+
+def _damaged(backup: Mapping[str, Any]) -> tuple[str, str, str]:
+    return (
+        f"has a damaged database: {backup['damage']}",
+        "the newest backup has the same damage; uring ring restore --check lists all such files",
+        f"restore, repair or delete the database; see {GUIDE}#if-a-database-is-damaged",
     )
 
 

@@ -285,16 +285,20 @@ def _advice_after_loss(draft: Draft, previous: Member, request: JoinRequest) -> 
     stored = [draft.vnodes[it] for it, mark in enumerate(request.marks) if mark.has_data]
     if stored and attempt is not None and draft.lists_copies:
         own = sum(previous.slot in (each.owner, each.last_owner) for each in stored)
+        step = "accept the restored data in this directory"  # its other vnodes can just be empty
+        if own < len(stored):
+            step = (
+                f"check that this is the right backup: it has {own} of the worker's vnodes, and "
+                f"{len(stored) - own} others.  Then accept it"
+            )
         return (
-            f"check that this is the right backup: it has {own} of the worker's vnodes, and "
-            f"{len(stored) - own} others.  Then accept it, start the worker again, and force a "
-            "recovery.  To accept it, run: "
+            f"{step}, start the worker again, and force a recovery.  To accept it, run: "
             f"{ring_command('accept', ring, request.name, attempt.directory_id)}"
         )
     restore = restore_command(ring, request.name)
     return (
         f"restore a backup.  For a FolderStorage with backup=, that is: {restore}.  If there is "
-        "none, give the data up, and start the worker again: "
+        "none, or it has no files for this worker, give the data up, and start the worker again: "
         f"{ring_command('abandon', ring, request.name)}"
     )
 

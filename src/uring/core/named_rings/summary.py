@@ -39,6 +39,8 @@ class BackupSummary(TypedDict):
     interval: float
     failing: bool
     cause: str
+    damage: str
+    locked: str
 
 
 class WorkerSummary(TypedDict):
@@ -228,6 +230,8 @@ def _backup(report: BackupReport | None) -> BackupSummary | None:
         "interval": report.interval,
         "failing": report.is_failing(now),
         "cause": report.cause,
+        "damage": report.damage,
+        "locked": report.locked,
     }
 
 

@@ -37,6 +37,20 @@ _Count: TypeAlias = Annotated[int, Meta(ge=0, le=1 << 53)]
 _Key: TypeAlias = Annotated[str, Meta(max_length=KEY_LENGTH)]
 
 
+def overdue_seconds(interval: float) -> float:
+    return max(OVERDUE_INTERVALS * interval, OVERDUE_SECONDS_MIN)
+
+
+def describe_locking(databases: str) -> str:
+    """Continue a sentence that begins with the worker."""
+    return (
+        f"must lock {databases} for its backup, because the file is opened and closed too often to "
+        "be copied otherwise.  Closing it can then leave commits in its -wal file, so renaming, "
+        "copying or replacing it can lose them, or corrupt it.  To avoid that, keep a connection "
+        "open in the key's lifespan"
+    )
+
+
 class BackupReport(Stored, frozen=True):
     """The state of the backup of a ring worker's vnodes."""
 
@@ -54,6 +68,10 @@ class BackupReport(Stored, frozen=True):
     """The ID of the backup, unless the worker cannot use its folder."""
     cause: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
     """The cause of the backup's delay, if there is one."""
+    damage: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
+    """Names a damaged database, and its last good state."""
+    locked: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
+    """The databases with WAL that the backup has recently had to lock."""
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""
@@ -62,7 +80,7 @@ class BackupReport(Stored, frozen=True):
     def is_failing(self, now: float) -> bool:
         if self.cause and not (self.is_known or self.id):
             return True  # otherwise, each restart would begin another period of grace
-        return self.age_at(now) > max(OVERDUE_INTERVALS * self.interval, OVERDUE_SECONDS_MIN)
+        return self.age_at(now) > overdue_seconds(self.interval)
 
 
 class Notice(Stored, frozen=True):

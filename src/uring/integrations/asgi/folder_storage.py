@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -21,7 +21,10 @@ class FolderStorage:
     :param root: The folder that contains the vnodes' folders.
     :param backup: An existing folder that all of the ring's workers share, for their backup.
     :param backup_interval: How often the worker looks for changed files, in seconds.
-    :param backup_keep: How long the backup keeps one earlier state for each hour, in seconds.
+    :param backup_keep: How long the backup keeps earlier states, in seconds.
+    :param backup_exclude: Patterns for the files that are not backed up, such as ``["*.part"]``.
+    :param backup_independent: Patterns for the files that are copied one by one, such as
+        ``["uploads/*"]``.
     """
 
     def __init__(
@@ -31,9 +34,16 @@ class FolderStorage:
         backup: str | os.PathLike[str] | None = None,
         backup_interval: float | timedelta = INTERVAL_SECONDS,
         backup_keep: float | timedelta = KEEP_SECONDS,
+        backup_exclude: Iterable[str] = (),
+        backup_independent: Iterable[str] = (),
     ) -> None:
         self._blocking = BlockingFolderStorage(
-            root, backup=backup, backup_interval=backup_interval, backup_keep=backup_keep
+            root,
+            backup=backup,
+            backup_interval=backup_interval,
+            backup_keep=backup_keep,
+            backup_exclude=backup_exclude,
+            backup_independent=backup_independent,
         )
         self._uring_backup = backup_of(self._blocking)
         self._bind_to_ring_worker = binder_of(self._blocking)

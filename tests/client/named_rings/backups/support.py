@@ -3,6 +3,8 @@
 import errno
 import os
 import sqlite3
+import subprocess
+import sys
 import tempfile
 import time
 from contextlib import closing
@@ -13,7 +15,17 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.backups import capture, copier, listing, live_files
+from uring.client.named_rings.backups import (
+    backup_clock,
+    capture,
+    claim,
+    copier,
+    databases,
+    independent_files,
+    listing,
+    live_database,
+    pruning,
+)
 from uring.client.named_rings.backups.copier import Copier
 from uring.client.named_rings.backups.messages import (
     Failed,
@@ -22,16 +34,55 @@ from uring.client.named_rings.backups.messages import (
     Stage,
     StoreProgress,
 )
+from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.records import Owner, Pass, seal
 from uring.client.named_rings.backups.restoring import Reader
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import snapshot
+from uring.client.named_rings.folders.restored import RESTORED_NAME
 
 RING = "files"
 SIZE = 4
-OPEN = Open(RING, SIZE, frozenset([7]), frozenset(), [])
+OPEN = Open(RING, SIZE, "a", 10, Patterns(), frozenset([7]), "original")
 HOUR = 3600
 DAY = 24 * HOUR
+APPLICATION = """
+import sqlite3, sys
+db = None
+for line in sys.stdin:
+    try:
+        for statement in line.strip().split("; "):
+            db = db or sqlite3.connect(sys.argv[1], isolation_level=None, timeout=0)
+            if statement == "CLOSE":
+                db = db.close()
+            else:
+                db.execute(statement).fetchall()
+        print(flush=True)
+    except sqlite3.Error as error:
+        print(error, flush=True)
+"""
+
+
+class Application:
+    """Runs SQL in another process, because a process does not see its own file locks."""
+
+    def __init__(self, test, path):
+        words = [sys.executable, "-S", "-c", APPLICATION, path]
+        pipe = subprocess.PIPE
+        process = subprocess.Popen(words, stdin=pipe, stdout=pipe, text=True)
+        self._process = test.enterContext(process)
+
+    def error_of(self, statements):
+        print(statements, file=self._process.stdin, flush=True)
+        return self._process.stdout.readline().strip()
+
+    def run(self, statements):
+        error = self.error_of(statements)
+        assert not error, error
+
+    def kill(self):
+        self._process.kill()
+        self._process.wait()
 
 
 def connect(path, mode="delete"):
@@ -51,6 +102,18 @@ def notes(path):
     with closing(sqlite3.connect(path)) as db:
         assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
         return [text for (text,) in db.execute("SELECT text FROM notes")]
+
+
+def overwrite(path, offset, data):
+    with path.open("r+b") as file:
+        os.pwrite(file.fileno(), data, offset)
+
+
+def restored_content(target):
+    """Return a restore's files, without its record."""
+    files = content(target)
+    del files[RESTORED_NAME]
+    return files
 
 
 def failing(number):
@@ -74,6 +137,8 @@ class Machine:
         self.directory.mkdir()
         self.owner = Owner(name, token, lease=1)
         self.keep = keep
+        self.opening = replace(OPEN, worker=name)
+        self.locked = []
         self.on_heartbeat = lambda holds_database: None
         self._test = test
         self.restart()
@@ -85,6 +150,7 @@ class Machine:
             str(backup or self._test.backup),
             self.keep,
             lambda holds_database=False: self.on_heartbeat(holds_database),
+            self.locked.append,
         )
         self._is_open = False
 
@@ -95,7 +161,7 @@ class Machine:
         return reply
 
     def open(self, **changes):
-        opened = self.ask(replace(OPEN, **changes))
+        opened = self.ask(replace(self.opening, **changes))
         self._is_open = True
         return opened
 
@@ -103,7 +169,7 @@ class Machine:
         if not self._is_open:
             self.open()
         self._test.clock.advance(1)
-        self.began = self._test.clock.seconds()
+        self.began = self._test.clock.seconds() + self._test.clock_error
         return self.ask(Stage(vnode, self.owner, self.began, began_empty, list(mapped)))
 
     def publish(self):
@@ -115,7 +181,7 @@ class Machine:
         if staged.is_new:
             self.publish()
         passes = {} if staged.stale else {vnode: Pass(staged.number, self.began)}
-        self.warning = self.ask(StoreProgress(self.owner.worker, passes)).warning
+        self.warning = self.ask(StoreProgress(passes)).warning
         return staged
 
 
@@ -126,16 +192,33 @@ class BackupTestCase(FolderTestCase):
         super().setUp()
         self.clock = Clock()
         self.clock.advance((time.time() // HOUR + 2) * HOUR)
+        self.clock_error = 0
         fake_time = SimpleNamespace(
-            time=self.clock.seconds, monotonic=self.clock.seconds, sleep=self.clock.advance
+            time=lambda: self.clock.seconds() + self.clock_error,
+            monotonic=self.clock.seconds,
+            sleep=self.clock.advance,
         )
-        for module in (capture, copier, listing, live_files):
+        for module in (
+            backup_clock,
+            capture,
+            claim,
+            copier,
+            databases,
+            independent_files,
+            listing,
+            live_database,
+        ):
             self.patch(module, "time", fake_time)
         self.patch(snapshot, "TICK_SECONDS", 0.005)
         self.backup = self.base / "backup"
         self.backup.mkdir()
         self.a = Machine(self, "a", token=1)
         self.b = Machine(self, "b", token=2)
+
+    def keep_no_recent_states(self):
+        """Let a test of another rule see its effect within a few passes."""
+        self.patch(pruning, "NEWEST_KEPT", 1)
+        self.patch(pruning, "RECENT_PERIODS", {})
 
     def reader(self, before=None):
         return Reader(str(self.backup), RING, before)

@@ -8,6 +8,7 @@ from contextlib import closing
 from itertools import count
 
 from tests.client.named_rings.backups.support import (
+    Application,
     BackupTestCase,
     add_note,
     connect,
@@ -15,10 +16,10 @@ from tests.client.named_rings.backups.support import (
     notes,
 )
 from tests.client.named_rings.folders.support import content, fill, write_sparse
-from uring.client.named_rings.backups import capture, listing, live_files
+from uring.client.named_rings.backups import contents, databases, listing, live_database, scratch
 from uring.client.named_rings.backups.listing import Listing
-from uring.client.named_rings.backups.live_files import Scratch
 from uring.client.named_rings.backups.records import CHUNK_BYTES
+from uring.client.named_rings.backups.scratch import Scratch
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import space
 from uring.client.named_rings.folders.extents import find_extents
@@ -59,6 +60,7 @@ class FileTests(BackupTestCase):
         self.assertEqual((self.choice.files, self.choice.complete_at), (0, self.a.began))
 
     def test_only_the_changed_chunks_are_stored_again(self):
+        self.keep_no_recent_states()
         data = os.urandom(CHUNK_BYTES)
         self.a.back_up({"log": data + b"one"})
         self.a.back_up({"log": data + b"two!"})
@@ -105,19 +107,18 @@ class SkipTests(BackupTestCase):
         add_note(self.a.folder / "db", "one", "wal")
         self.a.back_up({"x": b"1"})
         self.copies = []
-        self.after_each(Scratch, "_new_path", lambda: self.copies.append(None))
+        self.after_each(Scratch, "new_path", lambda: self.copies.append(None))
 
     def test_unchanged_files_are_neither_read_nor_given_a_manifest(self):
         self.assertFalse(self.a.back_up().is_new)
         self.assertEqual(self.copies, [])
 
     def test_unchanged_files_are_not_even_opened(self):
-        self.patch(listing, "_begins_with", self.fail)
+        self.patch(listing, "_read_start", self.fail)
         self.assertFalse(self.a.back_up().is_new)
 
     def test_a_log_whose_status_cannot_be_read_does_not_count_as_empty(self):
         log = self.a.folder / "db-wal"
-        log.unlink()
         log.symlink_to(log.name)
         self.a.back_up()
         self.assertIn("db", self.reader().choose(1)[1].stale)
@@ -140,7 +141,7 @@ class SkipTests(BackupTestCase):
         self.assertEqual((notes(restored / "db"), (restored / "x").read_text()), (["one"], "1"))
 
     def test_a_file_whose_timestamp_had_not_settled_is_read_again(self):
-        self.patch(capture, "SETTLED_SECONDS", 10**6)
+        self.patch(contents, "SETTLED_SECONDS", 10**6)
         self.a.back_up({"x": b"22"})
         self.a.back_up()
         self.assertEqual(len(self.copies), 2)
@@ -202,7 +203,7 @@ class SetTests(BackupTestCase):
         self.assert_restores(new)
 
     def test_an_unreadable_file_keeps_the_whole_previous_set(self):
-        self.patch(live_files.os, "pread", failing(errno.EIO))
+        self.patch(scratch.os, "pread", failing(errno.EIO))
         self.assertIn("Input/output error", self.a.back_up({"a": b"newer"}).stale)
         self.assert_restores(self.old)
 
@@ -219,7 +220,7 @@ class SetTests(BackupTestCase):
 
     def test_a_file_is_synced_first_so_that_later_mapped_writes_change_its_status(self):
         synced = []
-        self.patch(live_files, "expose_mapped_writes", lambda it: synced.append(os.fstat(it)))
+        self.patch(scratch, "expose_mapped_writes", lambda it: synced.append(os.fstat(it)))
         with (self.a.folder / "a").open("r+b") as file, mmap.mmap(file.fileno(), 0):
             self.a.back_up({"a": b"newer"})
             self.assertEqual([it.st_ino for it in synced], [os.fstat(file.fileno()).st_ino])
@@ -243,12 +244,12 @@ class SetTests(BackupTestCase):
         self.a.back_up(mapped=["b"])
         self.assertEqual(notes(self.restored() / "c"), ["one"])
 
-    def test_a_database_that_has_become_a_plain_file_stays_with_the_set(self):
+    def test_a_database_that_has_become_an_empty_file_stays_with_the_set(self):
         add_note(self.a.folder / "c", "one")
         add_note(self.a.folder / "deleted", "one")
         self.a.back_up()
         (self.a.folder / "deleted").unlink()
-        self.a.back_up({"c": b"plain"}, mapped=["b"])
+        self.a.back_up({"c": b""}, mapped=["b"])
         restored = self.restored()
         self.assertEqual(notes(restored / "c"), ["one"])
         self.assertEqual(sorted(os.listdir(restored)), ["a", "b", "c"])
@@ -275,17 +276,6 @@ class DatabaseTests(BackupTestCase):
             self.assertEqual(self.a.back_up().stale, "")
         self.check_restores(["one", "two"])
 
-    def test_writers_with_a_log_do_not_wait_for_the_copy(self):
-        with closing(connect(self.path, "wal")) as db:
-            db.execute("INSERT INTO notes VALUES ('one')")
-            self.after_first(
-                Scratch, "_require_space", lambda: db.execute("INSERT INTO notes VALUES ('two')")
-            )
-            self.a.back_up()
-            self.check_restores(["one"])
-            self.a.back_up()
-        self.check_restores(["one", "two"])
-
     def crash(self):
         with closing(connect(self.b.folder / "db")) as db:
             db.execute("INSERT INTO notes VALUES ('one')")
@@ -300,37 +290,27 @@ class DatabaseTests(BackupTestCase):
         self.check_restores(["one"])
         self.assertEqual(content(self.a.folder), live)
 
-    def test_a_copy_is_discarded_if_its_hot_journal_has_changed(self):
-        self.crash()
-
-        def append():
-            with open(f"{self.path}-journal", "ab") as file:
-                file.write(b"x")
-
-        self.after_each(Scratch, "_copy_file", append)
-        self.assertIn("has changed", self.a.back_up().stale)
-
     def test_a_locked_database_keeps_its_entry_and_its_time(self):
         add_note(self.path, "one")
         self.a.back_up()
         complete_at = self.a.began
-        self.patch(live_files, "LOCK_SECONDS", 0.01)
-        with closing(connect(self.path)) as db:
-            db.executescript("INSERT INTO notes VALUES (zeroblob(9000)); BEGIN EXCLUSIVE")
-            self.assertIn("database is locked", self.a.back_up().stale)
+        self.patch(live_database, "LOCK_SECONDS", 0.01)
+        Application(self, self.path).run("INSERT INTO notes VALUES ('two'); BEGIN EXCLUSIVE")
+        self.assertIn("database is locked", self.a.back_up().stale)
         self.check_restores(["one"])
         self.assertEqual((self.choice.complete_at, [*self.choice.stale]), (complete_at, ["db"]))
 
     def test_a_short_lock_is_waited_for(self):
-        with closing(connect(self.path)) as db:
-            db.executescript("BEGIN EXCLUSIVE; INSERT INTO notes VALUES ('one')")
-            self.after_first(live_files.time, "sleep", db.commit)
-            self.assertEqual(self.a.back_up().stale, "")
+        application = Application(self, self.path)
+        application.run("CREATE TABLE notes (text); BEGIN EXCLUSIVE")
+        application.run("INSERT INTO notes VALUES ('one')")
+        self.after_first(live_database.time, "sleep", lambda: application.run("COMMIT"))
+        self.assertEqual(self.a.back_up().stale, "")
         self.check_restores(["one"])
 
     def test_a_file_that_only_begins_like_a_database_is_stored_as_it_is(self):
         waits = []
-        self.after_each(live_files.time, "sleep", lambda: waits.append(None))
+        self.after_each(live_database.time, "sleep", lambda: waits.append(None))
         add_note(self.path, bytes(9000))
         files = {"db": self.path.read_bytes()[:9000], "upload": b"SQLite format 3\0" + bytes(5000)}
         self.assertEqual(self.a.back_up(files).stale, "")
@@ -345,10 +325,9 @@ class DatabaseTests(BackupTestCase):
         self.check_restores([bytes(9000)])
 
     def test_a_locked_new_database_is_not_stored_as_a_plain_file(self):
-        self.patch(live_files, "LOCK_SECONDS", 0)
-        with closing(connect(self.path)) as db:
-            db.execute("BEGIN EXCLUSIVE")
-            self.assertIn("database is locked", self.a.back_up().stale)
+        self.patch(live_database, "LOCK_SECONDS", 0)
+        Application(self, self.path).run("CREATE TABLE notes (text); BEGIN EXCLUSIVE")
+        self.assertIn("database is locked", self.a.back_up().stale)
         self.assert_restores({})
 
     def test_a_database_whose_name_leaves_no_room_for_a_sidecar_is_stored(self):
@@ -369,18 +348,46 @@ class DatabaseTests(BackupTestCase):
             self.path.unlink()
             add_note(self.path, "other")
 
-        self.check_discards_the_copy(Scratch, "_back_up", replace_file, "has been replaced")
+        self.check_discards_the_copy(Scratch, "copy_content", replace_file, "has been replaced")
 
     def test_a_database_that_was_emptied_after_the_listing_is_not_copied(self):
         self.check_discards_the_copy(
-            Scratch, "_new_path", lambda: self.path.write_bytes(b""), "has been replaced"
+            Scratch, "new_path", lambda: self.path.write_bytes(b""), "has been replaced"
         )
 
-    def test_the_copy_of_an_overwritten_database_is_discarded(self):
-        def overwrite():
-            self.path.write_bytes(self.path.read_bytes() + bytes(4096))
+    def test_an_unexpected_error_makes_only_its_database_stale(self):
+        for name in ("db", "other"):
+            add_note(self.a.folder / name, "one")
+        self.after_first(databases, "check", lambda: b"\xff".decode())
+        self.assertIn("db cannot be copied: 'utf-8' codec", self.a.back_up({"x": b"1"}).stale)
+        self.assertEqual(sorted(os.listdir(self.restored())), ["other", "x"])
 
-        self.check_discards_the_copy(Scratch, "_require_space", overwrite, "has been overwritten")
+    def test_an_unreadable_folder_keeps_its_entries_and_affects_no_database_beside_it(self):
+        add_note(self.a.folder / "sub/db", "one")
+        self.a.back_up({"x": b"1"})
+        add_note(self.path, "two")
+        scandir = os.scandir
+        refuse = failing(errno.EACCES)
+        patch = self.patch(os, "scandir", lambda it: refuse() if it[-4:] == "/sub" else scandir(it))
+        self.assertIn("sub cannot be copied: Permission", self.a.back_up({"x": b"22"}).stale)
+        patch.restore()
+        restored = self.restored()
+        self.assertEqual(notes(restored / "sub/db") + notes(restored / "db"), ["one", "two"])
+        self.assertEqual((restored / "x").read_text(), "1")
+
+    def test_a_checkpoint_while_the_status_is_read_hides_no_commit(self):
+        add_note(self.path, "one", "wal")
+        self.a.back_up()
+        application = Application(self, self.path)
+        application.run("INSERT INTO notes VALUES ('two')")
+
+        def read_late(path):
+            application.run("CLOSE")
+            return live_database.read_log_version(path)
+
+        self.patch(databases, "read_log_version", read_late)
+        self.a.back_up()
+        self.check_restores(["one", "two"])
 
     def test_a_database_that_is_renamed_between_the_listings_is_not_lost(self):
         add_note(self.path, "one")
@@ -390,6 +397,9 @@ class DatabaseTests(BackupTestCase):
 
     def test_a_deleted_tenant_leaves_nothing_and_can_return(self):
         add_note(self.path, "one", "wal")
+        application = Application(self, self.path)
+        application.run("INSERT INTO notes VALUES ('two')")
+        application.kill()
         self.a.back_up()
         self.path.unlink()
         self.assertEqual(sorted(os.listdir(self.a.folder)), ["db-shm", "db-wal"])
@@ -430,10 +440,16 @@ class DatabaseTests(BackupTestCase):
 
     def test_the_backups_folder_is_not_touched_while_a_database_is_held(self):
         add_note(self.path, bytes(3 * CHUNK_BYTES))
+        self.patch(live_database, "ATTEMPTS_BEFORE_SHARED_LOCK", 0)
         self.a.open()
-        seen = []
-        self.a.on_heartbeat = lambda holds: seen.append((holds, any(self.backup.glob("1/*"))))
+        held = []
+
+        def note(holds_database):
+            if holds_database:
+                held.append(content(self.backup))
+                self.clock.advance(60)
+
+        self.a.on_heartbeat = note
         self.a.stage()
-        self.assertGreater(seen.count((True, False)), 3)
-        self.assertNotIn((True, True), seen)
-        self.assertEqual(seen[-1], (False, True))
+        self.assertGreater(len(held), 3)
+        self.assertEqual({name for each in held for name in each}, {"backup.json"})

@@ -8,7 +8,13 @@ import sys
 from pathlib import Path
 from unittest.mock import patch
 
-from tests.client.named_rings.backups.support import DAY, OPEN, BackupTestCase, add_note
+from tests.client.named_rings.backups.support import (
+    DAY,
+    OPEN,
+    Application,
+    BackupTestCase,
+    add_note,
+)
 from tests.selection import real_starts, slow
 from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -77,12 +83,13 @@ class ChildTests(BackupTestCase):
         self.assertTrue(self.child.is_running)
 
     def test_a_child_that_hangs_with_a_database_is_killed(self):
-        add_note(self.a.folder / "db", "one")
-        os.mkfifo(self.a.folder / "db-journal")  # SQLite blocks when it opens this
-        self.patch(child, "DATABASE_SECONDS", 0.2)
-        self.assert_fails(BackupError, "has held a database for 0.2 s", self.stage)
+        application = Application(self, self.a.folder / "db")
+        application.run("CREATE TABLE notes (text); BEGIN EXCLUSIVE")
+        # While it waits for the lock, its heartbeats are further apart than this.
+        self.patch(child, "DATABASE_SECONDS", 0.05)
+        self.assert_fails(BackupError, "has held a database for 0.05 s", self.stage)
         self.check_is_replaced()
-        (self.a.folder / "db-journal").unlink()
+        application.run("COMMIT")
         add_note(self.a.folder / "db", "two")
 
     def test_a_child_that_hangs_elsewhere_is_killed(self):

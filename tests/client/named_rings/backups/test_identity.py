@@ -53,7 +53,7 @@ class FolderTests(BackupTestCase):
         self.empty_the_folder()
         text = "no longer has this ring's backup"
         self.assert_refuses(text, self.a.stage)
-        self.assert_refuses(text, self.a.ask, request=StoreProgress("a", {}))
+        self.assert_refuses(text, self.a.ask, request=StoreProgress({}))
         self.a.restart()
         self.assert_refuses(text, self.a.open)
 
@@ -102,7 +102,7 @@ class FolderTests(BackupTestCase):
     def test_progress_that_cannot_be_stored_fails(self):
         self.a.open()
         self.patch(folder, "replace_file", failing(errno.EACCES))
-        self.assert_refuses("let the workers' user", self.a.ask, request=StoreProgress("a", {}))
+        self.assert_refuses("let the workers' user", self.a.ask, request=StoreProgress({}))
 
     def test_a_newer_format_is_refused(self):
         fill(self.backup, {"backup.json": b'{"format": 2}'})
@@ -139,7 +139,7 @@ class ArgumentTests(FolderTestCase):
     def test_the_asyncio_storage_has_the_same_options(self):
         options = {"backup_interval": timedelta(minutes=1), "backup_keep": 5}
         storage = AsyncioFolderStorage(self.base / "root", backup=self.base / "backup", **options)
-        self.assertEqual(backup_of(storage)[1:], (str(self.base / "backup"), 60, 5))
+        self.assertEqual(backup_of(storage)[1:4], (str(self.base / "backup"), 60, 5))
         self.assertIsNone(backup_of(self.source))
 
     def join(self, storage):

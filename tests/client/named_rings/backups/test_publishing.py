@@ -2,6 +2,7 @@
 
 import errno
 import os
+import sys
 
 from tests.client.named_rings.backups.support import (
     DAY,
@@ -12,9 +13,11 @@ from tests.client.named_rings.backups.support import (
     failing,
 )
 from tests.client.named_rings.folders.support import content, fill
-from uring.client.named_rings.backups import copier, draft, pruning
+from uring.client.named_rings.backups import draft, pruning
+from uring.client.named_rings.backups.backup_clock import BackupClock
 from uring.client.named_rings.backups.capture import Capture
 from uring.client.named_rings.backups.draft import Draft
+from uring.client.named_rings.backups.folder import VnodeFolder
 from uring.client.named_rings.errors import BackupError
 
 OVERTAKEN = "another process has changed its backup"
@@ -23,6 +26,7 @@ OVERTAKEN = "another process has changed its backup"
 class CompetitionTests(BackupTestCase):
     def setUp(self):
         super().setUp()
+        self.keep_no_recent_states()
         self.a.back_up({"x": b"first"})
 
     def take_over_twice(self):
@@ -33,7 +37,7 @@ class CompetitionTests(BackupTestCase):
     def test_a_paused_owner_cannot_publish_after_its_successor(self):
         fill(self.a.folder, {"x": b"stale!"})
         self.a.stage()
-        self.patch(copier, "prune", lambda *arguments: 0)
+        self.patch(pruning.Pruner, "prune", lambda *arguments: 0)
         self.b.back_up({"x": b"first"})
         self.assert_fails(BackupError, OVERTAKEN, self.a.publish)
         self.assert_restores({"x": b"first"})
@@ -100,6 +104,10 @@ class CompetitionTests(BackupTestCase):
 
 
 class PruningTests(BackupTestCase):
+    def setUp(self):
+        super().setUp()
+        self.keep_no_recent_states()
+
     def test_only_the_newest_state_of_an_hour_stays(self):
         for text in (b"1", b"22", b"333"):
             self.a.back_up({"x": text})
@@ -159,7 +167,7 @@ class PruningTests(BackupTestCase):
         self.b.stage()
 
         def prune():
-            pruning.prune(self.reader().backup.vnode(1), 0, self.clock.seconds(), lambda: None)
+            pruning.Pruner(self.reader().backup.vnode(1), 0, BackupClock([]), lambda: None).prune()
 
         prune()
         self.after_first(draft.os, "rename", prune)
@@ -192,10 +200,128 @@ class PruningTests(BackupTestCase):
         self.assertEqual(self.manifests(), [2])
 
     def test_a_failure_is_a_warning_and_does_not_stop_the_backup(self):
-        self.patch(copier, "prune", failing(errno.EIO))
+        self.patch(pruning.Pruner, "prune", failing(errno.EIO))
         self.a.back_up({"x": b"1"})
         self.assertIn("cannot be deleted", self.a.warning)
         self.assert_restores({"x": b"1"})
+
+
+class KilledPassTests(BackupTestCase):
+    """The backup's disk has room for three chunks or staged files."""
+
+    def setUp(self):
+        super().setUp()
+        write = Draft._write
+
+        def write_if_it_fits(self_, data):
+            if len(list(self.backup.glob("1/*-*"))) >= 3:
+                raise BackupError("No space left")
+            return write(self_, data)
+
+        self.patch(Draft, "_write", write_if_it_fits)
+        self.a.back_up({"x": b"1"})
+        self.a.back_up()
+        self.complete_at = self.a.began
+        fill(self.a.folder, {"x": b"22"})
+        self.a.stage()
+
+    def kill_while_publishing(self):
+        self.after_first(draft.os, "rename", sys.exit)
+        self.assertRaises(SystemExit, self.a.copier._staged.publish)
+        self.a.restart()
+
+    def test_its_staged_files_and_copies_do_not_block_the_next_pass(self):
+        fill(self.a.directory, {"backup-scratch/copy": b"22"})
+        self.a.restart()
+        self.a.open()
+        self.assertEqual(os.listdir(self.a.directory), ["backup.json"])
+        self.a.back_up({"x": b"333"})
+        self.assert_restores({"x": b"333"})
+
+    def test_its_finished_chunks_are_reused(self):
+        self.kill_while_publishing()
+        self.a.back_up()
+        self.assert_restores({"x": b"22"})
+
+    def test_its_outdated_chunks_block_only_one_pass(self):
+        self.kill_while_publishing()
+        self.assertRaises(BackupError, self.a.back_up, {"x": b"333"})
+        self.assert_restores({"x": b"1"})
+        self.assertEqual(self.choice.complete_at, self.complete_at)
+        self.a.back_up()
+        self.assert_restores({"x": b"333"})
+
+
+class RecentStateTests(BackupTestCase):
+    def change(self, count, seconds):
+        for _ in range(count):
+            self.clock.advance(seconds - 1)
+            self.a.back_up({"x": os.urandom(8)})
+
+    def test_the_newest_five_states_stay_for_backup_keep(self):
+        self.change(8, seconds=1)
+        self.clock.advance(DAY - 10)
+        self.a.back_up()
+        self.assertEqual(self.manifests(), [4, 5, 6, 7, 8])
+        self.clock.advance(10)
+        self.a.back_up()
+        self.assertEqual((self.manifests(), len(self.chunks())), ([8], 1))
+
+    def test_each_minutes_last_state_stays_for_ten_minutes(self):
+        self.change(27, seconds=30)
+        self.assertEqual(self.manifests(), [*range(7, 23, 2), 23, 24, 25, 26, 27])
+
+    def test_the_last_state_of_each_ten_minutes_stays_for_an_hour(self):
+        self.change(27, seconds=300)
+        self.assertEqual(self.manifests(), [11, 15, 17, 19, 21, 23, 24, 25, 26, 27])
+        self.assertEqual((self.reader().check(1)[1], len(self.chunks())), ([], 10))
+
+    def test_a_shorter_backup_keep_limits_them_all(self):
+        self.a.keep = 0
+        self.a.restart()
+        self.change(3, seconds=600)
+        self.assertEqual(self.manifests(), [3])
+
+    def test_a_clock_that_jumps_ahead_expires_nothing_even_after_a_restart_or_a_move(self):
+        self.change(8, seconds=60)
+        self.clock_error = 400 * DAY
+        self.change(1, seconds=1)
+        self.a.restart()
+        self.change(1, seconds=1)
+        self.b.back_up()
+        self.assertEqual(self.manifests(), list(range(1, 12)))
+
+    def test_states_from_a_wrong_clock_expire_on_time_once_it_is_right(self):
+        self.change(1, seconds=1)
+        for self.clock_error in (400 * DAY, -400 * DAY, 0):
+            self.change(2, seconds=HOUR)
+        self.assertEqual(len(self.manifests()), 7)
+        self.change(1, seconds=DAY)
+        self.assertEqual(self.manifests(), [7, 8])
+
+    def test_lost_progress_files_expire_nothing_after_a_long_downtime(self):
+        self.change(1, seconds=1)
+        self.clock.advance(9 * DAY)
+        self.a.restart()
+        self.change(2, seconds=1)
+        next(self.backup.glob("worker-*")).unlink()
+        self.a.restart()
+        self.a.back_up()
+        self.assertEqual(self.manifests(), [1, 2, 3])
+
+    def test_a_pass_reads_few_of_a_days_manifests(self):
+        self.change(26, seconds=HOUR)
+        reads = []
+        self.after_each(VnodeFolder, "read_manifest", lambda: reads.append(None))
+        self.change(1, seconds=HOUR)
+        self.assertLessEqual(len(reads), 4)
+
+    def test_a_reused_number_does_not_inherit_the_age_of_its_deleted_manifest(self):
+        self.change(2, seconds=1)
+        self.clock.advance(DAY - 5)
+        (self.backup / "1/2.json").unlink()
+        self.change(2, seconds=3)
+        self.assertEqual(self.manifests(), [1, 2, 3])
 
 
 class TimeTests(BackupTestCase):

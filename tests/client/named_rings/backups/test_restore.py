@@ -6,6 +6,7 @@ import re
 import shlex
 import shutil
 import tarfile
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -18,13 +19,17 @@ from tests.client.named_rings.backups.support import (
     RING,
     SIZE,
     BackupTestCase,
+    add_note,
+    connect,
     notes,
+    overwrite,
+    restored_content,
 )
 from tests.client.named_rings.folders.support import content, fill
 from uring.cli import exit_codes
 from uring.cli.main import main
 from uring.cli.ring_restore import command
-from uring.client.named_rings.backups import restoring, target
+from uring.client.named_rings.backups import history, restoring, target
 from uring.client.named_rings.backups.folder import VnodeFolder
 from uring.client.named_rings.backups.records import Entry
 from uring.client.named_rings.backups.restoring import Reader
@@ -63,20 +68,20 @@ class CommandTestCase(BackupTestCase):
 class SelectionTests(CommandTestCase):
     def test_all_vnodes_are_restored_with_the_oldest_time(self):
         result = json.loads(self.restore(self.root, form="--json").stdout)
-        self.assertEqual(content(self.root), self.all)
+        self.assertEqual(restored_content(self.root), self.all)
         self.assertEqual((result["files"], result["complete_at"]), (SIZE, self.a.began - SIZE + 1))
         self.assertIn(f"uring ring size --ring {RING} {SIZE}", result["next"][-1])
 
     def test_a_list_of_vnodes_is_restored(self):
         self.assertIn("vnodes 0,2-3", self.assert_succeeds(self.root, "--vnode=2-3", "--vnode=0"))
-        self.assertEqual(sorted(os.listdir(self.root)), ["0", "2", "3"])
+        self.assertEqual(sorted(os.listdir(self.root)), [".restored.json", "0", "2", "3"])
 
     def test_before_chooses_an_earlier_state(self):
         self.clock.advance(HOUR)
         before = self.clock.seconds()
         self.a.back_up({"x": b"later"})
         self.assert_succeeds(self.root, "--before", before)
-        self.assertEqual(content(self.root), self.all)
+        self.assertEqual(restored_content(self.root), self.all)
 
     def test_a_time_before_the_first_manifest_is_an_error(self):
         self.assert_refuses(
@@ -87,6 +92,8 @@ class SelectionTests(CommandTestCase):
         for text, *words in (
             ("either a TARGET",),
             ("either a TARGET", self.root, "--check"),
+            ("either a TARGET", self.root, "--list"),
+            ("either a TARGET", "--check", "--list"),
             ("either --worker or --vnode", self.root, "--worker=a", "--vnode=1"),
             ("numbered from 0 to 3", self.root, "--vnode=4"),
             ("not a vnode's number", self.root, "--vnode=3-1"),
@@ -126,6 +133,46 @@ class SelectionTests(CommandTestCase):
         self.assertIn("any write may be missing", self.assert_succeeds(self.root))
 
 
+class ListTests(CommandTestCase):
+    def states(self, *words):
+        return json.loads(self.restore("--list", "--vnode=1", *words, form="--json").stdout)
+
+    def test_each_listed_time_restores_its_state(self):
+        self.a.back_up({"x": b"second"})
+        self.b.back_up({"x": b"the third"})
+        found = []
+        for number, state in enumerate(self.states()):
+            self.assert_succeeds(self.root / str(number), "--vnode=1", "--before", state["before"])
+            found.append((state["worker"], (self.root / f"{number}/1/x").read_text()))
+            self.assertEqual(len(self.states("--before", state["before"])), number + 1)
+        self.assertEqual(found, [("a", "1"), ("a", "second"), ("b", "the third")])
+
+    def test_faults_are_shown_and_a_damaged_manifest_hides_no_other(self):
+        self.a.back_up({"x": b"second"}, mapped=["x"])
+        (self.backup / "1/1.json").write_text("")
+        output = self.assert_succeeds("--list")
+        self.assertIn("1.json is damaged", output)
+        self.assertIn("1 stale", output)
+
+
+class DamagedDatabaseTests(CommandTestCase):
+    def test_the_check_fails_with_the_command_that_restores_the_last_good_state(self):
+        add_note(self.a.folder / "db", "one")
+        self.a.back_up()
+        overwrite(self.a.folder / "db", 4096, bytes(4096))
+        self.a.back_up()
+        self.assert_refuses(exit_codes.FAILED, "vnode 1: db is damaged", "--check")
+        (line,) = re.findall("1/db is damaged.* uring (ring .*)", self.assert_succeeds(self.root))
+        self.run_command(*shlex.split(line.replace("TARGET", str(self.base / "good"))))
+        self.assertEqual(notes(self.base / "good/1/db"), ["one"])
+
+    def test_the_check_passes_but_counts_the_databases_that_sqlite_could_not_check(self):
+        with closing(connect(self.a.folder / "db")) as db:
+            db.executescript("PRAGMA writable_schema = ON; UPDATE sqlite_master SET sql = sql || 1")
+        self.a.back_up()
+        self.assertIn("only the checksums were verified for 1 ", self.assert_succeeds("--check"))
+
+
 class LossTests(CommandTestCase):
     def follow_the_warnings(self):
         output = self.assert_succeeds("--check")
@@ -133,7 +180,7 @@ class LossTests(CommandTestCase):
             target = self.base / f"found{number}"
             result = self.run_command(*shlex.split(line.replace("TARGET", str(target))))
             self.assertEqual(result.exit_code, 0, result.output)
-            yield content(target)
+            yield restored_content(target)
 
     def test_one_command_finds_abandoned_vnodes_after_backup_keep(self):
         for _ in range(3):
@@ -180,7 +227,7 @@ class DamageTests(CommandTestCase):
         self.a.back_up({"y": b"intact"})
         self.chunks()[0].write_bytes(b"2")
         output = self.assert_succeeds(self.root, "--vnode=1", "--skip-damaged")
-        self.assertEqual(content(self.root), {"1": None, "1/y": b"intact"})
+        self.assertEqual(restored_content(self.root), {"1": None, "1/y": b"intact"})
         self.assertIn("1/x is missing: the chunk", output)
         self.assertIn("restored 1 file ", output)
 
@@ -231,7 +278,7 @@ class DamageTests(CommandTestCase):
         (self.backup / "1/2.json").write_text("")
         self.assert_refuses(exit_codes.FAILED, "2.json is damaged", self.root)
         self.assertIn("2.json is damaged", self.assert_succeeds(self.root, "--before=2999-01-01"))
-        self.assertEqual(content(self.root), self.all)
+        self.assertEqual(restored_content(self.root), self.all)
 
     def test_damage_in_an_earlier_state_fails_only_the_check(self):
         (earlier,) = self.chunks()
@@ -257,6 +304,7 @@ class DamageTests(CommandTestCase):
 
 class PruningTests(CommandTestCase):
     def overtake(self):
+        self.keep_no_recent_states()
         (self.a.folder / "x").unlink()
         self.a.back_up({"y": b"later"})
 
@@ -267,6 +315,12 @@ class PruningTests(CommandTestCase):
     def test_a_listing_that_is_overtaken_is_repeated(self):
         self.after_first(VnodeFolder, "list", self.overtake)
         self.assert_restores({"y": b"later"})
+
+    def test_the_pruning_of_an_earlier_state_does_not_restart_the_choice(self):
+        self.a.back_up({"x": b"later"})
+        self.patch(history, "ATTEMPTS", 1)
+        self.after_first(VnodeFolder, "list", (self.backup / "1/1.json").unlink)
+        self.assert_restores({"x": b"later"})
 
     def test_a_check_that_is_overtaken_reports_no_damage(self):
         self.after_first(Reader, "choose", self.overtake)
@@ -289,7 +343,9 @@ class TargetTests(CommandTestCase):
         fill(self.root, files)
         inode = self.root.stat().st_ino
         self.assert_succeeds(self.root)
-        self.assertEqual((content(self.root), self.root.stat().st_ino), (self.all | files, inode))
+        self.assertEqual(
+            (restored_content(self.root), self.root.stat().st_ino), (self.all | files, inode)
+        )
 
     def test_a_root_that_is_filled_meanwhile_is_left_alone(self):
         self.root.mkdir(parents=True)
@@ -312,12 +368,12 @@ class TargetTests(CommandTestCase):
             self.assert_refuses(exit_codes.CONFLICT, "another restore", self.root)
 
     def test_a_worker_refuses_what_a_killed_restore_has_left_until_the_next_one(self):
-        fill(self.root, {".restoring/1/x": b"half"})
+        fill(self.root, {".restoring/1/x": b"half", ".restoring/.restored.json": b""})
         bind = binder_of(FolderStorage(self.root))
         binding = Binding(RING, "a", None, False, self.open_link(is_direct=True))
         self.assert_fails(Conflict, "has not finished", bind, binding)
         self.assert_succeeds(self.root)
-        self.assertEqual(content(self.root), self.all)
+        self.assertEqual(restored_content(self.root), self.all)
         bind(binding)
 
 
@@ -339,7 +395,7 @@ class FormatTests(CommandTestCase):
         self.assertEqual(content(self.root / "1"), files)
         status = (self.root / "1/sparse").stat()
         self.assertEqual((status.st_mode & 0o777, status.st_mtime), (0o640, 1_000_000_000))
-        self.assertEqual(sorted(os.listdir(self.root)), ["0", "1"])
+        self.assertEqual(sorted(os.listdir(self.root)), [".restored.json", "0", "1"])
 
     def test_a_worker_continues_the_sample_of_format_1(self):
         (self.a.directory / "backup.json").unlink()

@@ -4,12 +4,12 @@ import mmap
 import shutil
 from types import SimpleNamespace
 
+from msgspec.structs import replace
 from twisted.logger import Logger
 
 from tests.client.named_rings.backups.support import (
     DAY,
     NO_SPACE,
-    OPEN,
     BackupTestCase,
 )
 from tests.client.named_rings.folders.support import fill
@@ -77,7 +77,7 @@ class RoundTests(BackupTestCase):
         )
         self.child = InlineChild(machine, self.clock)
         options = BackupOptions(str(machine.root), str(self.backup), INTERVAL, DAY)
-        self.rounds = Rounds(self.resources, options, self.child, OPEN)
+        self.rounds = Rounds(self.resources, options, self.child, machine.opening)
         self.gates.on_open = self.rounds.note_arrival
         self.gates.open(1, self.lease, machine.owner.token)
 
@@ -247,6 +247,24 @@ class RoundTests(BackupTestCase):
         self.run_round()
         self.assertIn("is damaged", self.logged[0]["text"])
 
+    def test_the_last_resort_is_logged_once_and_named_until_a_minute_after_its_last_use(self):
+        for _ in range(3):
+            self.child.on_last_resort("1/db")
+            self.clock.advance(59)
+            self.assertEqual(self.rounds.status().locked, "1/db")
+        (event,) = self.logged
+        self.assertRegex(event["text"], "lock 1/db .* renaming.* keep a connection open")
+        self.clock.advance(1)
+        self.assertEqual(self.rounds.status().locked, "")
+
+    def test_a_round_stops_writing_once_the_worker_is_in_another_cluster(self):
+        self.gates.open(2, self.lease, 1)
+        restored = replace(self.a.opening, cluster="copy", was_restored=True)
+        self.child.on_stage = lambda vnode: setattr(self.rounds.inbox, "opening", restored)
+        self.run_round()
+        self.assertEqual(self.staged(), [1])
+        self.assertIn("belongs to another cluster", self.rounds.status().cause)
+
     def replace_the_folder(self):
         shutil.rmtree(self.a.folder)
         self.rounds.note_new_folder(1)
@@ -281,6 +299,7 @@ class RoundTests(BackupTestCase):
         self.assertEqual(self.losses(), [])
 
     def test_the_first_folder_of_an_empty_vnode_begins_no_tenure(self):
+        self.keep_no_recent_states()
         (self.a.folder / "x").unlink()
         self.run_round()
         self.replace_the_folder()

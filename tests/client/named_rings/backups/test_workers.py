@@ -12,9 +12,16 @@ import sys
 from click.testing import CliRunner
 from msgspec.structs import replace
 
-from tests.client.named_rings.backups.support import RING, SIZE, add_note, notes
+from tests.client.named_rings.backups.support import (
+    RING,
+    SIZE,
+    add_note,
+    notes,
+    overwrite,
+    restored_content,
+)
 from tests.client.named_rings.folders import worker_program
-from tests.client.named_rings.folders.support import FolderTestCase, content, fill
+from tests.client.named_rings.folders.support import FolderTestCase, fill
 from tests.selection import real_starts, slow
 from tests.support.older_release import older_source
 from tests.support.programs import environment
@@ -106,6 +113,23 @@ class LifetimeTests(WorkerTestCase):
         self.assertEqual(notes(self.base / "all/1/db"), ["last"])
         wait_until(process.has_exited, "the child's exit")
 
+    def test_a_stopping_worker_keeps_its_vnodes_until_a_slow_last_round_has_ended(self):
+        served = []
+        run_round = worker_backup.Rounds.run_round
+
+        def run_late(rounds, vnodes):
+            if rounds.inbox.is_finishing:
+                self.client.put("round trip", "")  # lets the event loop continue, if it can
+                rounds._child.kill()
+            run_round(rounds, vnodes)
+            served.append((rounds.inbox.is_finishing, len(rounds._resources.gates.served())))
+
+        self.patch(worker_backup.Rounds, "run_round", run_late)
+        with self.join("a", backup_interval=3600) as a:
+            self.write(a, 1, "last")
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+        self.assertEqual(served[-1], (True, SIZE))
+
     def test_a_hanging_child_delays_neither_requests_nor_moves_nor_the_exit(self):
         self.patch(worker, "LAST_ROUND_SECONDS", 0.05)
         with self.join("a") as a:
@@ -135,14 +159,14 @@ class LifetimeTests(WorkerTestCase):
         async def serve():
             async with (
                 AsyncioClient(self.endpoint, timeout=WAIT_SECONDS) as client,
-                self.join("a", Subclass, client.ring(RING)) as a,
+                self.join("a", Subclass, client.ring(RING), backup_exclude=["*.part"]) as a,
                 a.serving(vnode=1),
             ):
-                fill(self.base / "a/vnodes/1", {"x": b"1"})
+                fill(self.base / "a/vnodes/1", {"x": b"1", "y.part": b"2"})
 
         asyncio.run(serve())
         self.restore("all")
-        self.assertEqual(content(self.base / "all"), {"1": None, "1/x": b"1"})
+        self.assertEqual(restored_content(self.base / "all"), {"1": None, "1/x": b"1"})
 
     def test_a_worker_with_gevent_is_backed_up(self):
         for patches_threads in ("True", "False"):
@@ -162,7 +186,7 @@ class LifetimeTests(WorkerTestCase):
     def test_vnodes_move_to_a_worker_of_0_12_and_are_backed_up_after_their_return(self):
         with self.join("a") as a:
             self.write(a, 3, "one")
-            wait_until((self.base / "a/vnodes/3/db-shm").exists, "the backup's reader")
+            wait_until(lambda: any(self.backup.glob("3/*-*")), "the backup's copy")
             older = subprocess.Popen(
                 [sys.executable, worker_program.__file__, self.endpoint, self.base, "60"],
                 env=os.environ | {"PYTHONPATH": older_source("0.12.0")},
@@ -192,6 +216,16 @@ class ReportTests(WorkerTestCase):
             self.wait_for_notice("has no current backup: the folder")
             self.write(a, 1, "one")
             (self.base / "away").rename(self.backup)
+            wait_until(lambda: not self.client.health().notices, "the problem's end")
+
+    def test_a_damaged_database_is_reported_until_it_is_deleted(self):
+        path = self.base / "a/vnodes/1/db"
+        with self.join("a") as a:
+            self.write(a, 1, "one")
+            overwrite(path, 4096, bytes(4096))
+            self.wait_for_notice("has a damaged database: vnode 1: db is damaged")
+            wait_until(lambda: "db is damaged" in self.report_of("a")["damage"], "the report")
+            path.unlink()
             wait_until(lambda: not self.client.health().notices, "the problem's end")
 
     def test_a_missing_folder_is_reported_without_waiting_for_the_next_report(self):
@@ -276,6 +310,7 @@ class RecoveryTests(WorkerTestCase):
         restored = self.restore("b/vnodes", "--worker", "b")
         self.assertEqual((restored["vnodes"], self.warnings), ([2, 3], ""))
         refusal = str(self.assertRaises(Conflict, self.join("b").__enter__))
+        self.assertNotIn("the right backup", refusal)
         self.ring.accept("b", re.search("accept .* b ([0-9a-f]+)", refusal)[1])
         with self.join("b") as b:
             self.assertEqual(self.restore("again", "--worker", "b")["vnodes"], [2, 3])
@@ -285,6 +320,12 @@ class RecoveryTests(WorkerTestCase):
         self.restore("all")
         self.assertEqual(notes(self.base / "all/3/db"), ["one", "two", "three"])
         self.assertEqual(self.warnings, "")
+
+    def test_a_restore_with_other_workers_vnodes_is_doubted(self):
+        self.write(self.a, 0, "one")
+        self.lose_b()
+        fill(self.base / "b/vnodes", {"0/x": b"1"})
+        self.assert_fails(Conflict, "the right backup: it has 0 of", self.join("b").__enter__)
 
     def test_vnodes_that_another_worker_has_backed_up_are_named(self):
         self.lose_b(backup=None)

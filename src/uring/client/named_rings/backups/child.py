@@ -4,11 +4,19 @@ from __future__ import annotations
 
 import os
 import socket
+from collections.abc import Callable
 from typing import IO, TypeVar
 
 import msgspec
 
-from uring.client.named_rings.backups.messages import Failed, Message, Reply, Request, Working
+from uring.client.named_rings.backups.messages import (
+    Failed,
+    Locking,
+    Message,
+    Reply,
+    Request,
+    Working,
+)
 from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.backups.process import Process
 from uring.client.named_rings.errors import BackupError
@@ -28,6 +36,7 @@ class Child:
     """Only :meth:`kill` can be called from a second thread."""
 
     def __init__(self, options: BackupOptions, directory: str) -> None:
+        self.on_last_resort: Callable[[str], None] = lambda path: None
         self._options = options
         self._directory = directory
         self._process: Process | None = None
@@ -65,6 +74,9 @@ class Child:
             while isinstance(reply, Working):
                 connection.settimeout(DATABASE_SECONDS if reply.holds_database else STALL_SECONDS)
                 reply = _DECODER.decode(replies.readline())
+                if isinstance(reply, Locking):
+                    self.on_last_resort(reply.path)
+                    reply = Working(holds_database=True)
         except TimeoutError:
             self.kill()
             if isinstance(reply, Working) and reply.holds_database:

@@ -14,17 +14,27 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
+from uring.client.named_rings.backups.backup_clock import BackupClock
 from uring.client.named_rings.backups.capture import Capture
+from uring.client.named_rings.backups.databases import LastResort
 from uring.client.named_rings.backups.draft import Draft
-from uring.client.named_rings.backups.folder import BackupFolder, VnodeFolder, complete_at
+from uring.client.named_rings.backups.folder import (
+    BackupFolder,
+    VnodeFolder,
+    complete_at,
+    passes_of,
+)
+from uring.client.named_rings.backups.history import describe_damage
 from uring.client.named_rings.backups.identity import Identity
-from uring.client.named_rings.backups.live_files import Heartbeat, Scratch
 from uring.client.named_rings.backups.messages import (
     Done,
     Failed,
+    Locking,
     Open,
     Opened,
     Publish,
@@ -35,32 +45,53 @@ from uring.client.named_rings.backups.messages import (
     StoreProgress,
     Working,
 )
-from uring.client.named_rings.backups.pruning import prune
-from uring.client.named_rings.backups.records import Manifest
+from uring.client.named_rings.backups.pruning import Pruner
+from uring.client.named_rings.backups.records import Manifest, Owner, Pass, Progress
+from uring.client.named_rings.backups.scratch import HEARTBEAT_SECONDS, Heartbeat, Scratch
 from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 
 SCRATCH_NAME = "backup-scratch"
 """The folder in the worker's directory where copies wait until they are stored."""
-HEARTBEAT_SECONDS = 0.25
 PARENT_CHECK_SECONDS = 0.2
+PROGRESS_SECONDS = 10.0
+"""How often a long pass shows other clusters that the backup is in use."""
+
+
+class _Vnode(NamedTuple):
+    """What the child remembers of a vnode for as long as the same ownership lasts."""
+
+    owner: Owner
+    pruner: Pruner
+    last_resort: LastResort
 
 
 class Copier:
+    # These are set by the first request, which is always :class:`Open`.
+    _opening: Open
     _backup: BackupFolder
-    """Set by the first request, which is always :class:`Open`."""
+    _clock: BackupClock
 
     def __init__(
-        self, root: str, directory: str, backup: str, keep: float, heartbeat: Heartbeat
+        self,
+        root: str,
+        directory: str,
+        backup: str,
+        keep: float,
+        heartbeat: Heartbeat,
+        on_last_resort: Callable[[str], None],
     ) -> None:
         self._root = root
         self._keep = keep
-        self._heartbeat = heartbeat
+        self._send_heartbeat = heartbeat
+        self._on_last_resort = on_last_resort
         self._identity = Identity(backup, root, directory)
-        self._scratch = Scratch(os.path.join(directory, SCRATCH_NAME), heartbeat)
+        self._scratch = Scratch(os.path.join(directory, SCRATCH_NAME), self._heartbeat)
+        self._id = ""
         self._has_links = False
         self._staged: Draft | None = None
-        self._prune_at: dict[int, float] = {}
+        self._vnodes: dict[int, _Vnode] = {}
+        self._progress_due_at = math.inf
         self._warning = ""
         """A fault that has not failed a pass.  The worker gets it with the next progress."""
 
@@ -86,44 +117,92 @@ class Copier:
 
     def _open(self, request: Open) -> Opened:
         self._backup = self._identity.open(request)
-        passes = self._backup.read_passes()[0] if request.unknown else {}
+        self._opening = request
+        self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
+        self._scratch.clear()  # a killed child leaves its copies
+        progress = self._backup.read_progress()[0]
+        if self._backup.header.id != self._id:
+            self._id = self._backup.header.id
+            self._clock = BackupClock(progress)
+            self._vnodes = {}
+        self._clock.catch_up(progress)
         times = {}
         for vnode in request.unknown:
             folder = self._backup.vnode(vnode)
             with suppress(DamagedBackup, OSError):  # if it matters, the vnode's pass says so
                 manifest = folder.read_manifest(folder.list().newest)
-                if (found := complete_at(manifest, passes.get(vnode, ()))) is not None:
+                if (found := complete_at(manifest, passes_of(vnode, progress))) is not None:
                     times[vnode] = found
             self._heartbeat()
-        return Opened(self._backup.header.id, times)
+        return Opened(self._id, times)
 
     def _stage(self, request: Stage) -> Staged:
         self._identity.check(self._backup)
         folder = self._backup.vnode(request.vnode)
-        # This comes first, because it may be what makes room in a full backup.
-        if time.time() >= self._prune_at.get(request.vnode, -math.inf):
+        vnode = self._recall(folder, request.owner)
+        # These come first, because they may be what makes room in a full backup.
+        if vnode.pruner.is_due:
             self._prune(folder)
+        draft = Draft(folder, self._heartbeat)
         if not self._has_links:
             self._identity.check_links()
             self._has_links = True
-        draft = Draft(folder, self._heartbeat)
-        self._warning = self._warning or draft.damage
+        if draft.damage:
+            self._warning = self._warning or draft.damage
+            vnode.pruner.forget()
         try:
-            source = os.path.join(self._root, str(request.vnode))
-            manifest = Capture(source, request, draft, self._scratch).run()
-            if draft.previous is not None and _is_same(manifest, draft.previous):
-                draft.check_newest(draft.previous.number)
-                return Staged(draft.previous.number, False, _describe_stale(manifest))
-            draft.stage(manifest)
-            self._staged = draft
-            return Staged(manifest.number, True, _describe_stale(manifest))
+            return self._capture(request, draft, vnode.last_resort)
+        except BackupError:
+            if draft.has_orphans:
+                self._repeat_newest(folder)
+            raise
         finally:
             self._scratch.clear()
             if self._staged is None:
                 draft.discard()
 
+    def _recall(self, folder: VnodeFolder, owner: Owner) -> _Vnode:
+        known = self._vnodes.get(folder.vnode)
+        if known is None or known.owner != owner:
+            self._vnodes[folder.vnode] = _Vnode(
+                owner,
+                Pruner(folder, self._keep, self._clock, self._heartbeat),
+                LastResort(lambda name: self._on_last_resort(f"{folder.vnode}/{name}")),
+            )
+        return self._vnodes[folder.vnode]
+
+    def _capture(self, request: Stage, draft: Draft, last_resort: LastResort) -> Staged:
+        source = os.path.join(self._root, str(request.vnode))
+        patterns = self._opening.patterns
+        manifest = Capture(source, request, patterns, draft, self._scratch, last_resort).run()
+        if draft.previous is not None and _is_same(manifest, draft.previous):
+            draft.check_newest(draft.previous.number)
+            return self._describe(draft.previous, is_new=False)
+        draft.stage(replace(manifest, lag=self._clock.lag()))
+        self._staged = draft
+        return self._describe(manifest, is_new=True)
+
+    def _repeat_newest(self, folder: VnodeFolder) -> None:
+        """Use up a killed pass's number, so that pruning can free the space of its chunks.
+
+        That changes no file of the backup, so it is safe even after the ownership has ended.
+        """
+        draft = Draft(folder, self._heartbeat)
+        if (newest := draft.previous) is not None:
+            passes = passes_of(folder.vnode, self._backup.read_progress()[0])
+            known = complete_at(newest, passes)
+            draft.stage(replace(newest, number=draft.number, complete_at=known))
+            self._publish(draft)
+
+    def _describe(self, manifest: Manifest, is_new: bool) -> Staged:
+        stale = (f"{name} cannot be copied: {reason}" for name, reason in manifest.stale.items())
+        # The backup's real path could make the text too long for a report.
+        damage = describe_damage(manifest.damaged, self._opening.ring, "BACKUP", manifest.vnode)
+        return Staged(manifest.number, is_new, next(stale, ""), next(damage, ""))
+
     def _publish(self, draft: Draft) -> Done:
-        self._prune_at.pop(draft.folder.vnode, None)
+        self._identity.check(self._backup)
+        self._vnodes[draft.folder.vnode].pruner.note_manifest(draft.number)
         draft.publish()
         self._prune(draft.folder)
         return Done()
@@ -132,15 +211,29 @@ class Copier:
         with suppress(FileNotFoundError):
             sync_directory(folder.path)  # the last child may have died before syncing its manifest
         try:
-            self._prune_at[folder.vnode] = prune(folder, self._keep, time.time(), self._heartbeat)
+            self._vnodes[folder.vnode].pruner.prune()
         except FileNotFoundError:
             pass  # another worker is pruning it
         except OSError as error:
             self._warning = f"old manifests and chunks cannot be deleted: {error}"
 
-    def _store_progress(self, request: StoreProgress) -> Done:
+    def _heartbeat(self, holds_database: bool = False) -> None:
+        self._send_heartbeat(holds_database)
+        # The backup's folder could hang while writers wait for the database.
+        if not holds_database and time.monotonic() >= self._progress_due_at:
+            with suppress(BackupError, OSError):  # pruning must still be able to free a full disk
+                self._write_progress({})
+
+    def _write_progress(self, passes: dict[int, Pass]) -> None:
+        opening = self._opening
+        self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
         self._identity.check(self._backup)
-        self._backup.add_passes(request.worker, request.passes)
+        lag = self._clock.lag()
+        progress = Progress(self._id, opening.worker, passes, opening.interval, time.time(), lag)
+        self._backup.add_progress(progress)
+
+    def _store_progress(self, request: StoreProgress) -> Done:
+        self._write_progress(request.passes)
         warning = self._warning
         self._warning = ""
         return Done(warning)
@@ -151,11 +244,6 @@ def _is_same(manifest: Manifest, previous: Manifest) -> bool:
     if (manifest.owner, manifest.stale) != (previous.owner, previous.stale):
         return False
     return manifest.entries == previous.entries
-
-
-def _describe_stale(manifest: Manifest) -> str:
-    first = next(iter(manifest.stale.items()), None)
-    return "" if first is None else f"{first[0]} cannot be copied: {first[1]}"
 
 
 class _Heartbeat:
@@ -185,7 +273,14 @@ def main(parent: str, root: str, directory: str, backup: str, keep: str) -> None
     decoder: msgspec.json.Decoder[Request] = msgspec.json.Decoder(Request)
     with suppress(ConnectionError), socket.socket(fileno=os.dup(0)) as worker:
         worker.setblocking(True)
-        copier = Copier(root, directory, backup, float(keep), _Heartbeat(worker.sendall))
+        copier = Copier(
+            root,
+            directory,
+            backup,
+            float(keep),
+            _Heartbeat(worker.sendall),
+            lambda path: worker.sendall(Locking(path).encode()),
+        )
         for line in worker.makefile("rb"):
             worker.sendall(copier.answer(decoder.decode(line)).encode())
 

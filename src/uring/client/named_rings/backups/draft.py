@@ -5,12 +5,13 @@ from __future__ import annotations
 import hashlib
 import os
 import tempfile
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from uring.client.named_rings.backups.folder import STAGED_SUFFIX, VnodeFolder, writing_to
-from uring.client.named_rings.backups.live_files import Copy, Heartbeat, split_into_chunks
 from uring.client.named_rings.backups.records import Chunk, Entry, Manifest, seal
+from uring.client.named_rings.backups.scratch import Copy, Heartbeat, split_into_chunks
 from uring.client.named_rings.directory.state_file import sync, sync_directory
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 
@@ -31,11 +32,17 @@ class Draft:
         """Why the newest manifest is unusable.  This one then stores every file again."""
         self._heartbeat = heartbeat
         self._listed_chunks = listed.chunks
-        self._names: dict[str, str] = {}
+        orphans = [name for name, number in listed.chunks.items() if number == self.number]
+        self.has_orphans = bool(orphans)
+        """Whether a pass was killed while it published.  Its chunks stay until a later one has."""
+        self._names = _by_digest(orphans)
         """The name of each chunk that need not be stored again, by its digest."""
         self._staged: dict[str, str] = {}
         """The current path of each new chunk, by its name."""
         self._staged_manifest = ""
+        # These are a killed pass's, or a competitor's, which then fails as if it was overtaken.
+        with writing_to(folder.backup.path):
+            folder.delete(listed.staged, heartbeat)
         if listed.newest:
             self._read_previous(listed.newest)
 
@@ -45,11 +52,10 @@ class Draft:
         except DamagedBackup as error:
             self.damage = str(error)
             return
-        names = self.previous.chunks & self._listed_chunks.keys()
-        self._names = {name.partition("-")[2]: name for name in names}
+        self._names |= _by_digest(self.previous.chunks & self._listed_chunks.keys())
 
     def has_chunks(self, entry: Entry) -> bool:
-        return all(chunk.name in self._listed_chunks for chunk in entry.chunks)
+        return all(it.name in self._listed_chunks or it.name in self._staged for it in entry.chunks)
 
     def store(self, copy: Copy) -> tuple[Chunk, ...]:
         """Stage the chunks of a copy that are new, and delete the copy."""
@@ -71,7 +77,7 @@ class Draft:
         with writing_to(self.folder.backup.path):
             # Syncing after all writes lets the file system commit them together.
             for path in (*self._staged.values(), self._staged_manifest):
-                with open(path, "r+b", buffering=0) as file:
+                with self._competing(), open(path, "r+b", buffering=0) as file:
                     sync(file.fileno())
                 self._heartbeat()
         # Pruning frees a number only after deleting what was staged for it.  So from here on, the
@@ -82,14 +88,12 @@ class Draft:
         """Make the staged manifest the backup.  Raises BackupError if another worker was faster."""
         folder = self.folder
         with writing_to(folder.backup.path):
-            try:
+            with self._competing():
                 for name, path in self._staged.items():
                     os.rename(path, os.path.join(folder.path, name))
                     self._heartbeat()
                 sync_directory(folder.path)
                 os.link(self._staged_manifest, folder.manifest_path(self.number))
-            except (FileExistsError, FileNotFoundError):
-                raise self._overtaken() from None
             sync_directory(folder.path)
         self.check_newest(self.number)
 
@@ -102,6 +106,13 @@ class Draft:
         for path in filter(None, (*self._staged.values(), self._staged_manifest)):
             with suppress(OSError):  # a later pruning deletes it
                 os.unlink(path)
+
+    @contextmanager
+    def _competing(self) -> Iterator[None]:
+        try:
+            yield
+        except (FileExistsError, FileNotFoundError):
+            raise self._overtaken() from None
 
     def _overtaken(self) -> BackupError:
         return BackupError("another process has changed its backup during the pass")
@@ -120,3 +131,7 @@ class Draft:
                 os.unlink(path)
                 raise
         return path
+
+
+def _by_digest(names: Iterable[str]) -> dict[str, str]:
+    return {name.partition("-")[2]: name for name in names}

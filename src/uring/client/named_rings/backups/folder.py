@@ -13,12 +13,13 @@ import errno
 import hashlib
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from uring.client.named_rings.backups.records import (
     CHUNK_BYTES,
@@ -138,6 +139,12 @@ class VnodeFolder:
         listed.manifests.sort()
         return listed
 
+    def delete(self, names: Iterable[str], on_progress: Callable[[], None]) -> None:
+        for name in names:
+            with suppress(FileNotFoundError):
+                os.unlink(os.path.join(self.path, name))
+            on_progress()
+
     def manifest_path(self, number: int) -> str:
         return os.path.join(self.path, f"{number}.json")
 
@@ -175,29 +182,28 @@ class BackupFolder:
     def vnode(self, number: int) -> VnodeFolder:
         return VnodeFolder(self, number)
 
-    def read_passes(self) -> tuple[dict[int, list[Pass]], list[str]]:
-        """Return all workers' passes by vnode, and the paths of the damaged progress files."""
-        passes: dict[int, list[Pass]] = {}
-        damaged = []
-        for path in Path(self.path).glob("worker-*.json"):
-            if (progress := self._read_progress(path)) is None:
-                damaged.append(str(path))
-                continue
-            for vnode, found in progress.passes.items():
-                passes.setdefault(vnode, []).append(found)
-        return passes, damaged
+    def read_progress(self) -> tuple[list[Progress], list[str]]:
+        """Return all workers' progress, and the paths of the damaged progress files."""
+        found = {path: self._read_progress(path) for path in Path(self.path).glob("worker-*.json")}
+        damaged = [str(path) for path, progress in found.items() if progress is None]
+        return list(filter(None, found.values())), damaged
 
-    def add_passes(self, worker: str, passes: Mapping[int, Pass]) -> None:
+    def add_progress(self, progress: Progress) -> None:
         """Keep the passes of other vnodes, which count until their next owners have made one."""
-        path = Path(self.path, f"worker-{hashlib.sha256(worker.encode()).hexdigest()[:16]}.json")
+        digest = hashlib.sha256(progress.worker.encode()).hexdigest()
+        path = Path(self.path, f"worker-{digest[:16]}.json")
         previous = self._read_progress(path) if path.exists() else None
         kept = {} if previous is None else previous.passes
         with writing_to(self.path):
-            replace_file(str(path), seal(Progress(self.header.id, worker, {**kept, **passes})))
+            replace_file(str(path), seal(replace(progress, passes=kept | progress.passes)))
 
     def _read_progress(self, path: Path) -> Progress | None:
         progress = unseal(Progress, path.read_bytes())
         return progress if progress is not None and progress.backup == self.header.id else None
+
+
+def passes_of(vnode: int, progress: Iterable[Progress]) -> list[Pass]:
+    return [each.passes[vnode] for each in progress if vnode in each.passes]
 
 
 def complete_at(manifest: Manifest, passes: Iterable[Pass]) -> float | None:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from itertools import pairwise
 from typing import NamedTuple
 
 from uring.client.named_rings.backups.folder import VnodeFolder, complete_at
-from uring.client.named_rings.backups.records import Manifest, Pass
+from uring.client.named_rings.backups.records import TENURE_GAP_SECONDS, Damage, Manifest, Pass
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.tree import shown
+from uring.core.recipes.rings import ring_command
 
 ATTEMPTS = 20
 """How often a restore starts a vnode again, because pruning has overtaken it."""
@@ -44,6 +45,9 @@ class Choice(NamedTuple):
     losses: list[Loss]
     damage: list[str]
     """The errors from reading the vnode's other manifests."""
+    moment: float
+    damaged_databases: dict[str, Damage]
+    unchecked_databases: int
 
 
 def choose(
@@ -57,6 +61,38 @@ def choose(
         with suppress(FileNotFoundError):  # pruning has overtaken the listing
             return _choose(folder, passes, before)
     raise overtaken()
+
+
+def list_states(folder: VnodeFolder, passes: Sequence[Pass]) -> tuple[list[Choice], list[str]]:
+    """Return the kept states, oldest first, and the errors of the damaged manifests."""
+    states = []
+    damage = []
+    for number in folder.list().manifests:
+        try:
+            states.append(_describe(folder.read_manifest(number), passes, [], []))
+        except FileNotFoundError:
+            pass  # it was pruned
+        except DamagedBackup as error:
+            damage.append(str(error))
+    return states, damage
+
+
+def before_argument(moment: float) -> str:
+    """Return the ``--before`` that chooses the manifest with this moment."""
+    later = datetime.fromtimestamp(moment + 0.75 * TENURE_GAP_SECONDS)
+    return later.astimezone().isoformat(timespec="milliseconds")
+
+
+def describe_damage(
+    damaged: Mapping[str, Damage], ring: str, backup: str, vnode: int
+) -> Iterator[str]:
+    for name, damage in damaged.items():
+        advice = "it was already so when it was first backed up"
+        if damage.intact_at is not None:
+            options = "--vnode", str(vnode), "--before", before_argument(damage.intact_at)
+            command = ring_command("restore", ring, backup, "TARGET", *options)
+            advice = f"for 30 days, this restores its last good state: {command}"
+        yield f"{shown(name)} is damaged on the worker's disk ({damage.detail}); {advice}"
 
 
 def overtaken() -> BackupError:
@@ -77,12 +113,16 @@ def _choose(
     for number in reversed(numbers):
         try:
             found = folder.read_manifest(number)
+        except FileNotFoundError:
+            if number == numbers[-1]:
+                raise
+            continue  # with many states, one is always being pruned
         except DamagedBackup as error:
             if before is None and chosen is None:
                 raise
             damage.append(str(error))
             continue
-        earliest = max(found.time, found.owned_since)
+        earliest = found.moment
         if chosen is None and earliest < limit:
             chosen = found
         if chosen is not None:
@@ -127,4 +167,7 @@ def _describe(
         {name: reason for name, reason in manifest.stale.items() if name not in entries},
         losses,
         damage,
+        manifest.moment,
+        manifest.damaged,
+        sum(entry.is_unchecked for entry in entries.values()),
     )

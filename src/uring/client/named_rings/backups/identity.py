@@ -6,12 +6,13 @@ import errno
 import os
 import secrets
 import tempfile
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
+from uring.client.named_rings.backups.claim import Claim
 from uring.client.named_rings.backups.folder import (
     HEADER_NAME,
     STAGED_SUFFIX,
@@ -33,7 +34,7 @@ _ID_BYTES = 8
 _NO_LINKS = (errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP, errno.EMLINK, errno.EXDEV)
 
 
-class _Memory(Header, frozen=True):
+class _Memory(Header, frozen=True, kw_only=True):
     """A copy of the header, which can replace a damaged one, and where the worker has found it."""
 
     folder: bytes
@@ -45,16 +46,17 @@ class Identity:
         self._root = root
         self._directory = directory
         self._memory_path = os.path.join(directory, MEMORY_NAME)
+        self._claim = Claim(root)
 
     def open(self, request: Open) -> BackupFolder:
         """Return the ring's backup.  Raises BackupError if the folder has anything else."""
-        remembered = self._remembered_id()
+        memory = self._read_memory()
         header = read_header(self._backup)
         found = None if header is None else header.id
-        if remembered is None:
+        if memory is None or memory.folder != os.fsencode(self._backup):
             self._check_place()
             self._check_peers(found, request.peer_ids)
-        elif found != remembered:
+        elif found != memory.id:
             raise self._lost()
         header = header or self._begin(request)
         check_ring(self._backup, header, request.ring)
@@ -63,15 +65,24 @@ class Identity:
                 f"{shown(self._backup)} is the backup of an earlier ring named {header.ring!r}; "
                 "keep it for restores, and give this ring a new, empty folder"
             )
-        if remembered is None:
-            memory = _Memory(**msgspec.structs.asdict(header), folder=os.fsencode(self._backup))
-            replace_file(self._memory_path, msgspec.json.encode(memory))
+        if header.cluster != request.cluster:
+            is_remembered = memory is not None and memory.id == header.id
+            self._claim.check(BackupFolder(self._backup, header), request, is_remembered)
+            # If two clusters do this together, the first one's next check fails.
+            header = msgspec.structs.replace(header, cluster=request.cluster)
+            self._write_header(header, os.replace)
+        current = _Memory(**msgspec.structs.asdict(header), folder=os.fsencode(self._backup))
+        if memory != current:
+            replace_file(self._memory_path, msgspec.json.encode(current))
         return BackupFolder(self._backup, header)
 
     def check(self, backup: BackupFolder) -> None:
         """Raise BackupError unless the folder still has the backup that was opened."""
-        if read_header(self._backup) != backup.header:
+        header = read_header(self._backup)
+        if header is None or header.id != backup.header.id:
             raise self._lost()
+        if header != backup.header:
+            raise BackupError(f"another cluster has taken {shown(self._backup)} over")
 
     def check_links(self) -> None:
         """Raise BackupError unless the folder has hard links, before a pass stores anything."""
@@ -84,11 +95,9 @@ class Identity:
             finally:
                 os.unlink(staged)
 
-    def _remembered_id(self) -> str | None:
+    def _read_memory(self) -> _Memory | None:
         with suppress(FileNotFoundError):
-            memory = decode(_Memory, Path(self._memory_path).read_bytes())
-            if memory is not None and memory.folder == os.fsencode(self._backup):
-                return memory.id
+            return decode(_Memory, Path(self._memory_path).read_bytes())
         return None
 
     def _lost(self) -> BackupError:
@@ -117,9 +126,10 @@ class Identity:
     def _begin(self, request: Open) -> Header:
         if is_vacant(self._backup):
             new_id = secrets.token_hex(_ID_BYTES)
-            header = Header(FORMAT, new_id, request.ring, request.size, request.lineages)
-            with writing_to(self._backup):
-                self._create_header(msgspec.json.encode(header))
+            header = Header(
+                FORMAT, new_id, request.ring, request.size, request.lineages, request.cluster
+            )
+            self._write_header(header, self._link)
         found = read_header(self._backup)  # another worker may have been faster
         if found is None:
             raise BackupError(
@@ -128,15 +138,18 @@ class Identity:
             )
         return found
 
-    def _create_header(self, content: bytes) -> None:
-        with tempfile.NamedTemporaryFile(
-            suffix=STAGED_SUFFIX, prefix=".", dir=self._backup
-        ) as file:
-            file.write(content)
-            file.flush()
-            sync(file.fileno())
-            self._link(file.name, os.path.join(self._backup, HEADER_NAME))
-        sync_directory(self._backup)
+    def _write_header(self, header: Header, publish: Callable[[str, str], None]) -> None:
+        with writing_to(self._backup):
+            descriptor, staged = tempfile.mkstemp(STAGED_SUFFIX, ".", self._backup)
+            try:
+                with open(descriptor, "wb") as file:
+                    file.write(msgspec.json.encode(header))
+                    file.flush()
+                    sync(descriptor)
+                publish(staged, os.path.join(self._backup, HEADER_NAME))
+            finally:
+                Path(staged).unlink(missing_ok=True)
+            sync_directory(self._backup)
 
     def _link(self, source: str, target: str) -> None:
         try:

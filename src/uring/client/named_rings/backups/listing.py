@@ -1,4 +1,4 @@
-"""Divides the content of a vnode's folder into SQLite databases and other files."""
+"""Divides one group of a vnode's files into SQLite databases and other files."""
 
 from __future__ import annotations
 
@@ -6,18 +6,22 @@ import os
 import stat
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 
+from uring.client.named_rings.backups.patterns import Group
 from uring.client.named_rings.backups.records import Entry, encode_name
+from uring.client.named_rings.backups.scratch import Heartbeat, open_live
 from uring.client.named_rings.folders.snapshot import find_change, version_of
-from uring.client.named_rings.folders.tree import SQLITE_HEADER, SQLITE_SUFFIXES, walk_all
+from uring.client.named_rings.folders.tree import SQLITE_HEADER, SQLITE_SUFFIXES
 
 _WAL_INDEX_HEADER = (3_007_000).to_bytes(4, sys.byteorder)
+_GONE = (FileNotFoundError, NotADirectoryError)
 
 
 def status_text(status: os.stat_result) -> str:
-    return " ".join(map(str, version_of(status)))
+    # 0.13.0 uses spaces.  Its copies are unchecked, and can lack their log, so none may be reused.
+    return ":".join(map(str, version_of(status)))
 
 
 def database_of(name: str) -> str | None:
@@ -28,57 +32,92 @@ def database_of(name: str) -> str | None:
 class Listing:
     """The entries of ``known`` spare the opening of the files that have not changed since."""
 
-    def __init__(self, folder: str, known: Mapping[str, Entry]) -> None:
+    def __init__(
+        self,
+        folder: str,
+        known: Mapping[str, Entry],
+        group: Group,
+        group_of: Callable[[str], Group],
+        heartbeat: Heartbeat,
+    ) -> None:
         self.time = time.time()
         self.databases: set[str] = set()
-        self.others: dict[str, os.stat_result] = {}
-        """The other regular files, without sidecars, and the subfolders."""
+        self.files: dict[str, os.stat_result] = {}
+        """The other regular files, without sidecars."""
+        self.folders: dict[str, os.stat_result] = {}
         self.unsupported: list[str] = []
-        found = {
-            encode_name(path[len(folder) + 1 :]): (path, status)
-            for path, status in walk_all(folder)
-            if path != folder
-        }
-        for name in sorted(found):  # a database precedes its sidecars
-            path, status = found[name]
-            if stat.S_ISDIR(status.st_mode):
-                self.others[name] = status
-            elif not stat.S_ISREG(status.st_mode):
-                self.unsupported.append(name)
-            elif self._is_sidecar(name, found):
-                continue
-            elif _is_database(path, status, known.get(name)):
-                self.databases.add(name)
-            else:
-                self.others[name] = status
-
-    def _is_sidecar(self, name: str, found: Mapping[str, tuple[str, os.stat_result]]) -> bool:
-        database = database_of(name)
-        if database is None or database in found:
-            return database in self.databases
-        # A read-only connection, such as the backup's, leaves a log and its index behind.  They
-        # outlast a program that deletes only the database.
-        index = found.get(f"{database}-shm")
-        return index is not None and _begins_with(*index, _WAL_INDEX_HEADER)
+        self.unreadable: dict[str, OSError] = {}
+        """The names whose status or content cannot be listed."""
+        self._known = known
+        self._group = group
+        self._group_of = group_of
+        self._heartbeat = heartbeat
+        self._pending: list[tuple[str, str]] = []
+        with suppress(FileNotFoundError):
+            self._add_content("", folder)
+        while self._pending:
+            name, path = self._pending.pop()
+            try:
+                with suppress(*_GONE):
+                    self._add(name, path)
+            except OSError as error:
+                self.unreadable[name] = error
 
     def find_change(self, later: Listing) -> tuple[str, str] | None:
         """Return one of the other files, and what has happened to it since this listing."""
-        return find_change(self.others, later.others, _version)
+        return find_change(self.files, later.files)
+
+    def _add_content(self, prefix: str, folder: str) -> None:
+        with os.scandir(folder) as entries:
+            for entry in sorted(entries, key=lambda each: each.name, reverse=True):
+                name = prefix + encode_name(entry.name)
+                group = self._group_of(name)
+                # A folder of the set can contain independent files.
+                if group == self._group or (group == "set" and entry.is_dir(follow_symlinks=False)):
+                    self._pending.append((name, entry.path))
+
+    def _add(self, name: str, path: str) -> None:
+        self._heartbeat()
+        status = os.lstat(path)
+        if stat.S_ISDIR(status.st_mode):
+            if self._group_of(name) == self._group:
+                self.folders[name] = status
+            self._add_content(f"{name}/", path)
+        elif not stat.S_ISREG(status.st_mode):
+            self.unsupported.append(name)
+        elif self._is_sidecar(name, path):
+            pass
+        elif self._is_database(name, path, status):
+            self.databases.add(name)
+        else:
+            self.files[name] = status
+
+    def _is_sidecar(self, name: str, path: str) -> bool:
+        database = database_of(name)
+        if not database:
+            return False
+        if database in self.databases or self._group_of(database) == "excluded":
+            return True
+        if database in self.files:
+            return False
+        database_path = path.rpartition("-")[0]
+        try:  # it may belong to the other group
+            return self._is_database(database, database_path, os.lstat(database_path))
+        except FileNotFoundError:
+            # After a crash, a log and its index outlast a program that deletes only the database.
+            return _read_start(f"{database_path}-shm").startswith(_WAL_INDEX_HEADER)
+
+    def _is_database(self, name: str, path: str, status: os.stat_result) -> bool:
+        known = self._known.get(name)
+        if known is not None and known.status == status_text(status):
+            return known.is_database
+        if not status.st_size or not stat.S_ISREG(status.st_mode):
+            return False
+        # One that has lost its header, or cannot be read, must not hold up the set.
+        return (known is not None and known.is_database) or _read_start(path) == SQLITE_HEADER
 
 
-def _version(status: os.stat_result) -> tuple[int, ...]:
-    # A folder's timestamps change with each journal of a database in it.
-    return (status.st_ino,) if stat.S_ISDIR(status.st_mode) else version_of(status)
-
-
-def _is_database(path: str, status: os.stat_result, known: Entry | None) -> bool:
-    if known is not None and known.status == status_text(status):
-        return known.is_database
-    return _begins_with(path, status, SQLITE_HEADER)
-
-
-def _begins_with(path: str, status: os.stat_result, header: bytes) -> bool:
-    if stat.S_ISREG(status.st_mode):  # opening a named pipe would block
-        with suppress(OSError), open(path, "rb", buffering=0) as file:  # the copy reports the error
-            return file.read(len(header)) == header
-    return False
+def _read_start(path: str) -> bytes:
+    with suppress(OSError), open_live(path) as file:  # the copy reports the error
+        return os.pread(file.fileno(), len(SQLITE_HEADER), 0)
+    return b""

@@ -6,6 +6,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.records import Owner, Pass
 
 
@@ -19,10 +20,16 @@ class Open(Message, frozen=True):
 
     ring: str
     size: int
-    lineages: frozenset[int]
-    peer_ids: frozenset[str]
+    worker: str
+    interval: float
+    patterns: Patterns
+    lineages: frozenset[int] = frozenset()
+    cluster: str = ""
+    was_restored: bool = False
+    """Whether the ring has ever belonged to another cluster."""
+    peer_ids: frozenset[str] = frozenset()
     """The IDs of the backups that the ring's other workers report."""
-    unknown: list[int]
+    unknown: list[int] = []
     """The vnodes for which the worker does not know the age of the backup."""
 
 
@@ -49,6 +56,8 @@ class Staged(Message, frozen=True):
     """False if the manifest with that number exists, because nothing has changed."""
     stale: str
     """Why the pass is incomplete, if it is."""
+    damage: str
+    """Names a damaged database and its last good state, if there is one."""
 
 
 class Publish(Message, frozen=True):
@@ -58,7 +67,6 @@ class Publish(Message, frozen=True):
 class StoreProgress(Message, frozen=True):
     """The reply is :class:`Done`."""
 
-    worker: str
     passes: dict[int, Pass]
 
 
@@ -76,5 +84,11 @@ class Working(Message, frozen=True):
     holds_database: bool
 
 
+class Locking(Message, frozen=True):
+    """Precedes the last resort for a database, so that it is named even if the child is killed."""
+
+    path: str
+
+
 Request: TypeAlias = Open | Stage | Publish | StoreProgress
-Reply: TypeAlias = Opened | Staged | Done | Failed | Working
+Reply: TypeAlias = Opened | Staged | Done | Failed | Working | Locking

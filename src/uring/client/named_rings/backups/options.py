@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from uring.client.argument_checks import check_seconds
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.named_rings.backups.patterns import Patterns
 
 INTERVAL_SECONDS = 10
 KEEP_SECONDS = 86_400
@@ -28,9 +29,12 @@ class BackupOptions(NamedTuple):
     folder: str
     interval: float
     keep: float
+    patterns: Patterns = Patterns()
 
 
-def check_backup_options(root: str, backup: Any, interval: Any, keep: Any) -> BackupOptions | None:
+def check_backup_options(
+    root: str, backup: Any, interval: Any, keep: Any, patterns: Patterns
+) -> BackupOptions | None:
     """Do not touch the backup's folder, because a hanging mount would keep the program down."""
     interval = check_seconds(
         "backup_interval", interval, INTERVAL_SECONDS_MIN, INTERVAL_SECONDS_MAX
@@ -49,7 +53,7 @@ def check_backup_options(root: str, backup: Any, interval: Any, keep: Any) -> Ba
             f"the backup {folder} and the storage's root {root} must not contain each other; put "
             "the backup on another disk"
         )
-    return BackupOptions(root, folder, interval, keep)
+    return BackupOptions(root, folder, interval, keep, patterns)
 
 
 def overlap(one: str, other: str) -> bool:

@@ -17,6 +17,8 @@ from uring.core.recipes.stored_json import decode
 T = TypeVar("T")
 FORMAT = 1
 CHUNK_BYTES = 1 << 20
+TENURE_GAP_SECONDS = 0.002
+"""Lets a ``--before`` in milliseconds separate two tenures, whatever their workers' clocks say."""
 
 _Count: TypeAlias = Annotated[int, Meta(ge=0, le=1 << 62)]
 _Time: TypeAlias = Annotated[float, Meta(ge=0, le=1e11)]
@@ -30,6 +32,8 @@ class Header(Struct, frozen=True):
     ring: str
     size: RunLength
     lineages: frozenset[int]
+    cluster: str = ""
+    """The *claim*: the ID of the only cluster that may write to the backup.  0.13.0 has none."""
 
 
 class Chunk(Struct, frozen=True, array_like=True, gc=False):
@@ -40,6 +44,14 @@ class Chunk(Struct, frozen=True, array_like=True, gc=False):
     @property
     def digest(self) -> str:
         return self.name.partition("-")[2]
+
+
+class Damage(Struct, frozen=True, gc=False):
+    """What is wrong with a database that was already damaged when it was copied."""
+
+    detail: str
+    intact_at: _Time | None
+    """The moment of the last manifest in which it was not known to be damaged, if any."""
 
 
 class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
@@ -54,6 +66,11 @@ class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
     """The live file's status before the copy.  It is empty if a change could leave it equal."""
     log: str = ""
     """The same for a database's write-ahead log, if that has any content."""
+    damage: Damage | None = None
+    is_unchecked: bool = False
+    """Whether checking the database would need an extension, or a newer SQLite."""
+    is_deleted: bool = False
+    """Whether this independent file stays only because a database may still refer to it."""
 
     @property
     def is_folder(self) -> bool:
@@ -81,12 +98,24 @@ class Manifest(Struct, frozen=True):
     """Identifies the tenure, which lasts while the vnode keeps its worker, token and folder.
 
     It is the time of the tenure's first manifest, but always later than that of the one before.
+    A newly damaged database also begins a tenure.
     """
     lost_files: int
     """How many files of the previous tenure's last manifest this tenure has begun without."""
     entries: dict[str, Entry]
     stale: dict[str, str]
     """Why each file could not be copied.  It has its previous entry, or none."""
+    lag: float = 0.0
+    """How far the :class:`BackupClock` was behind ``time``."""
+
+    @property
+    def moment(self) -> float:
+        """Any later ``--before`` can choose this manifest."""
+        return max(self.time, self.owned_since)
+
+    @property
+    def damaged(self) -> dict[str, Damage]:
+        return {name: entry.damage for name, entry in self.entries.items() if entry.damage}
 
     @property
     def files(self) -> set[str]:
@@ -110,6 +139,14 @@ class Progress(Struct, frozen=True):
     backup: str
     worker: str
     passes: dict[int, Pass]
+    interval: _Time = 0.0
+    time: _Time = 0.0
+    """When the record was written.  It shows that the worker runs, even if all passes fail."""
+    lag: float = 0.0
+
+    @property
+    def is_of_0_13(self) -> bool:
+        return not self.interval
 
 
 class _Sealed(Struct):

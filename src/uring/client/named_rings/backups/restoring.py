@@ -6,18 +6,28 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
+from uring.client.named_rings.backups.claim import activity_of
 from uring.client.named_rings.backups.folder import (
     HEADER_NAME,
     BackupFolder,
     VnodeFolder,
     check_ring,
+    passes_of,
     read_header,
+    replace_file,
 )
-from uring.client.named_rings.backups.history import ATTEMPTS, Choice, choose, overtaken
+from uring.client.named_rings.backups.history import (
+    ATTEMPTS,
+    Choice,
+    choose,
+    list_states,
+    overtaken,
+)
 from uring.client.named_rings.backups.records import Chunk, Entry, Manifest, decode_name
 from uring.client.named_rings.directory.state_file import sync, sync_directory
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.pieces import path_within
+from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.tree import remove_folder, shown
 from uring.client.named_rings.folders.writing import create_subfolder, set_attributes
 
@@ -37,10 +47,18 @@ class Reader:
         self.backup = BackupFolder(path, header)
         self.on_progress: Callable[[int], None] = lambda size: None
         self._before = before
-        self._passes, self.damaged_progress = self.backup.read_passes()
+        self._progress, self.damaged_progress = self.backup.read_progress()
 
     def choose(self, vnode: int) -> tuple[Manifest, Choice]:
-        return choose(self.backup.vnode(vnode), self._passes.get(vnode, ()), self._before)
+        return choose(self.backup.vnode(vnode), passes_of(vnode, self._progress), self._before)
+
+    def list_states(self, vnode: int) -> tuple[list[Choice], list[str]]:
+        return list_states(self.backup.vnode(vnode), passes_of(vnode, self._progress))
+
+    def write_record(self, root: str) -> None:
+        """Tell the worker that will use ``root`` where its files come from."""
+        record = Restored(activity_of(self.backup, self._progress))
+        replace_file(os.path.join(root, RESTORED_NAME), record.encode().encode())
 
     def restore(self, vnode: int, root: str, skips_damaged: bool = False) -> Choice:
         """Write a vnode's files into its folder in ``root``, and return once they are durable."""

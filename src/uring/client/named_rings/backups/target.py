@@ -10,10 +10,11 @@ from pathlib import Path
 
 from uring.client.named_rings.directory.state_file import create_directory, sync_directory
 from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.folders.restored import RESTORED_NAME
 from uring.client.named_rings.folders.root import RECORD_NAME, RESTORING_NAME
 from uring.client.named_rings.folders.tree import remove_folder, shown
 
-_IGNORED = {RECORD_NAME, RESTORING_NAME, "lost+found"}
+_IGNORED = {RECORD_NAME, RESTORED_NAME, RESTORING_NAME, "lost+found"}
 """Even a worker that was refused leaves its record in the root."""
 
 
@@ -37,7 +38,10 @@ def filling(target: Path) -> Iterator[str]:
     with _creating_parents(target), _locked(staged):
         try:
             for leftover in staged.iterdir():
-                remove_folder(str(leftover))
+                if leftover.is_file():
+                    leftover.unlink()
+                else:
+                    remove_folder(str(leftover))
             yield str(staged)
             sync_directory(str(staged))
             if exists:

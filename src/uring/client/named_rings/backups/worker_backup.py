@@ -11,7 +11,8 @@ from msgspec.structs import replace
 from uring.client.named_rings.backups.child import Child
 from uring.client.named_rings.backups.messages import Open
 from uring.client.named_rings.backups.options import BackupOptions
-from uring.client.named_rings.backups.rounds import Rounds, Status
+from uring.client.named_rings.backups.rounds import Rounds
+from uring.client.named_rings.backups.status import Status
 from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
@@ -46,7 +47,7 @@ class WorkerBackup:
             resources.context, resources.subject, fails_health=False, topic="backup"
         )
         size = len(resources.directory.marks)
-        opening = Open(resources.ring, size, frozenset(), frozenset(), [])
+        opening = Open(resources.ring, size, resources.name, options.interval, options.patterns)
         child = Child(options, resources.options.directory)
         self._rounds = Rounds(resources, options, child, opening)
         in_loop = runtime.threadsafe()
@@ -84,6 +85,17 @@ class WorkerBackup:
     async def _wait_for_thread(self, seconds: float | None) -> bool:
         return await self._resources.changes.until(lambda: not self._is_running, seconds)
 
+    def _describe_ring(self, session: Session) -> None:
+        """A running worker can find itself in a restored cluster."""
+        inbox = self._rounds.inbox
+        record = session.state.record
+        inbox.opening = replace(
+            inbox.opening,
+            lineages=session.state.lineages,
+            cluster=record.cluster,
+            was_restored=bool(record.predecessors),
+        )
+
     def _start(self, session: Session) -> None:
         resources = self._resources
 
@@ -93,7 +105,7 @@ class WorkerBackup:
             if error is not None:  # the age keeps rising, so the doctor notices
                 resources.runtime.log_error("a ring's backup has failed", error)
 
-        self._rounds.opening = replace(self._rounds.opening, lineages=session.state.lineages)
+        self._describe_ring(session)
         if not self._has_started:
             self._has_started = True
             self._is_running = True
@@ -110,6 +122,7 @@ class WorkerBackup:
 
     async def _review(self, session: Session) -> None:
         now = self._resources.runtime.seconds()
+        self._describe_ring(session)
         if session.lease.id != self._lease:
             self._lease = session.lease.id
             self._has_outcome = False
@@ -122,6 +135,8 @@ class WorkerBackup:
         is_failing = report.is_failing(report.reported_at)
         if is_failing:
             self._problem.report(f"has no current backup: {report.cause or 'it takes too long'}")
+        elif report.damage:
+            self._problem.report(f"has a damaged database: {report.damage}")
         else:
             self._problem.resolve()
         if not self._has_outcome and (status.is_known or status.cause):
@@ -137,10 +152,15 @@ class WorkerBackup:
             await self._find_backup(session)
 
     def _report_of(self, status: Status, now: float) -> BackupReport:
-        cause = status.cause[:TEXT_LENGTH].encode(errors="replace").decode()
-        age = round(max(0.0, now - status.time), 3)
         return BackupReport(
-            self._options.interval, time.time(), age, status.is_known, status.id, cause
+            interval=self._options.interval,
+            reported_at=time.time(),
+            age=round(max(0.0, now - status.time), 3),
+            is_known=status.is_known,
+            id=status.id,
+            cause=status.cause[:TEXT_LENGTH].encode(errors="replace").decode(),
+            damage=status.damage[:TEXT_LENGTH],
+            locked=status.locked[:TEXT_LENGTH],
         )
 
     async def _find_backup(self, session: Session) -> None:
@@ -152,5 +172,6 @@ class WorkerBackup:
             found = await self._reports.read_all()
             reports = [report for lease, report in found.items() if lease in peers]
         ids = frozenset(it.backup.id for it in reports if it.backup and it.backup.id)
-        self._rounds.opening = replace(self._rounds.opening, peer_ids=ids)
+        inbox = self._rounds.inbox
+        inbox.opening = replace(inbox.opening, peer_ids=ids)
         self._start(session)

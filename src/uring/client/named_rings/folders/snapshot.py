@@ -7,7 +7,7 @@ import os
 import re
 import stat
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
@@ -32,9 +32,7 @@ def version_of(status: os.stat_result) -> tuple[int, ...]:
 
 
 def find_change(
-    before: dict[str, os.stat_result],
-    after: dict[str, os.stat_result],
-    version: Callable[[os.stat_result], tuple[int, ...]] = version_of,
+    before: dict[str, os.stat_result], after: dict[str, os.stat_result]
 ) -> tuple[str, str] | None:
     """Return a path and what has happened to it.  A file takes precedence over its folder."""
     if appeared := after.keys() - before.keys():
@@ -42,7 +40,7 @@ def find_change(
     for path, status in reversed(before.items()):
         if path not in after:
             return path, "vanished"
-        if version(status) != version(after[path]):
+        if version_of(status) != version_of(after[path]):
             return path, "changed"
     return None
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
@@ -15,6 +15,7 @@ from uring.client.named_rings.backups.options import (
     KEEP_SECONDS,
     check_backup_options,
 )
+from uring.client.named_rings.backups.patterns import check_patterns
 from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
@@ -38,7 +39,12 @@ class FolderStorage:
         vnodes there, and ``uring ring restore`` reads them back.  The ring needs ``hold=True``, and
         the storage must not be behind a wrapper.
     :param backup_interval: How often the worker looks for changed files, in seconds.
-    :param backup_keep: How long the backup keeps one earlier state for each hour, in seconds.
+    :param backup_keep: How long the backup keeps earlier states, in seconds.
+    :param backup_exclude: Patterns for the files that are not backed up, such as ``["*.part"]``.
+        They are ``fnmatch`` patterns for the path in the vnode's folder, so ``*`` also matches
+        ``/``.  A pattern that matches a folder applies to everything in it.
+    :param backup_independent: Patterns for the files that need not be consistent with each other,
+        such as ``["uploads/*"]``.  They are copied one by one, after the SQLite databases.
     """
 
     def __init__(
@@ -48,13 +54,18 @@ class FolderStorage:
         backup: str | os.PathLike[str] | None = None,
         backup_interval: float | timedelta = INTERVAL_SECONDS,
         backup_keep: float | timedelta = KEEP_SECONDS,
+        backup_exclude: Iterable[str] = (),
+        backup_independent: Iterable[str] = (),
     ) -> None:
         if not isinstance(root, str | os.PathLike):
             raise InvalidType(f"root must be a string or a path, not {root!r}")
         if not os.fspath(root):
             raise InvalidValue("root must not be empty; name a folder on the data's volume")
         path = os.path.realpath(os.path.expanduser(os.fsdecode(root)))
-        self._uring_backup = check_backup_options(path, backup, backup_interval, backup_keep)
+        patterns = check_patterns(backup_exclude, backup_independent)
+        self._uring_backup = check_backup_options(
+            path, backup, backup_interval, backup_keep, patterns
+        )
         # The names are mangled, because a program's subclass may have a ``_root`` of its own.
         self.__root = Root(path, has_backup=backup is not None)
         self.__dumper = Dumper()

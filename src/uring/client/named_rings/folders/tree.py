@@ -45,13 +45,6 @@ def is_vacant(folder: str) -> bool:
 
 def walk(folder: str) -> Iterator[tuple[str, os.stat_result]]:
     """Yield ``folder`` and everything in it, parents first.  Raises UnsupportedFile."""
-    for path, status in walk_all(folder):
-        _check_kind(path, status, may_be_file=path != folder)
-        yield path, status
-
-
-def walk_all(folder: str) -> Iterator[tuple[str, os.stat_result]]:
-    """Like :func:`walk`, but also yield symbolic links and special files."""
     pending = [folder]
     while pending:
         path = pending.pop()
@@ -61,6 +54,7 @@ def walk_all(folder: str) -> Iterator[tuple[str, os.stat_result]]:
         except FileNotFoundError:
             continue
         pending += (os.path.join(path, name) for name in sorted(names, reverse=True))
+        _check_kind(path, status, may_be_file=path != folder)
         yield path, status
 
 

@@ -1,0 +1,71 @@
+"""Decides whether a cluster may take a backup over.
+
+A restored copy of a cluster has the same ring as the original.  Only the backup's silence tells a
+real recovery from a drill or a staging copy beside a running ring.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Collection
+
+from uring.client.named_rings.backups.folder import BackupFolder
+from uring.client.named_rings.backups.messages import Open
+from uring.client.named_rings.backups.records import Progress, seal
+from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.folders.restored import Restored
+from uring.client.named_rings.folders.tree import shown
+
+SILENT_SECONDS = 60.0
+SILENT_INTERVALS = 3
+
+
+def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
+    """Return a text that changes in each round of each worker.  No clocks need to agree."""
+    header = backup.header
+    parts = [header.id.encode(), header.cluster.encode(), *sorted(map(seal, progress))]
+    return hashlib.sha256(b"".join(parts)).hexdigest()
+
+
+class Claim:
+    def __init__(self, root: str) -> None:
+        self._root = root
+        self._activity = ""
+        self._silent_since = 0.0
+
+    def check(self, backup: BackupFolder, request: Open, is_remembered: bool) -> None:
+        """Raise BackupError unless this worker may claim a backup that is not its cluster's."""
+        header = backup.header
+        is_used_by_peers = header.id in request.peer_ids
+        # 0.13.0 records no cluster.  In these cases, it must have been this one.
+        if not header.cluster and (is_used_by_peers or not request.was_restored):
+            return
+        progress = backup.read_progress()[0]
+        restored = Restored.read(self._root)
+        # Files from a restore count only if they are the last thing that the backup has received.
+        has_last_state = restored is not None and restored.activity == activity_of(backup, progress)
+        if not (is_remembered or has_last_state):
+            raise _refusal(
+                backup,
+                "if that cluster is gone for good, start a worker that still has its disk, or one "
+                "with files from uring ring restore",
+            )
+        if is_used_by_peers:  # those of 0.13.0 ignore the claim, and would never be silent
+            progress = [each for each in progress if not each.is_of_0_13]
+        if (activity := activity_of(backup, progress)) != self._activity:
+            self._activity = activity
+            self._silent_since = time.monotonic()
+        interval = max((each.interval or request.interval for each in progress), default=0)
+        needed = max(SILENT_SECONDS, SILENT_INTERVALS * interval)
+        if time.monotonic() < self._silent_since + needed:
+            advice = f"this worker takes it over once nobody has written to it for {needed:,.0f} s"
+            raise _refusal(backup, advice)
+
+
+def _refusal(backup: BackupFolder, advice: str) -> BackupError:
+    belongs = "belongs" if backup.header.cluster else "may belong"
+    return BackupError(
+        f"{shown(backup.path)} {belongs} to another cluster, as after a restore or a copy of the "
+        f"cluster; {advice}.  For a drill or a staging copy, pass a new, empty folder as backup="
+    )

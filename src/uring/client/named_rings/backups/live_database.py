@@ -1,0 +1,287 @@
+"""Copies a live SQLite database without connecting to it.
+
+A connection would keep the application's last ``close()`` from folding the log into the file, and
+renaming, copying or replacing that file would then lose commits.  So this copies the file and then
+its log or journal, which gives what a crash could have left, and lets SQLite recover the copy.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from io import FileIO
+from typing import NamedTuple
+
+from uring.client.named_rings.backups.copied_database import recover
+from uring.client.named_rings.backups.scratch import (
+    Changed,
+    Copy,
+    Scratch,
+    discarding_on_error,
+    open_live,
+)
+from uring.client.named_rings.backups.sqlite_locks import FIRST_READER, RESERVED, SHARED, Lock
+from uring.client.named_rings.folders.snapshot import version_of, wait_for_next_tick
+
+ATTEMPTS = 20
+ATTEMPTS_BEFORE_SHARED_LOCK = 3
+"""Without WAL, the attempts after these make writers wait."""
+LAST_RESORT_ATTEMPTS = 5
+LOCK_SECONDS = 2.0
+"""How long one database's attempts may wait for locks in total."""
+_LOCK_RETRY_SECONDS = 0.001
+"""Longer pauses would miss the gaps between steady commits."""
+_WRITE_VERSION_OFFSET = 18
+_WAL_VERSION = b"\2"
+_SIDECAR_HEADER_BYTES = 32
+"""They include a random number, which changes whenever a log or a journal starts again."""
+_LAST_COMMIT = slice(16, 40)
+"""The part of the log's index that names the last commit.  A reader's recovery leaves it equal."""
+
+
+class KeepsChanging(Changed):
+    def __init__(self) -> None:
+        super().__init__("kept changing")
+
+
+class _Retry(Exception):
+    """The attempt cannot count."""
+
+
+class _Sidecar(NamedTuple):
+    file: FileIO
+    suffix: str
+    header: bytes
+
+
+def copy_database(
+    path: str, scratch: Scratch, on_last_resort: Callable[[], None] | None = None
+) -> Copy:
+    """Return a copy with every earlier commit, which needs no sidecar.  It may be damaged.
+
+    Raises OSError or sqlite3.Error.
+
+    :param on_last_resort: Allows the shared lock in WAL mode, which has the same hazard as a
+        connection.  It is called before that lock is taken.
+    """
+    # While the file is open, a replacement cannot get the number of its inode.
+    with open_live(path) as file:
+        with _Locks(path, file, scratch) as locks:
+            attempt = _copy(path, file, scratch, locks, on_last_resort)
+        with discarding_on_error(attempt.copy):
+            attempt.recover()
+    size = os.path.getsize(attempt.copy)
+    return Copy(attempt.copy, size, [(0, size)])
+
+
+def _copy(
+    path: str,
+    file: FileIO,
+    scratch: Scratch,
+    locks: _Locks,
+    on_last_resort: Callable[[], None] | None,
+) -> _Attempt:
+    for number in range(ATTEMPTS + LAST_RESORT_ATTEMPTS):
+        if number == ATTEMPTS:
+            if on_last_resort is None or locks.is_shared:
+                break
+            on_last_resort()
+            locks.share()
+        elif number >= ATTEMPTS_BEFORE_SHARED_LOCK:
+            locks.share_without_wal()
+        if number:
+            locks.defer_checkpoints()
+        attempt = _Attempt(path, file, scratch, locks)
+        with suppress(_Retry), discarding_on_error(attempt.copy):
+            attempt.run()
+            return attempt
+    raise KeepsChanging
+
+
+class _Attempt:
+    _version: tuple[int, ...]
+    _uses_wal: bool
+    _sidecar: _Sidecar | None
+
+    def __init__(self, path: str, file: FileIO, scratch: Scratch, locks: _Locks) -> None:
+        self.copy = scratch.new_path()
+        self._path = path
+        self._file = file
+        self._scratch = scratch
+        self._locks = locks
+
+    def run(self) -> None:
+        status = os.fstat(self._file.fileno())
+        self._version = version_of(status)
+        wait_for_next_tick([status])
+        self._uses_wal = _uses_wal(self._file)
+        with ExitStack() as files:
+            self._sidecar = self._find_sidecar(files)
+            self._scratch.copy_content(self._file, self.copy, self._check)
+            if sidecar := self._sidecar:
+                self._scratch.copy_content(sidecar.file, self.copy + sidecar.suffix, self._check)
+            self._check()
+
+    def recover(self) -> None:
+        if sidecar := self._sidecar:
+            # Its pages can all be new to the file.
+            self._scratch.require_space(os.path.getsize(self.copy + sidecar.suffix))
+            recover(self.copy, self._scratch.heartbeat)
+            # The journal of a transaction over several databases is undone only while their
+            # super-journal exists.  The application deletes that after its own recovery.
+            if sidecar.suffix == "-journal" and self._has_changed():
+                raise Changed
+
+    def _find_sidecar(self, files: ExitStack) -> _Sidecar | None:
+        """Return the log or the hot journal, unless the file is complete without one."""
+        log = self._open_sidecar(files, "-wal")
+        if log is not None and log.header:
+            return log
+        if log is not None and self._uses_wal:
+            return None  # with locking_mode = EXCLUSIVE, even an idle connection has the lock
+        if not self._locks.is_shared and SHARED.has_writer(self._file):
+            raise _Retry
+        journal = self._open_sidecar(files, "-journal")
+        if journal is None or not any(journal.header[:1]) or RESERVED.has_writer(self._file):
+            return None
+        return journal
+
+    def _open_sidecar(self, files: ExitStack, suffix: str) -> _Sidecar | None:
+        if (file := _open_if_exists(self._path + suffix)) is None:
+            return None
+        return _Sidecar(files.enter_context(file), suffix, _header_of(file))
+
+    def _check(self) -> None:
+        self._locks.heartbeat()
+        sidecar = self._sidecar
+        if not _is_at(self._file, self._path):
+            raise Changed("been replaced" if os.path.lexists(self._path) else "vanished")
+        if _uses_wal(self._file) != self._uses_wal:
+            raise _Retry
+        if sidecar is not None and _header_of(sidecar.file) != sidecar.header:
+            raise _Retry
+        # Until a log starts again or is deleted, it has every page that a checkpoint has written.
+        has_log = sidecar is not None and _is_at(sidecar.file, f"{self._path}-wal")
+        if self._has_changed() and not has_log:
+            raise _Retry
+
+    def _has_changed(self) -> bool:
+        return version_of(os.fstat(self._file.fileno())) != self._version
+
+
+class _Locks:
+    """The locks that help a database to hold still.  They last from one attempt to the next."""
+
+    def __init__(self, path: str, file: FileIO, scratch: Scratch) -> None:
+        self.is_shared = False
+        self._file = file
+        self._index_path = f"{path}-shm"
+        self._index: FileIO | None = None
+        self._heartbeat = scratch.heartbeat
+        self._holds_any = False
+        self._seconds_left = LOCK_SECONDS
+
+    def __enter__(self) -> _Locks:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._close_index()
+        if self.is_shared:
+            SHARED.release(self._file)
+        self._heartbeat()
+
+    def heartbeat(self) -> None:
+        self._heartbeat(holds_database=self._holds_any)
+
+    def defer_checkpoints(self) -> None:
+        if self._index is not None and not _is_at(self._index, self._index_path):
+            self._close_index()
+        self._index = self._index or _open_if_exists(self._index_path)
+        if self._index is not None:
+            # If a long checkpoint has the lock, the attempt can succeed without it.
+            self._acquire(FIRST_READER, self._index)
+
+    def share(self) -> None:
+        self.is_shared = self._acquire(SHARED, self._file)
+        if not self.is_shared:
+            raise _locked()
+
+    def share_without_wal(self) -> None:
+        file = self._file
+        if self.is_shared or _uses_wal(file):
+            return
+        is_acquired = self._acquire(SHARED, file, is_wanted=lambda: not _uses_wal(file))
+        if _uses_wal(file):
+            SHARED.release(file)
+        elif is_acquired:
+            self.is_shared = True
+        elif self._seconds_left <= 0:
+            raise _locked()
+
+    def _acquire(
+        self, lock: Lock, file: FileIO, is_wanted: Callable[[], bool] = lambda: True
+    ) -> bool:
+        self._holds_any = True
+        self.heartbeat()
+        while is_wanted():
+            if lock.try_acquire(file):
+                return True
+            if self._seconds_left <= 0:
+                break
+            began = time.monotonic()
+            time.sleep(_LOCK_RETRY_SECONDS)
+            self._seconds_left -= time.monotonic() - began
+            self.heartbeat()
+        return False
+
+    def _close_index(self) -> None:
+        if self._index is not None:
+            self._index.close()
+            self._index = None
+
+
+def read_log_version(database: str) -> str:
+    """Return a text that changes with each commit to a database's write-ahead log."""
+    if (log := _open_if_exists(f"{database}-wal")) is None:
+        return ""
+    with log:
+        status = os.fstat(log.fileno())
+    if not status.st_size:
+        return ""
+    wait_for_next_tick([status])  # with locking_mode = EXCLUSIVE, only the timestamp shows a commit
+    last_commit = b""
+    # A commit becomes visible in the index only after the log's last write.
+    with suppress(FileNotFoundError), open_live(f"{database}-shm") as index:
+        last_commit = os.pread(index.fileno(), _LAST_COMMIT.stop, 0)[_LAST_COMMIT]
+    return f"{status.st_size} {status.st_mtime_ns} {last_commit.hex()}"
+
+
+def _locked() -> OSError:
+    return OSError("the database is locked")
+
+
+def _open_if_exists(path: str) -> FileIO | None:
+    try:
+        return open_live(path)
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENAMETOOLONG):
+            raise
+        return None
+
+
+def _uses_wal(file: FileIO) -> bool:
+    return os.pread(file.fileno(), 1, _WRITE_VERSION_OFFSET) == _WAL_VERSION
+
+
+def _header_of(sidecar: FileIO) -> bytes:
+    return os.pread(sidecar.fileno(), _SIDECAR_HEADER_BYTES, 0)
+
+
+def _is_at(file: FileIO, path: str) -> bool:
+    try:
+        return os.path.samestat(os.fstat(file.fileno()), os.lstat(path))
+    except FileNotFoundError:
+        return False
