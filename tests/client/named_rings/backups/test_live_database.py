@@ -103,6 +103,12 @@ class ConsistencyTests(LiveTestCase):
         self.in_attempts(lambda: self.after_first(live_database._Attempt, "_has_changed", update))
         self.assert_copies(11, attempts=2)
 
+    def test_a_change_that_leaves_the_timestamps_equal_precedes_the_copy(self):
+        self.create("delete")
+        self.patch(live_database, "version_of", lambda status: ())
+        self.after_first(live_database, "wait_for_next_tick", lambda: self.application.run(UPDATE))
+        self.assert_copies(11, attempts=1)
+
     def test_a_half_written_file_without_a_journal_is_not_copied(self):
         self.create("delete", f"PRAGMA journal_mode = memory; {SPILL}")
         self.assert_fails(OSError, "the database is locked", self.copy)
