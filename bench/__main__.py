@@ -45,7 +45,7 @@ from bench.ring import redis_cluster
 from bench.ring.program import SERVICES
 from bench.ring.valkey_cluster import Valkey
 from bench.ring.workers import Library
-from bench.ring.workloads import MOVED_VNODES, RING_WORKLOADS, measure_ring
+from bench.ring.workloads import BACKUP_WORKLOADS, MOVED_VNODES, RING_WORKLOADS, measure_ring
 from bench.routing.growth import GROWTH_WORKLOADS, larger_size
 from bench.routing.servers import find_nginx
 from bench.routing.workloads import ROUTING_WORKLOADS, measure_routing
@@ -83,7 +83,16 @@ NAMES = (
     *ROUTING_WORKLOADS,
     *GROWTH_WORKLOADS,
 )
-GROUPS = ("clients", "timers", "jobs", "tenants", "ring", "routing", "routing-growth")
+GROUPS = (
+    "clients",
+    "timers",
+    "jobs",
+    "tenants",
+    "ring",
+    "ring-backup",
+    "routing",
+    "routing-growth",
+)
 
 
 def note(text: str) -> None:
@@ -149,6 +158,8 @@ def parse_options() -> argparse.Namespace:
         name for name in TENANT_WORKLOADS if {name, "timers", "tenants"} & set(names)
     ]
     options.of_scenarios += [name for name in MONITORING_WORKLOADS if name in names]
+    if "ring-backup" in names:
+        names = [*names, *BACKUP_WORKLOADS]
     options.of_rings = [name for name in RING_WORKLOADS if {name, "ring"} & set(names)]
     options.of_routing = [name for name in ROUTING_WORKLOADS if {name, "routing"} & set(names)]
     options.of_growth = [name for name in GROWTH_WORKLOADS if {name, "routing-growth"} & set(names)]

@@ -97,6 +97,7 @@ METRICS = {
     "join_cpu_growth": "CPU time of the nodes for the 100th worker's join, compared with the 10th",
     "files_growth": "Time to move files, compared with tar through a socket and sync",
     "backup_age_seconds": "Highest reported age of a ring's backup under writes, in seconds",
+    "backup_renewals": "Times that the backup has advanced during the writes",
     "backup_child_mb": "Peak memory of the backup's child process, in MB",
     "backup_idle_percent": "Percentage of a core that the backup uses without writes",
     "backup_idle_growth": "CPU time without writes for ten times the files, as a ratio",
@@ -131,7 +132,7 @@ METRICS = {
     "socket_kb": "Memory of a forwarded WebSocket in both workers, in kB",
     "socket_descriptors": "File descriptors of a forwarded WebSocket in both workers",
 }
-GOOD_AT_ZERO = {"blocked_writes", "turn_spread"}
+GOOD_AT_ZERO = {"backup_renewals", "blocked_writes", "turn_spread"}
 """The metrics that are shown even if they are always 0."""
 
 

@@ -1,4 +1,4 @@
-"""Backs up a ring worker's SQLite databases, of which one in a hundred is large and busy."""
+"""Backs up a ring worker's SQLite databases: many of which a few are busy, or one large one."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import pairwise
 from pathlib import Path
 
 from bench.cluster import ClusterFailed, cpu_seconds_of, megabytes_of
@@ -37,6 +38,12 @@ IDLE_SECONDS = 2 * INTERVAL_SECONDS
 PLAIN_IDLE_SECONDS = INTERVAL_SECONDS
 POLL_SECONDS = 0.25
 GROWTH = 10
+DEFAULT_KEYS = 100_000
+"""With another ``--keys``, the large databases shrink or grow in proportion."""
+LARGE_WRITE_INTERVAL_SECONDS = 0.05
+LARGE_PLAIN_SECONDS = 15
+LARGE_LOAD_SECONDS = {200: 5 * INTERVAL_SECONDS, 2000: 8 * INTERVAL_SECONDS}
+"""By the size in MB.  Two passes can fail before the backup uses its last resort."""
 
 
 def _create_database(path: Path, rows: int, journal_mode: str) -> None:
@@ -50,7 +57,7 @@ def _create_database(path: Path, rows: int, journal_mode: str) -> None:
         """)
 
 
-def _send_writes(server: Server, path: str, due: float, end: float) -> list[float]:
+def _send_writes(server: Server, path: str, due: float, end: float, interval: float) -> list[float]:
     """Send requests at a fixed rate.  Each time counts from when the request was due."""
     latencies = []
     while due < end:
@@ -58,7 +65,7 @@ def _send_writes(server: Server, path: str, due: float, end: float) -> list[floa
         if server.header(path, "x-process") is None:
             raise ClusterFailed("a tenant's write has failed")
         latencies.append(time.monotonic() - due)
-        due += WRITE_INTERVAL_SECONDS
+        due += interval
     return latencies
 
 
@@ -80,8 +87,12 @@ def _idle_percent(seconds: float, *processes: int) -> float:
 class _Site(ExitStack):
     """A new ring, and the files of its only worker."""
 
-    def __init__(self, library: Library) -> None:
+    def __init__(
+        self, library: Library, interval: float = WRITE_INTERVAL_SECONDS, reconnects: bool = False
+    ) -> None:
         super().__init__()
+        self._interval = interval
+        self._reconnects = reconnects
         self._cluster = library.cluster
         place = self.enter_context(tempfile.TemporaryDirectory(dir=self._cluster.directory))
         self._folder = Path(place, "a")
@@ -91,7 +102,7 @@ class _Site(ExitStack):
         self._busy: list[tuple[str, str]] = []
         """The journal mode and the URL's path of each busy tenant."""
 
-    def fill(self, quiet: int, busy: int) -> None:
+    def fill(self, quiet: int, busy: int, busy_rows: int = BUSY_ROWS) -> None:
         self._ring.create(VNODES)
         self._backup.mkdir()
         for number in range(busy + quiet):
@@ -99,7 +110,7 @@ class _Site(ExitStack):
             path = self._folder / f"vnodes/{vnode}/{number}.sqlite3"
             path.parent.mkdir(parents=True, exist_ok=True)
             mode = JOURNAL_MODES[number % len(JOURNAL_MODES)]
-            _create_database(path, BUSY_ROWS if number < busy else QUIET_ROWS, mode)
+            _create_database(path, busy_rows if number < busy else QUIET_ROWS, mode)
             if number < busy:
                 self._busy.append((mode, f"/tenants/{number}/{vnode}"))
         os.sync()
@@ -113,6 +124,7 @@ class _Site(ExitStack):
                 RING=self._ring.name,
                 FOLDER=str(self._folder),
                 BACKUP=str(self._backup) if has_backup else "",
+                RECONNECTS="yes" if self._reconnects else "",
             )
             if not self._ring.wait(MOVE_SECONDS_MAX):
                 raise ClusterFailed("the worker has not opened its vnodes")
@@ -125,14 +137,18 @@ class _Site(ExitStack):
         Each tenant has its own thread, so that a locked database delays only its own requests.
         """
         began = time.monotonic()
-        step = WRITE_INTERVAL_SECONDS / len(self._busy)
+        end = began + seconds
+        step = self._interval / len(self._busy)
         with ThreadPoolExecutor(len(self._busy)) as pool:
             sending = [
-                (mode, pool.submit(_send_writes, worker, path, began + n * step, began + seconds))
+                (
+                    mode,
+                    pool.submit(_send_writes, worker, path, began + n * step, end, self._interval),
+                )
                 for n, (mode, path) in enumerate(self._busy)
             ]
             yield
-        for mode in JOURNAL_MODES:
+        for mode in dict(self._busy):
             times = sorted(it for own, each in sending if own == mode for it in each.result())
             p99_ms[mode] = 1000 * times[len(times) * 99 // 100]
 
@@ -141,15 +157,17 @@ class _Site(ExitStack):
         (ring,) = (each for each in self._client.all_rings() if each["name"] == self._ring.name)
         return (ring["workers"][0]["backup"] or {}).get("age")
 
-    def highest_age(self, seconds: float) -> float:
-        ages = []
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            ages.append(self.age())
+    def watch_age(self, seconds: float) -> tuple[float, int]:
+        """Return the highest age, and how often it fell because of a pass that began meanwhile."""
+        ages = {}
+        began = time.monotonic()
+        while (elapsed := time.monotonic() - began) < seconds:
+            ages[elapsed] = self.age()
             time.sleep(POLL_SECONDS)
-        if None in ages:
+        if None in ages.values():
             raise ClusterFailed("the backup's age has become unknown")
-        return max(ages)
+        renewals = sum(ages[now] < min(ages[before], now) for before, now in pairwise(ages))
+        return max(ages.values()), renewals
 
     def wait_for_first_backup(self) -> float:
         """Return its duration, from the files' times, because the worker's reports lag behind."""
@@ -169,10 +187,49 @@ def _idle_cost(worker: Server, plain_percent: float) -> float:
     return _idle_percent(IDLE_SECONDS, worker.pid, _find_child(worker)) - plain_percent
 
 
-def back_up(library: Library, rows: int) -> Figures:
-    if library.kind != "asyncio" or not library.can_import(
-        "uring.client.named_rings.backups", "options"
-    ):
+def _peak_megabytes(worker: Server, child: int) -> float:
+    if _find_child(worker) != child:
+        raise ClusterFailed("the backup's child process was replaced")
+    return megabytes_of(child, "VmHWM")
+
+
+def _is_measured(library: Library) -> bool:
+    package = "uring.client.named_rings.backups"
+    return library.kind == "asyncio" and library.can_import(package, "options")
+
+
+def back_up_large(library: Library, rows: int, *, megabytes: int, reconnects: bool) -> Figures:
+    """One database with WAL.  If ``reconnects``, each request opens and closes it."""
+    if not _is_measured(library):
+        return {}
+    seconds = LARGE_LOAD_SECONDS[megabytes]
+    plain_ms: dict[str, float] = {}
+    backup_ms: dict[str, float] = {}
+    with _Site(library, LARGE_WRITE_INTERVAL_SECONDS, reconnects) as site:
+        site.fill(quiet=0, busy=1, busy_rows=megabytes * 10**6 // ROW_BYTES * rows // DEFAULT_KEYS)
+        with (
+            site.running(has_backup=False) as worker,
+            site.writing(worker, LARGE_PLAIN_SECONDS, plain_ms),
+        ):
+            pass
+        with site.running(has_backup=True) as worker:
+            first_seconds = site.wait_for_first_backup()
+            child = _find_child(worker)
+            with site.writing(worker, seconds, backup_ms):
+                age, renewals = site.watch_age(seconds)
+            child_mb = _peak_megabytes(worker, child)
+    return {
+        "backup_age_seconds": age,
+        "backup_renewals": renewals,
+        "backup_child_mb": child_mb,
+        "backup_first_seconds": first_seconds,
+        "wal_plain_p99_ms": plain_ms["wal"],
+        "wal_backup_p99_ms": backup_ms["wal"],
+    }
+
+
+def back_up_many(library: Library, rows: int) -> Figures:
+    if not _is_measured(library):
         return {}
     databases = rows // KEYS_PER_DATABASE
     busy = max(len(JOURNAL_MODES), databases // DATABASES_PER_BUSY)
@@ -189,11 +246,9 @@ def back_up(library: Library, rows: int) -> Figures:
             first_seconds = site.wait_for_first_backup()
             child = _find_child(worker)
             with site.writing(worker, LOAD_SECONDS, backup_ms):
-                age = site.highest_age(LOAD_SECONDS)
+                age, _ = site.watch_age(LOAD_SECONDS)
             idle_percent = _idle_cost(worker, plain_percent)
-            if _find_child(worker) != child:
-                raise ClusterFailed("the backup's child process was replaced")
-            child_mb = megabytes_of(child, "VmHWM")
+            child_mb = _peak_megabytes(worker, child)
     with _Site(library) as site:
         site.fill(GROWTH * quiet, GROWTH * busy)
         with site.running(has_backup=True) as worker:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sqlite3
+from contextlib import closing
 from functools import cache
 from pathlib import Path
 
@@ -18,8 +19,7 @@ WHERE rowid = 1 + abs(random()) % (SELECT max(rowid) FROM notes)
 """
 
 
-@cache
-def _connection(path: Path) -> sqlite3.Connection:
+def _connect(path: Path) -> sqlite3.Connection:
     """A tenant's requests never overlap, and its vnode never moves."""
     return sqlite3.connect(path, timeout=20, isolation_level=None, check_same_thread=False)
 
@@ -27,9 +27,16 @@ def _connection(path: Path) -> sqlite3.Connection:
 def application() -> RingRouter:
     folder = Path(os.environ["FOLDER"])
     storage = FolderStorage(folder / "vnodes", backup=os.environ["BACKUP"] or None)
+    reconnects = bool(os.environ["RECONNECTS"])
+    kept_connection = cache(_connect)
 
     def write(vnode: int, tenant: str) -> None:
-        _connection(storage.path(vnode) / f"{tenant}.sqlite3").execute(_UPDATE)
+        path = storage.path(vnode) / f"{tenant}.sqlite3"
+        if reconnects:
+            with closing(_connect(path)) as connection:
+                connection.execute(_UPDATE)
+        else:
+            kept_connection(path).execute(_UPDATE)
 
     async def serve(scope, receive, send):
         if scope["type"] == "http" and scope["path"].startswith("/tenants/"):

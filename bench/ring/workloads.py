@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 
 from bench.cluster import ClusterFailed, forget_peak_of, megabytes_of
-from bench.ring.backups import back_up
+from bench.ring.backups import back_up_large, back_up_many
 from bench.ring.files import move_files
 from bench.ring.redis_cluster import Redis
 from bench.ring.valkey_cluster import Valkey
@@ -147,6 +148,13 @@ def join(library: Library, rows: int) -> Figures:
     return figures | {"join_cpu_growth": figures["join_100_cpu"] / figures["join_10_cpu"]}
 
 
+BACKUP_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
+    "ring-backup-many": back_up_many,
+    "ring-backup-200mb": partial(back_up_large, megabytes=200, reconnects=False),
+    "ring-backup-200mb-reconnect": partial(back_up_large, megabytes=200, reconnects=True),
+    "ring-backup-2gb": partial(back_up_large, megabytes=2000, reconnects=False),
+    "ring-backup-2gb-reconnect": partial(back_up_large, megabytes=2000, reconnects=True),
+}
 RING_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
     "ring-move": move,
     "ring-empty": move_empty,
@@ -155,7 +163,7 @@ RING_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
     "ring-scale": scale,
     "ring-join": join,
     "ring-files": move_files,
-    "ring-backup": back_up,
+    **BACKUP_WORKLOADS,
 }
 
 
