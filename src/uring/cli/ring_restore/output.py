@@ -36,8 +36,9 @@ class Selection(NamedTuple):
 def stop_for_faults(faults: Mapping[int, Sequence[str]], headline: str) -> NoReturn:
     lines = [f"  vnode {vnode}: {text}" for vnode in sorted(faults) for text in faults[vnode]]
     advice = (
-        f"This affects {describe_vnodes(faults)}.  See --vnode, --before and --skip-damaged, and "
-        f"{GUIDE}#if-the-backup-is-damaged"
+        f"This affects {describe_vnodes(faults)}.  For a chunk or a manifest, see --vnode, "
+        f"--before and --skip-damaged, and {GUIDE}#if-the-backup-is-damaged.  For a worker's own "
+        f"file, see {GUIDE}#when-the-doctor-fails"
     )
     raise Stop(exit_codes.FAILED, "\n".join([f"{headline}:", *_first_of(lines), advice]))
 
@@ -71,6 +72,8 @@ def show_outcome(
         *_describe_other_writers(selection.worker, choices),
         *_describe_losses(selection, choices),
     ]
+    if any(each.stale or each.missing for each in choices.values()):
+        warnings.append("an earlier state may be complete; --list shows the faults of each")
     for line in warnings:
         warn(line)
     files = sum(each.files for each in choices.values())
@@ -79,11 +82,13 @@ def show_outcome(
         f"{files:,} file{'s' * (files != 1)} ({size / 10**6:,.1f} MB) of {describe_vnodes(choices)}"
     )
     steps = [] if target is None or selection.vnodes else _next_steps(selection, len(choices))
+    empty = [vnode for vnode, each in choices.items() if not (each.files or each.missing)]
     lines = [
         f"checked {what}, and found no damage"
         if target is None
         else f"restored {what} to {target}",
         _describe_time(complete_at),
+        *([f"there were no files in {describe_vnodes(empty)}"] if empty and steps else []),
         *steps,
     ]
     unchecked = sum(each.unchecked_databases for each in choices.values())

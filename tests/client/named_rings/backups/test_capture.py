@@ -315,6 +315,7 @@ class DatabaseTests(BackupTestCase):
         files = {"db": self.path.read_bytes()[:9000], "upload": b"SQLite format 3\0" + bytes(5000)}
         self.assertEqual(self.a.back_up(files).stale, "")
         self.assert_restores(files)
+        self.assertEqual(self.choice.damaged_databases, {})
         self.assertEqual((self.a.back_up().is_new, waits), (False, []))
 
     def test_a_malformed_database_does_not_replace_its_good_copy(self):

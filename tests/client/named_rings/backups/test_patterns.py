@@ -6,7 +6,13 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from tests.client.named_rings.backups.support import Application, BackupTestCase, add_note, notes
+from tests.client.named_rings.backups.support import (
+    Application,
+    BackupTestCase,
+    add_note,
+    notes,
+    overwrite,
+)
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
 from uring.client.named_rings.backups import databases, listing, scratch
 from uring.client.named_rings.backups.patterns import Patterns
@@ -99,6 +105,16 @@ class PatternTests(BackupTestCase):
         self.b.back_up()
         self.assertEqual((self.names(), self.choice.losses[0].files), ([], 1))
 
+    def test_a_damaged_or_overwritten_upload_raises_no_alarm_but_later_damage_does(self):
+        for name in "abc":
+            add_note(self.a.folder / "uploads" / name, "one")
+        overwrite(self.a.folder / "uploads/a", 4096, bytes(100))
+        self.a.back_up()
+        overwrite(self.a.folder / "uploads/c", 0, bytes(100))
+        self.a.back_up({"uploads/b": b"some text"})
+        self.assert_restores(content(self.a.folder))
+        self.assertEqual([*self.choice.damaged_databases], ["uploads/c"])
+
     def test_no_pattern_separates_a_database_from_its_log(self):
         add_note(self.a.folder / "db", "one", "wal")
         Application(self, self.a.folder / "db").run("INSERT INTO notes VALUES ('two')")
@@ -120,7 +136,7 @@ class ArgumentTests(FolderTestCase):
 
     def test_a_pattern_that_would_silently_match_nothing_is_refused(self):
         paths = "", "/tmp/*", "tmp/", "./tmp", "../tmp", "a//b", "a\\*", "a\0", "a\n", " a"
-        for pattern in (*paths, "[0-9", "[]", "[!]", "*.{a,b}", "!a"):
+        for pattern in (*paths, "[0-9", "[]", "[!]", "*.{a,b}", "!a", "**/a", "*.a,*.b"):
             self.assert_refused(ValueError, [pattern])
 
     def test_a_pattern_for_everything_is_refused_only_as_an_exclusion(self):

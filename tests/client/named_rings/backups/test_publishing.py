@@ -267,6 +267,12 @@ class RecentStateTests(BackupTestCase):
         self.a.back_up()
         self.assertEqual((self.manifests(), len(self.chunks())), ([8], 1))
 
+    def test_the_last_complete_state_outlasts_the_incomplete_ones_after_it(self):
+        self.change(2, seconds=1)
+        for number in range(7):
+            self.a.back_up({str(number): b"1"}, mapped=["x"])
+        self.assertEqual(self.manifests(), [2, 5, 6, 7, 8, 9])
+
     def test_each_minutes_last_state_stays_for_ten_minutes(self):
         self.change(27, seconds=30)
         self.assertEqual(self.manifests(), [*range(7, 23, 2), 23, 24, 25, 26, 27])

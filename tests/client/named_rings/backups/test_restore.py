@@ -72,6 +72,11 @@ class SelectionTests(CommandTestCase):
         self.assertEqual((result["files"], result["complete_at"]), (SIZE, self.a.began - SIZE + 1))
         self.assertIn(f"uring ring size --ring {RING} {SIZE}", result["next"][-1])
 
+    def test_the_vnodes_without_files_are_named(self):
+        (self.a.folder / "x").unlink()
+        self.a.back_up()
+        self.assertIn("there were no files in vnode 1\n", self.assert_succeeds(self.root))
+
     def test_a_list_of_vnodes_is_restored(self):
         self.assertIn("vnodes 0,2-3", self.assert_succeeds(self.root, "--vnode=2-3", "--vnode=0"))
         self.assertEqual(sorted(os.listdir(self.root)), [".restored.json", "0", "2", "3"])

@@ -265,6 +265,18 @@ class RoundTests(BackupTestCase):
         self.assertEqual(self.staged(), [1])
         self.assertIn("belongs to another cluster", self.rounds.status().cause)
 
+    def test_a_long_pass_names_its_vnode(self):
+        causes = []
+
+        def wait(vnode):
+            for seconds in (20, 10):
+                self.clock.advance(seconds)
+                causes.append(self.rounds.status().cause[:11])
+
+        self.child.on_stage = wait
+        self.run_round()
+        self.assertEqual(causes, ["", "vnode 1 has"])
+
     def replace_the_folder(self):
         shutil.rmtree(self.a.folder)
         self.rounds.note_new_folder(1)

@@ -20,6 +20,7 @@ from uring.client.named_rings.backups.records import Damage, Entry
 from uring.client.named_rings.backups.scratch import Changed, Copy, Scratch, discarding_on_error
 
 PASSES_BEFORE_LAST_RESORT = 2
+_PAGE_BYTES_MIN = 512
 
 
 class LastResort:
@@ -95,6 +96,8 @@ class Databases:
             return replace(entry, is_database=True, is_unchecked=verdict.state == "unchecked")
         if verdict.state != "damaged" and previous is None:
             return entry  # a file that only begins like a database, such as half of an upload
+        if contents.group_of(name) == "independent" and _is_upload(previous, copy):
+            return entry
         damage = Damage(verdict.detail, self._intact_at(previous))
         return replace(entry, is_database=True, damage=damage)
 
@@ -105,3 +108,8 @@ class Databases:
             return previous.damage.intact_at
         self.has_new_damage = True
         return self._previous_at
+
+
+def _is_upload(previous: Entry | None, copy: Copy) -> bool:
+    """Users can upload a damaged database, or replace an intact one with any other file."""
+    return previous is None or copy.size % _PAGE_BYTES_MIN != 0

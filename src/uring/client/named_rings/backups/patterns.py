@@ -67,6 +67,10 @@ def _find_mistake(pattern: str) -> str:
         return "has an unprintable character, or a space at one end; remove it, or use ? for it"
     if not {"", ".", ".."}.isdisjoint(pattern.split("/")):
         return "cannot match; write a path inside the vnode's folder, as in 'uploads/*'"
+    if "**/" in pattern:
+        return "would need a subfolder there; leave out **/, because * also matches /"
+    if re.search(r", ?\*", pattern):
+        return "looks like several patterns; make each one an item of the list"
     if found := re.search(r"[\[\\{]|^!", _CHARACTER_CLASS.sub("?", pattern)):
         return (
             f"uses {found[0]} in a way that fnmatch does not support; the wildcards are *, ? and "

@@ -37,6 +37,7 @@ class _Summary(NamedTuple):
     lag: float
     owned_since: float
     files: int
+    is_complete: bool
 
     @property
     def period(self) -> tuple[Owner, float, float]:
@@ -95,17 +96,19 @@ class Pruner:
         summaries = list(self._summaries.values())
         keep = self._keep
         # Otherwise, a deletion by mistake would soon take everything from the same hour with it.
-        fullest = {
+        valuable = {
             max(group, key=lambda each: (each.files, each.number))
             for _, group in groupby(summaries, lambda each: each.period)
         }
+        # In the later ones, the databases have moved on without some of their files.
+        valuable.update([each for each in summaries if each.is_complete][-1:])
         for summary, later in pairwise(summaries):
             is_recent = summary.number > summaries[-1].number - NEWEST_KEPT
             replaced_at = later.time
             if summary.owned_since != later.owned_since:
                 lifetime = max(keep, TENURE_KEEP_SECONDS)
                 replaced_at = later.owned_since
-            elif is_recent or summary.period != later.period or summary in fullest:
+            elif is_recent or summary.period != later.period or summary in valuable:
                 lifetime = keep
             else:
                 lifetime = min(keep, _lifetime_within_hour(summary, later))
@@ -120,9 +123,11 @@ class Pruner:
         except DamagedBackup:
             # It counts as a tenure of its own, in case somebody can repair it.
             time = os.path.getmtime(self._folder.manifest_path(number))
-            return _Summary(number, Owner("", 0, 0), time, 0, time, 0)
+            return _Summary(number, Owner("", 0, 0), time, 0, time, 0, is_complete=False)
         files = len(found.files)
-        return _Summary(number, found.owner, found.time, found.lag, found.owned_since, files)
+        return _Summary(
+            number, found.owner, found.time, found.lag, found.owned_since, files, not found.stale
+        )
 
     def _find_unused(self, listed: Listed, gaps: Sequence[tuple[int, int]]) -> set[str]:
         kept = [later for _, later in gaps]

@@ -26,7 +26,7 @@ from uring.client.named_rings.backups.messages import (
 )
 from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.backups.records import Owner, Pass, encode_name
-from uring.client.named_rings.backups.status import Coverage, Results, Status, StatusView
+from uring.client.named_rings.backups.status import Coverage, Reading, Results, Status, StatusView
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.snapshot import mapped_paths
 from uring.client.named_rings.resources import Resources
@@ -55,7 +55,6 @@ class Rounds:
         self._seconds = resources.runtime.seconds
         self._results = Results(Coverage(0, self._seconds(), is_known=False))
         self._view = StatusView(self._results)
-        self._reading: int | None = None
         self._cluster = ""
         """The cluster for which the child has opened the backup."""
         self._unstored: dict[int, tuple[Pass, Coverage]] = {}
@@ -78,7 +77,8 @@ class Rounds:
 
     def interrupt(self, vnode: int) -> None:
         """Keep the child away from a vnode whose gate has closed."""
-        if self._reading == vnode:
+        reading = self._results.reading
+        if reading is not None and reading.vnode == vnode:
             self._child.kill()
 
     def finish(self) -> None:
@@ -188,7 +188,7 @@ class Rounds:
         began = self._seconds()
         began_at = time.time()
         # This precedes the look at the gate.  So a move either finds it, or has closed the gate.
-        self._reading = vnode
+        self._results.reading = Reading(vnode, began)
         try:
             ownership = self._ownership(vnode)
             if ownership is None:
@@ -199,7 +199,7 @@ class Rounds:
             mapped = self._mapped.get(str(vnode), [])
             staged = self._child.call(Stage(vnode, owner, began_at, began_empty, mapped), Staged)
         finally:
-            self._reading = None
+            self._results.reading = None
             # The files of a lost root were not deleted.  That also explains any other failure.
             resources.storage.link.check()
         if self._ownership(vnode) is not ownership:

@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 from attrs import Factory, define
 
+LONG_PASS_SECONDS = 30.0
+
 
 class Coverage(NamedTuple):
     """The time before which a vnode's writes are backed up, by the monotonic clock."""
@@ -15,6 +17,13 @@ class Coverage(NamedTuple):
     time: float
     is_known: bool = True
     """If False, the time is only when the worker began to wait for a backup."""
+
+
+class Reading(NamedTuple):
+    """The pass whose files the child may be reading."""
+
+    vnode: int
+    since: float
 
 
 class Status(NamedTuple):
@@ -40,6 +49,7 @@ class Results:
     id: str = ""
     failure: str = ""
     """Why the last round could not open the backup, or store its progress."""
+    reading: Reading | None = None
     coverage: dict[int, Coverage] = Factory(dict)
     failures: dict[int, str] = Factory(dict)
     damage: dict[int, str] = Factory(dict)
@@ -72,10 +82,16 @@ class StatusView:
             coverages[0].time,
             all(each.is_known for each in coverages),
             results.id,
-            results.failure or _describe_first(oldest_first, results.failures),
+            results.failure or _describe_first(oldest_first, results.failures) or self._delay(now),
             _describe_first(sorted(served), results.damage),
             ", ".join(sorted(name for name, until in results.locked.items() if now < until)),
         )
+
+    def _delay(self, now: float) -> str:
+        reading = self._results.reading
+        if reading is None or now < reading.since + LONG_PASS_SECONDS:
+            return ""
+        return f"vnode {reading.vnode} has many changes to copy, and the others wait for it"
 
     def _coverage_of(self, vnode: int) -> Coverage:
         arrival = self._arrivals[vnode]
@@ -84,5 +100,5 @@ class StatusView:
 
 def _describe_first(vnodes: list[int], texts: Mapping[int, str]) -> str:
     found = [f"vnode {vnode}: {text}" for vnode in vnodes if (text := texts.get(vnode))]
-    more = f" (and {len(found) - 1} more vnodes)" if len(found) > 1 else ""
+    more = f" ({len(found)} vnodes are affected)" if len(found) > 1 else ""
     return found[0] + more if found else ""
