@@ -84,6 +84,17 @@ class ConsistencyTests(LiveTestCase):
         self.in_attempts(f"CLOSE; {UPDATE}; PRAGMA wal_checkpoint")
         self.assert_copies(11, attempts=2)
 
+    def test_only_the_frames_since_the_logs_last_start_are_copied(self):
+        self.create("wal", f"{UPDATE}; {UPDATE}; PRAGMA wal_checkpoint(RESTART); {UPDATE}")
+        sizes = []
+
+        def measure():
+            sizes.extend(each.stat().st_size for each in self.base.glob("copies/*-wal"))
+
+        self.after_first(live_database._Attempt, "run", measure)
+        self.assert_copies(13, attempts=1)
+        self.assertEqual(sizes, [32 + ROWS * (24 + 4096)])
+
     def test_a_log_that_was_empty_repairs_nothing(self):
         self.create("wal", "SELECT * FROM notes")
         self.in_attempts(f"{UPDATE}; PRAGMA wal_checkpoint(TRUNCATE)")

@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import os
 import time
+from bisect import bisect_left
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from io import FileIO
@@ -38,6 +39,10 @@ _WRITE_VERSION_OFFSET = 18
 _WAL_VERSION = b"\2"
 _SIDECAR_HEADER_BYTES = 32
 """They include a random number, which changes whenever a log or a journal starts again."""
+_LOG_PAGE_SIZE = slice(8, 12)
+_LOG_SALTS = slice(16, 24)
+_FRAME_HEADER_BYTES = 24
+_FRAME_SALTS = slice(8, 16)
 _LAST_COMMIT = slice(16, 40)
 """The part of the log's index that names the last commit.  A reader's recovery leaves it equal."""
 
@@ -55,6 +60,22 @@ class _Sidecar(NamedTuple):
     file: FileIO
     suffix: str
     header: bytes
+
+    def used_size(self) -> int:
+        """A log keeps its largest size, but frames from before its last start have other salts."""
+        descriptor = self.file.fileno()
+        size = os.fstat(descriptor).st_size
+        if self.suffix != "-wal":
+            return size
+
+        def is_unused(frame: int) -> bool:
+            salts = os.pread(descriptor, _FRAME_HEADER_BYTES, frame)[_FRAME_SALTS]
+            return salts != self.header[_LOG_SALTS]
+
+        frame_bytes = _FRAME_HEADER_BYTES + int.from_bytes(self.header[_LOG_PAGE_SIZE])
+        frames = range(_SIDECAR_HEADER_BYTES, size, frame_bytes)
+        # The search ends at an unused frame, and every committed one precedes all of those.
+        return min(size, frames.start + frames.step * bisect_left(frames, True, key=is_unused))
 
 
 def copy_database(
@@ -122,7 +143,8 @@ class _Attempt:
             self._sidecar = self._find_sidecar(files)
             self._scratch.copy_content(self._file, self.copy, self._check)
             if sidecar := self._sidecar:
-                self._scratch.copy_content(sidecar.file, self.copy + sidecar.suffix, self._check)
+                target = self.copy + sidecar.suffix
+                self._scratch.copy_content(sidecar.file, target, self._check, sidecar.used_size())
             self._check()
 
     def recover(self) -> None:

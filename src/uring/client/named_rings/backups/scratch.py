@@ -90,9 +90,12 @@ class Scratch:
             expose_mapped_writes(source.fileno())
             return self.copy_content(source, copy, self.heartbeat)
 
-    def copy_content(self, source: FileIO, copy: str, before_chunk: Callable[[], None]) -> Copy:
+    def copy_content(
+        self, source: FileIO, copy: str, before_chunk: Callable[[], None], size: int | None = None
+    ) -> Copy:
         descriptor = source.fileno()
-        size = os.fstat(descriptor).st_size
+        if size is None:
+            size = os.fstat(descriptor).st_size
         extents = list(find_extents(descriptor, 0, size))
         self.require_space(sum(end - start for start, end in extents))
         # After truncating an existing file, ext4 would write all of it to disk when it is closed.
