@@ -14,6 +14,12 @@ had, with every write from before the time that this restore, or any earlier one
   The same steps must pass without it.
 - ``power``: the backup's disk loses power, is full, and is read-only.  It needs root and loop
   devices.
+- ``uploads``: one vnode gets 100 uploads a second, and a slow one.  The backup must stay current,
+  and each restored row must have its file.
+- ``mixed``: workers of 0.13.0 and of this checkout exchange vnodes, and are upgraded one by one.
+  The commands of both releases restore their backup.  It needs git's history, as does the next.
+- ``claims``: restored copies of the cluster have production's ``backup=``, and must not write
+  there.  After the loss of the cluster, each documented recovery must end with a working backup.
 
 ``worker.py`` is the service, ``tenants.py`` has its files, and ``breakpoints.py`` pauses it at
 chosen steps.  ``site.py`` starts the processes, ``load.py`` has the clients, and ``restores.py``
@@ -22,3 +28,5 @@ compares restored files with ``history.py``.
 
 RING = "tenants"
 VNODES = 6
+RELEASE = "0.13.0"
+"""The release whose backups belong to no cluster, and whose workers connect to live databases."""

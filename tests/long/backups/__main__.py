@@ -1,16 +1,21 @@
 """Run it: ``python -m tests.long.backups [SCENARIO...]``; ``--help`` lists the scenarios."""
 
+import multiprocessing
 from collections import Counter
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 
 from contrib import sandbox
 from contrib.disks import Ext4
 from tests.long import backups
+from tests.long.backups.claims import CASES, run_case
 from tests.long.backups.disks import FAULTS
 from tests.long.backups.drill import Drill
+from tests.long.backups.mixed import mixed_releases, only_worker_upgraded
 from tests.long.backups.planted import BUGS
 from tests.long.backups.site import running_site
 from tests.long.backups.situations import SITUATIONS
+from tests.long.backups.uploads import STORAGE_OPTIONS, Uploading
 from tests.long.runner import Parser, Report
 
 LONG_TTL_SECONDS = 30
@@ -72,12 +77,37 @@ def power(report):
             report.check(site.check_end())
 
 
-SCENARIOS = {each.__name__: each for each in (situations, drill, planted, power)}
+def uploads(report, seconds):
+    with (
+        report.scenario("uploads") as directory,
+        running_site(directory, ttl=LONG_TTL_SECONDS, **STORAGE_OPTIONS) as site,
+    ):
+        report.check(Uploading(site).run(seconds))
+        report.check(site.check_end())
+
+
+def mixed(report):
+    _run_steps(report, mixed_releases)
+    _run_steps(report, only_worker_upgraded)
+
+
+def claims(report):
+    """The cases mostly wait, so they overlap.  A site changes the environment of its process."""
+    with ProcessPoolExecutor(len(CASES), multiprocessing.get_context("spawn")) as pool:
+        for name, (output, failures) in zip(CASES, pool.map(run_case, CASES), strict=True):
+            print(output, end="")
+            report.check([(f"{name} has passed", not failures)])
+
+
+SCENARIOS = {
+    each.__name__: each for each in (situations, drill, planted, power, uploads, mixed, claims)
+}
 
 if __name__ == "__main__":
     parser = Parser(backups.__doc__, SCENARIOS)
     parser.add_size("--seeds", "drill", 20, "how many seeds to run")
     parser.add_size("--first-seed", "drill", 1, "the first seed")
+    parser.add_size("--seconds", "uploads", 90, "how long the uploads last")
     asked = parser.parse_args()
     with Report() as report:
         for name in asked.scenarios:

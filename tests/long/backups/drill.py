@@ -29,7 +29,7 @@ class Drill:
         faults = [self._kill_in_move, self._kill_in_move, self._pause_owner]
         faults += [self._lose_disk, self._lose_receiver]
         self._chance.shuffle(faults)
-        with busy_tenants(site, self._seed) as outcomes, repeating(self._restore_any_vnode):
+        with busy_tenants(site, self._seed) as outcomes, repeating(site.restores.restore_any_vnode):
             try:
                 self._inflict(faults)
             finally:
@@ -50,10 +50,6 @@ class Drill:
             self._site.wait_until_balanced()
             self._note_owners()
         self._site.restores.restore()
-
-    def _restore_any_vnode(self):
-        self._site.restores.restore_vnode(random.randrange(VNODES))
-        return 0.2
 
     def _note_owners(self):
         for owner, earlier in zip(self._site.owners(), self._owners, strict=True):

@@ -48,6 +48,9 @@ def mistaken_abandon(site):
     site.wait_until_expired(lost)
     site.ring.abandon("b")
     site.wait_until_balanced()
+    site.restores.wait_until_current()
+    site.workers["a"].kill()  # only a new process examines the chunks of earlier states again
+    site.add("a")
     for _ in range(2):  # each round prunes
         site.restores.wait_until_current()
     with TemporaryDirectory(dir=site.directory) as target:
@@ -97,14 +100,14 @@ BUGS = {
     "sqlite": Bug(
         "a database is copied like any other file",
         long_read,
-        "live_files.py",
-        "self._back_up(path, copy)",
-        "self._copy_file(path, copy)",
+        "databases.py",
+        "self._last_resort.copy(name, path, contents.scratch)",
+        "contents.scratch.copy_file(path)",
     ),
     "skipping": Bug(
         "a database is skipped although its WAL has changed",
         long_read,
-        "capture.py",
+        "contents.py",
         "(entry.status, entry.log) != (status_text(status), log)",
         "entry.status != status_text(status)",
     ),
@@ -112,8 +115,8 @@ BUGS = {
         "pruning deletes chunks that a kept manifest uses",
         mistaken_abandon,
         "pruning.py",
-        "_chunks_of(folder, listed, number)",
-        "_chunks_of(folder, listed, listed.newest)",
+        "read_manifest(number).chunks",
+        "read_manifest(listed.newest).chunks",
     ),
     "mistake": Bug(
         "a previous owner's last manifest stays only for backup_keep",
@@ -125,7 +128,7 @@ BUGS = {
     "set": Bug(
         "a set of files is stored although it has changed during the copy",
         busy_set,
-        "capture.py",
+        "file_set.py",
         "before.find_change(after)",
         "None",
     ),

@@ -1,6 +1,7 @@
 """Restores the backup, and compares each tenant with its history."""
 
 import json
+import random
 import shutil
 import sqlite3
 import tempfile
@@ -70,6 +71,11 @@ class Restores:
                 self.faults.append(f"vnode {vnode} cannot be restored: {error}")
             else:
                 self._compare(target, {vnode: max(promised[vnode], choice.complete_at or 0.0)})
+
+    def restore_any_vnode(self):
+        """A step for ``repeating``."""
+        self.restore_vnode(random.randrange(VNODES))
+        return 0.2
 
     @contextmanager
     def _target(self):

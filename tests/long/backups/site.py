@@ -1,12 +1,15 @@
 """A node and the workers of a ring with a backup, and what an operator does to them."""
 
+import json
 import os
 import re
 import shlex
 import signal
+import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
+from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
 from tests.long.backups import RING, VNODES
 from tests.long.backups.breakpoints import request_file
@@ -14,31 +17,34 @@ from tests.long.backups.history import History, Journal
 from tests.long.backups.restores import Restores
 from tests.long.deployment import Deployment
 from tests.long.rings.load import request
-from tests.long.rings.operations import uring
 from tests.long.runner import none_of
 from tests.support.nodes import running_nodes
 from tests.support.programs import Program, python
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import UringError
 
 TTL_SECONDS = 3
+INTERVAL_SECONDS = 0.5
 
 
 class Worker(Program):
     """A machine.  Its replacement has the same ``name``, but another ``disk``."""
 
-    def __init__(self, directory, name, disk, ttl):
+    def __init__(self, site, name, disk):
         (port,) = free_ports(1)
-        command = python("-m", "tests.long.backups.worker", name, disk, port, ttl)
-        super().__init__(command, directory / f"{disk}.log", cwd=directory)
+        storage = json.dumps(site.storage_options, default=str)
+        command = python("-m", "tests.long.backups.worker", name, disk, port, site.ttl, storage)
+        super().__init__(command, site.directory / f"{disk}.log", cwd=site.directory)
         self.name = name
         self.disk = disk
-        self.root = directory / disk / "vnodes"
+        self.root = site.directory / disk / "vnodes"
         self.url = f"http://127.0.0.1:{port}"
         self.is_leaving = False
+        self._site = site
         self._earlier_joins = 0
 
     def start(self):
+        self._options["env"] = self._site.environment()
         self.is_leaving = False
         self._earlier_joins = self._count_joins() if self.log.exists() else 0
         super().start()
@@ -67,28 +73,42 @@ class Worker(Program):
 
 
 class Site(Deployment):
-    def __init__(self, directory, nodes, ttl):
+    def __init__(self, directory, nodes, *, ttl=TTL_SECONDS, source=SOURCE, **storage_options):
         super().__init__(directory, nodes)
-        self.backup = directory / "backup"
+        self.ttl = ttl
+        self.source = source
+        """The folder from which commands and starting workers import uring."""
+        self.storage_options = {
+            "backup": directory / "backup",
+            "backup_interval": INTERVAL_SECONDS,
+            "backup_keep": 0,
+            **storage_options,
+        }
+        self.backup = self.storage_options["backup"]
         self.backup.mkdir(exist_ok=True)
         self.ring = self.client.ring(RING)
-        self.ring.create(VNODES)
         self.history = History(directory)
         self.restores = Restores(self)
         self.workers = {}
         """The current machine of each name, including those that have left."""
-        self._ttl = ttl
         self._machines = []
 
     @property
     def running(self):
         return [each for each in self.workers.values() if not each.has_exited]
 
-    def uring(self, *arguments):
-        return uring(",".join(self.addresses), *arguments)
+    def environment(self):
+        path = f"{self.source}{os.pathsep}{ROOT}"
+        return os.environ | {"URING_ENDPOINTS": ",".join(self.addresses), "PYTHONPATH": path}
 
-    def _new_machine(self, name):
-        worker = Worker(self.directory, name, f"{name}-{len(self._machines)}", self._ttl)
+    def uring(self, *arguments):
+        command = python("-m", "uring", *arguments)
+        return subprocess.run(
+            command, env=self.environment(), capture_output=True, text=True, timeout=WAIT_SECONDS
+        )
+
+    def new_machine(self, name):
+        worker = Worker(self, name, f"{name}-{len(self._machines)}")
         self.callback(worker.kill)
         self._machines.append(worker)
         self.workers[name] = worker
@@ -96,7 +116,7 @@ class Site(Deployment):
 
     def start_worker(self, name):
         """Start it with its previous disk, if it has one.  Do not wait for it."""
-        worker = self.workers.get(name) or self._new_machine(name)
+        worker = self.workers.get(name) or self.new_machine(name)
         worker.start()
         return worker
 
@@ -135,15 +155,19 @@ class Site(Deployment):
     def replace(self, lost):
         """Restore a dead or paused worker on a new disk, with the commands that uring prints."""
         Journal(self.directory, lost.disk).lose()
-        worker = self._new_machine(lost.name)
+        worker = self.new_machine(lost.name)
         result = self.restores.put_back(worker)
+        self.accept(worker)
+        self.run_printed("recover", "\n".join(result["next"]))
+        return worker
+
+    def accept(self, worker):
+        """Start a worker whose disk the ring does not know."""
         worker.start()
         wait_until(lambda: worker.has_exited, "the refusal of the new directory")
         self.run_printed("accept", worker.output)
         worker.start()
         worker.wait_until_joined()
-        self.run_printed("recover", "\n".join(result["next"]))
-        return worker
 
     def run_printed(self, name, text):
         (command,) = re.findall(f"uring (ring {name} .*)", text)
@@ -167,9 +191,7 @@ class Site(Deployment):
 
 
 @contextmanager
-def running_site(directory, *, ttl=TTL_SECONDS, source=None):
-    """``source`` is a folder from which the workers and the commands import uring."""
-    with running_nodes(directory, 1) as nodes, Site(directory, nodes, ttl) as site:
-        if source is not None:
-            os.environ["PYTHONPATH"] = f"{source}{os.pathsep}{os.environ['PYTHONPATH']}"
+def running_site(directory, **options):
+    with running_nodes(directory, 1) as nodes, Site(directory, nodes, **options) as site:
+        site.ring.create(VNODES)
         yield site

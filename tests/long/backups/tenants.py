@@ -201,6 +201,50 @@ class FileSet(Files):
         return ids
 
 
+class Uploads:
+    """A folder of files, and a database beside it that has a row for each complete one."""
+
+    def __init__(self, path, cell_bytes):
+        self.path = path
+        self._index = Database(path.with_suffix(".sqlite3"), cell_bytes)
+
+    def add(self, number, seconds):
+        """A slow upload grows for ``seconds``, at up to 1 MB a second."""
+        self.path.mkdir(exist_ok=True)
+        partial = self.path / f"{number}.part"
+        end = time.monotonic() + seconds
+        with partial.open("wb", buffering=0) as file:
+            size = file.write(self._content(number, 1000))
+            while time.monotonic() < end:
+                size += file.write(self._content(number, 50_000))
+                time.sleep(0.05)
+        partial.rename(self.path / str(number))
+        self._execute("INSERT INTO uploads VALUES (?, ?)", number, size)
+
+    def remove(self, number):
+        self._execute("DELETE FROM uploads WHERE number = ?", number)
+        (self.path / str(number)).unlink()
+
+    def read(self):
+        """Return whether each row's file is intact, by the row's number."""
+        return {row[0]: self._is_intact(*row) for row in self._execute("SELECT * FROM uploads")}
+
+    def _is_intact(self, number, size):
+        path = self.path / str(number)
+        return path.exists() and path.read_bytes() == self._content(number, size)
+
+    def _content(self, number, size):
+        return b"%10d" % number * (size // 10)
+
+    def _execute(self, statement, *values):
+        with self._index.connect() as db:
+            db.executescript(
+                "PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL;"
+                "CREATE TABLE IF NOT EXISTS uploads (number INTEGER PRIMARY KEY, size)"
+            )
+            return db.execute(statement, values).fetchall()
+
+
 def _has_tables(db):
     return bool(db.execute("SELECT 1 FROM sqlite_schema").fetchall())
 
@@ -223,8 +267,10 @@ KINDS = {
     "rollback": Database,
     "file": PlainFile,
     "set": FileSet,
+    "uploads": Uploads,
 }
-TENANTS = [Tenant(vnode, kind) for vnode in range(VNODES) for kind in KINDS]
+TENANTS = [Tenant(vnode, kind) for vnode in range(VNODES) for kind in KINDS if kind != "uploads"]
+"""The tenants whose writes are in the journal."""
 
 
 def of_kinds(*kinds):

@@ -1,5 +1,6 @@
-"""A worker process: ``python -m tests.long.backups.worker NAME DISK PORT TTL``.
+"""A worker process: ``python -m tests.long.backups.worker NAME DISK PORT TTL STORAGE``.
 
+STORAGE has the options of ``FolderStorage`` in JSON.  Release 0.13.0 runs this program, too.
 A request is ``POST /ACTION/VNODE/KIND`` with the action's options in JSON, or ``POST /leave``.
 """
 
@@ -17,19 +18,16 @@ from tests.long.backups import RING, breakpoints
 from tests.long.backups.history import Journal, new_id
 from tests.long.backups.tenants import ABSENT, TENANTS, Tenant
 from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring import __version__
 from uring.client.sync import Client, Conflict, FolderStorage, LockLost, NotOwner, Unavailable
-
-INTERVAL_SECONDS = 0.5
 
 
 class Service(ThreadingHTTPServer):
     request_queue_size = socket.SOMAXCONN
 
-    def __init__(self, disk, port):
+    def __init__(self, disk, port, storage_options):
         super().__init__(("127.0.0.1", port), Handler)
-        self.storage = FolderStorage(
-            f"{disk}/vnodes", backup="backup", backup_interval=INTERVAL_SECONDS, backup_keep=0
-        )
+        self.storage = FolderStorage(f"{disk}/vnodes", **storage_options)
         self.worker = None
         self.must_leave = threading.Event()
         self._journal = Journal(Path(), disk)
@@ -61,6 +59,14 @@ class Service(ThreadingHTTPServer):
             self._journal.attempt(tenant, write, None, ABSENT)
             files.delete()
             return {write: time.time()}
+
+    def upload(self, tenant, files, number, seconds=0):
+        files.add(number, seconds)
+        return {}
+
+    def delete_upload(self, tenant, files, number):
+        files.remove(number)
+        return {}
 
     def begin_read(self, tenant, files):
         """Keep a read transaction open until ``end_read``."""
@@ -102,11 +108,12 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
 
 
-def main(name, disk, port, ttl):
+def main(name, disk, port, ttl, storage):
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
     breakpoints.install()
     options = {"worker": name, "directory": f"{disk}/ring", "value": f"http://127.0.0.1:{port}"}
-    with Service(disk, int(port)) as service, Client() as client, ExitStack() as stack:
+    service = Service(disk, int(port), json.loads(storage))
+    with service, Client() as client, ExitStack() as stack:
 
         def join():
             worker = client.ring(RING).join(service.storage, ttl=float(ttl), **options)
@@ -115,7 +122,7 @@ def main(name, disk, port, ttl):
         # On a busy machine, the short lease can expire during the join.
         service.worker = wait_until(join, "the join", ignoring=Unavailable)
         threading.Thread(target=service.serve_forever, daemon=True).start()
-        print(f"{name} has joined")
+        print(f"{name} has joined with uring {__version__}")
         service.must_leave.wait()
         service.worker.leave()
         time.sleep(0.2)  # redirects the requests that are still on their way
