@@ -77,6 +77,7 @@ jobs:
           - environment: tutorial
           - environment: celery
           - environment: contract
+          - environment: databases
           - environment: existing-apps
           - environment: fuzz
           - environment: placement

@@ -1,0 +1,16 @@
+"""Run it: ``python -m tests.long.databases [SCENARIO...]``; ``--help`` lists the scenarios."""
+
+from tests.long import databases
+from tests.long.databases import copies, extensions, harmless
+from tests.long.runner import Parser, Report
+
+SCENARIOS = {"harmless": harmless.main, "copies": copies.main, "extensions": extensions.main}
+
+if __name__ == "__main__":
+    parser = Parser(databases.__doc__, SCENARIOS)
+    parser.add_size("--times", "harmless", 1000, "how often each operation runs beside a worker")
+    parser.add_size("--copies", "copies", 10_000, "how many copies to check")
+    asked = parser.parse_args()
+    with Report() as report:
+        for name in asked.scenarios:
+            SCENARIOS[name](report, **asked.sizes[name])
