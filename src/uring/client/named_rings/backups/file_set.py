@@ -92,9 +92,10 @@ class FileSet:
 
     def _keep(self, listing: Listing, failure: _Failure) -> None:
         contents = self._contents
-        contents.stale[failure.name] = failure.reason
+        stale = contents.stale
+        stale[failure.name] = failure.reason
         for name in islice(self._changed_files(listing), _NAMED_MAX):
-            contents.stale.setdefault(name, f"it can be copied only together with {failure.name}")
+            stale.setdefault(name, f"it can be copied only together with {failure.name}")
         for name, entry in contents.previous.items():
             is_member = not entry.is_database and contents.group_of(name) == "set"
             if is_member or name in listing.files:
