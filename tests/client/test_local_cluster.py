@@ -17,7 +17,8 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, local_cluster, sync
 from uring.client.internal import context_of
-from uring.client.local_cluster import announced, choose, running
+from uring.client.local_choice import choose
+from uring.client.local_cluster import announced, running
 from uring.errors import Unavailable
 from uring.testing.node import fresh_node
 
@@ -85,13 +86,27 @@ class ChoiceTests(ServiceTestCase):
         self.assertEqual(self.chosen(self.shop), ("shop:1", True))
         self.assertEqual(self.chosen(self.shop / "a/b"), ("shop:1", True))
         self.assertEqual(self.chosen(self.shop / "jobs/a"), ("jobs:1", True))
-        self.assertEqual(self.chosen(self.root / "state"), ("blog:1", False))
+
+    def test_a_program_elsewhere_lists_the_services_instead_of_choosing(self):
+        self.start(self.shop, "shop:1")
+        stop = self.start(self.blog, "blog:1")
+        client = self.client(self.root, wait_for_ready=False)
+        stop()
+        error = self.assertRaises(Unavailable, client.get, "key")
+        for name in ("shop", "blog"):
+            self.assertIn(f"URING_NODE_DIR={self.root}/state/{name}", str(error))
+
+    def test_a_newer_development_cluster_is_still_chosen_beside_services(self):
+        self.start(self.shop, "shop:1")
+        self.start(self.blog, "blog:1")
+        with announced(["a:1", "b:1"], self.root / "trial/uring-data"):
+            self.assertEqual(self.chosen(self.root), ("a:1", False))
 
     def test_root_and_home_count_only_for_programs_that_run_there(self):
         self.start(Path("/"), "root:1", "root")
         self.start(self.root / "home", "home:1")
         self.start(self.blog, "blog:1")
-        self.assertEqual(self.chosen(self.shop), ("blog:1", False))
+        self.assertEqual(self.chosen(self.shop), (None, False))
         self.assertEqual(self.chosen(self.root / "home"), ("home:1", True))
         self.assertEqual(self.chosen(Path("/")), ("root:1", True))
 

@@ -10,7 +10,8 @@ from unittest.mock import Mock, patch
 from tests.client.local_services import ServiceTestCase
 from uring.cli.one_machine import node
 from uring.cli.settings import Settings
-from uring.client.local_cluster import announced, choose
+from uring.client.local_choice import choose
+from uring.client.local_cluster import announced
 from uring.client.local_search import LocalSearch
 from uring.client.transport.node_transport import NodeTransport
 from uring.errors import OtherCluster, Unavailable
@@ -40,10 +41,10 @@ class NeighborTests(ServiceTestCase):
             self.assertIn("use the one at shop:1", self.notice(self.shop))
 
     def test_a_command_mentions_only_the_node_of_another_service(self):
-        self.start(self.shop, "shop:1")
         self.start(self.blog, "blog:1")
-        self.assertEqual(self.notice(self.shop), "")
         self.assertIn("another service, at blog:1", self.notice(self.root))
+        self.start(self.shop, "shop:1")
+        self.assertEqual(self.notice(self.shop), "")
 
     def test_only_a_cluster_in_the_same_folder_counts_as_a_replacement(self):
         stop = self.start(self.shop, "host:1")

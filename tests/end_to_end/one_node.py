@@ -116,7 +116,7 @@ def follow(machines):
         machines.terminal("app").until(f"wrote {count + writes}$", 2 * WAIT_SECONDS)
 
     set_shared_name("db1")
-    prefix, _ = up[0].text.split(" -- ")
+    prefix, _ = up[0].text.replace("\n", "; ").split(" -- ")
     machines.terminal("db1").run(f"{prefix} -- uring put origin up")
     for block in start:
         machines.follow(block)

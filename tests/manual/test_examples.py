@@ -136,6 +136,7 @@ class PageTests(ReaderTestCase):
     def test_a_restored_node_of_uring_up_has_the_data_of_its_backup(self):
         backup, restore = blocks(one_node_section("Back up and restore the node"))
         reader = self.reader(has_node=False)
+        reader.follow(Block("bash", "export URING_NODE_DIR=~/state/shop"))
         reader.follow(Block("bash", "uring up -- uring put color blue"))
         reader.follow(backup)
         reader.follow(Block("bash", "uring up -- uring put color green"))
@@ -161,7 +162,10 @@ class PageTests(ReaderTestCase):
         self.read("docs/guides/runs.md", has_node=False, prepare=copy_example)
 
     def test_ring_files(self):
-        self.read("docs/guides/ring-files.md")
+        def copy_script(reader):
+            shutil.copy(ROOT / "examples/adopt.py", reader.folder)
+
+        self.read("docs/guides/ring-files.md", prepare=copy_script)
 
     def test_fastapi(self):
         """Orders at the same time take turns, and all workers end properly."""

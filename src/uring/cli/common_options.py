@@ -9,7 +9,7 @@ import click
 from click.core import ParameterSource
 
 from uring.cli.parameter_types import Duration, Parsed
-from uring.cli.settings import Source, parse_endpoints
+from uring.cli.settings import Source, names_node, parse_endpoints
 
 _PRECEDENCE = (
     ParameterSource.DEFAULT_MAP,
@@ -48,6 +48,8 @@ def _keep(context: click.Context, option: Any, value: Any) -> None:
     assert option.name is not None
     source = context.get_parameter_source(option.name)
     if source not in _PRECEDENCE:
+        return
+    if source is ParameterSource.DEFAULT_MAP and option.name == "endpoints" and names_node():
         return
     # Accept "table", which the first release used, as an alias for "text".
     if option.name == "output" and value == "table":

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -21,19 +22,22 @@ from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
 from uring.cli.settings_file import Default
 from uring.utils.inputs.addresses import split_list
+from uring.utils.inputs.environment import getenv
 from uring.utils.inputs.escaping import printable
 from uring.utils.inputs.files import InputError, read_pem
 from uring.utils.inputs.misspellings import mistaken_variables
 from uring.utils.runtime.endpoints import ETCD, SECURE, endpoint
 
 if TYPE_CHECKING:
-    from uring.client.local_cluster import Choice, LocalCluster
+    from uring.client.local_announcements import LocalCluster
+    from uring.client.local_choice import Choice
     from uring.client.sync import Client
 
 NO_CLUSTER = """\
 no cluster was found on this machine.
 To start one, run "uring up".  To use another one, name one of its nodes: --endpoint HOST:PORT, or
 set the variable URING_ENDPOINTS.  To run a program with its own node: uring up -- COMMAND"""
+_POLL_SECONDS = 0.1
 
 
 class Source(NamedTuple):
@@ -127,9 +131,19 @@ class Settings:
 
     @cached_property
     def _choice(self) -> Choice:
-        from uring.client import local_cluster
+        from uring.client.local_choice import choose, choose_named
+        from uring.client.local_cluster import current_directory, named_folder
 
-        return local_cluster.choose(local_cluster.current_directory())
+        if (folder := named_folder()) is None:
+            return choose(current_directory())
+        deadline = time.monotonic() + self.timeout
+        while (choice := choose_named(folder)).obstacle and time.monotonic() < deadline:
+            time.sleep(_POLL_SECONDS)
+        return choice
+
+    @property
+    def _uses_named_node(self) -> bool:
+        return not self.endpoints and names_node()
 
     @cached_property
     def _local(self) -> LocalCluster | None:
@@ -137,11 +151,14 @@ class Settings:
         if self.endpoints:
             return None
         from uring.client import local_cluster
+        from uring.client.local_choice import shared_directory_warning
 
         found = self._choice.cluster
+        if self._uses_named_node:
+            return found
         text = self._choice.warning
         if found is not None and self._choice.is_own:
-            text = local_cluster.shared_directory_warning(found.directory)
+            text = shared_directory_warning(found.directory)
         elif found is not None and text is None and (number := len(local_cluster.clusters())) > 1:
             text = (
                 f'{number} "uring up" clusters are running; using the one at '
@@ -173,7 +190,7 @@ class Settings:
         if self.token_file is not None and source.kind is not ParameterSource.DEFAULT_MAP:
             return self.token_file, source.name, None
         if not has_token_variable():
-            if self.token_file is not None:
+            if self.token_file is not None and not self._uses_named_node:
                 return self.token_file, source.name, self._scope_of_settings_file()
             if (local := self._local) and local.token_file:
                 return local.token_file, local.token_file, TokenScope(local.endpoints, local.ca)
@@ -252,10 +269,13 @@ class Settings:
         from uring.client.configuration import configure, patient_limits
         from uring.client.context import Context
         from uring.client.internal import client_with
+        from uring.client.local_search import LocalSearch
         from uring.client.sync import Client
         from uring.client.sync.facade import present
+        from uring.client.transport.token_source import TokenSource
         from uring.utils.runtime.threaded import ThreadedRuntime
 
+        follows_node = not nodes and self._uses_named_node
         nodes = nodes or self.nodes
         seconds = min(self.timeout, timeout)
         token = self.token_for(nodes)
@@ -263,6 +283,8 @@ class Settings:
         found = configure(
             nodes, seconds, None, retry, False, self.authority, token, cert=cert, key=key
         )
+        if follows_node:  # it can restart on another port while "uring cron" keeps running
+            found = found._replace(locator=LocalSearch(found.ca, TokenSource(token)))
         if retry and timeout == inf:
             if self.patience is not None:
                 found = found._replace(
@@ -272,6 +294,11 @@ class Settings:
                 text = f"No node can answer.  Trying again for {self.patience or seconds:g} s ..."
                 found = found._replace(on_wait=lambda: click.echo(text, err=True))
         return client_with(Context(ThreadedRuntime(present), found), Client)
+
+
+def names_node() -> bool:
+    """Return whether URING_NODE_DIR is set.  Like any variable, it outranks the settings file."""
+    return getenv("URING_NODE_DIR") is not None
 
 
 def _is_etcd(endpoints: Sequence[str]) -> bool:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import logging
+import os
 from functools import cache
 from pathlib import Path
 
 from uring.client import local_cluster
-from uring.client.local_cluster import LocalCluster
+from uring.client.local_announcements import LocalCluster
+from uring.client.local_choice import Choice, choose, choose_named
 from uring.client.transport.destination import Destination
 from uring.client.transport.token_source import TokenSource
 from uring.utils.inputs.token_files import read_token
@@ -24,11 +26,12 @@ class LocalSearch:
         self._ca = ca
         self._token = token
         self._directory = local_cluster.current_directory()  # the program may leave it later
+        self._folder = local_cluster.named_folder()
         self._is_settled = False
-        choice = local_cluster.choose(self._directory)
+        choice = self._choose()
         self.destination = self._destination(choice.cluster)._replace(obstacle=choice.obstacle)
         if choice.warning is not None:
-            _warn_once(f"{choice.warning}.  To choose a cluster, set URING_ENDPOINTS.")
+            _warn_once(f"{choice.warning}.  To choose a cluster, set URING_NODE_DIR.")
 
     def look_again(self) -> Destination:
         known = self.destination
@@ -47,21 +50,28 @@ class LocalSearch:
             self.destination = reached._replace(obstacle=None)
         return reached.data == self.destination.data
 
+    def _choose(self) -> Choice:
+        return choose_named(self._folder) if self._folder else choose(self._directory)
+
     def _search(self, known: Destination) -> Destination:
-        choice = local_cluster.choose(self._directory)
+        choice = self._choose()
         if choice.obstacle is not None:
             return known._replace(obstacle=choice.obstacle)
         return self._destination(choice.cluster) if choice.is_own else known
 
     def _follow(self, known: Destination) -> Destination:
         """Find the same data again, because services can swap their ports when they restart."""
-        obstacle = None
-        for each in local_cluster.clusters() if known.data else ():
-            if each.data == known.data:
-                return self._destination(each)
-            if each.is_service and each.endpoints == known.endpoints:
-                obstacle = f'the "uring up" with data in {known.data} is not running'
-        return known._replace(obstacle=obstacle)
+        if known.data is None:
+            return known
+        folder = Path(known.data)
+        if found := local_cluster.cluster_in(folder):
+            return self._destination(found)
+        # A cluster that is announced only in /tmp may still be running after a sweep.
+        services = (each.endpoints for each in local_cluster.clusters() if each.is_service)
+        is_certain = self._folder or os.path.exists(folder / local_cluster.ANNOUNCEMENT)
+        if is_certain or known.endpoints in services:
+            return known._replace(obstacle=f'the "uring up" with data in {folder} is not running')
+        return known._replace(obstacle=None)
 
     def _destination(self, cluster: LocalCluster | None) -> Destination:
         if cluster is None:

@@ -11,14 +11,13 @@ from uring.cli import exit_codes
 from uring.cli.commands.run import require_executable
 from uring.cli.exit_codes import Stop
 from uring.cli.local_cluster import FIRST_PORT, NODES
-from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.one_machine.node import PORTS
 from uring.cli.one_machine.supervisor import Supervisor
 from uring.cli.parameter_types import UserPath
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
-from uring.client.local_cluster import SERVICE_FOLDER
+from uring.client.local_cluster import named_folder
 
 _EXAMPLE = "for example: uring up -- uvicorn app:app"
 
@@ -50,7 +49,8 @@ class _Up(click.Command):
     "--data-dir",
     "-d",
     type=UserPath(file_okay=False, path_type=Path),
-    help="Folder for data, which is reused.  [default: uring-data, or uring-node with COMMAND]",
+    help="Folder for data, which is reused.  [default: uring-data, or with COMMAND, "
+    "URING_NODE_DIR or uring-node]",
 )
 @click.option(
     "--secure", is_flag=True, help='Use TLS and tokens, with the files that "uring init" writes.'
@@ -73,6 +73,8 @@ def up(
         # Imported here, so that a command's parent starts quickly and stays small.
         from uring.cli.local_cluster.foreground import run_three_nodes
 
+        if named_folder() is not None:
+            warn('programs with URING_NODE_DIR will not use this cluster; is "-- COMMAND" missing?')
         run_three_nodes(settings, port, (data_dir or Path("uring-data")).absolute(), secure)
         return
     if secure:
@@ -80,8 +82,7 @@ def up(
     _refuse_other_cluster(settings)
     require_executable(command[0])
     with errors_as_exits():
-        folder = NodeFolder((data_dir or Path(SERVICE_FOLDER)).absolute())
-        raise Stop(Supervisor(folder).run(command, port))
+        raise Stop(Supervisor(data_dir or named_folder()).run(command, port))
 
 
 def _refuse_other_cluster(settings: Settings) -> None:

@@ -6,12 +6,13 @@ import fcntl
 import os
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from attrs import frozen
 
 from uring.cli.init.atomic_writes import keep_out_of_git, replace_file
+from uring.client.local_choice import assignment
 
 _PARENT_LOCK = "up.lock"
 _NODE_LOCK = "node.lock"
@@ -45,6 +46,14 @@ class NodeFolder:
         """Whether an earlier start, or ``uring restore``, has written to the folder."""
         return os.path.exists(self.path / _PARENT_LOCK) or os.path.exists(self.data / "journal")
 
+    @property
+    def is_new(self) -> bool:
+        return not os.path.exists(self.data)
+
+    def node_lock(self) -> AbstractContextManager[int]:
+        """Wait until no node has the folder, and yield the lock's descriptor."""
+        return self._locked(_NODE_LOCK, _OLD_NODE_SECONDS)
+
     @contextmanager
     def opened(self) -> Iterator[int]:
         """Create and lock the folder, and yield a descriptor that the node must keep open.
@@ -54,7 +63,7 @@ class NodeFolder:
         """
         self.path.mkdir(0o700, parents=True, exist_ok=True)
         self._refuse_other_files()
-        with self._locked(_PARENT_LOCK, 0), self._locked(_NODE_LOCK, _OLD_NODE_SECONDS) as lock:
+        with self._locked(_PARENT_LOCK, 0), self.node_lock() as lock:
             keep_out_of_git(self.path)
             self._prepare_token()
             yield lock
@@ -65,11 +74,14 @@ class NodeFolder:
             raise ValueError(
                 f"{self.path} belongs to a three-node cluster; choose another --data-dir"
             )
+        if "journal" in names and self.path == NodeFolder(self.path.parent).data:
+            raise ValueError(
+                f"{self.path} is only a part of the node's folder; name {self.path.parent} instead"
+            )
         if "journal" in names and not self.exists:
             raise ValueError(
                 f'{self.path} has a node\'s files, but "uring up" expects them in {self.data}; '
-                f'move them there, or empty the folder and run "uring restore" with --data-dir '
-                f"{self.data}"
+                f"move them there, as if they had been restored with --data-dir {self.data}"
             )
         if names and not self.exists:
             raise ValueError(
@@ -88,8 +100,8 @@ class NodeFolder:
                 if time.monotonic() >= deadline:
                     raise ValueError(
                         f'{self.path} is in use: another "uring up" is already running there; '
-                        'to share its node, run this command without "uring up", in the same '
-                        "directory.  Otherwise, stop it, or choose another --data-dir"
+                        'to share its node, run this command without "uring up", and with '
+                        f"{assignment(self.path)}.  Otherwise, stop it, or choose another folder"
                     )
                 time.sleep(_POLL_SECONDS)
             yield descriptor
@@ -112,8 +124,9 @@ class NodeFolder:
         # The data may have moved to another node, and an empty one would grant its locks again.
         if not (self.data.exists() or self._unfinished_data.exists()):
             raise ValueError(
-                f"{self.data} is missing, although a node has run here; put it back, restore a "
-                f"backup into it, or delete {self.token_file} to start an empty cluster"
+                f"{self.data} is missing, although a node has run here; put it back, or restore "
+                f"it with: {assignment(self.path)} uring restore BACKUP --replace.  To start an "
+                "empty cluster instead, choose a new folder"
             )
 
     def _prepare_token(self) -> None:

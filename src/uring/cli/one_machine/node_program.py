@@ -23,6 +23,7 @@ from twisted.logger import ILogObserver, LogEvent, LogLevel, globalLogBeginner
 from twisted.python.usage import UsageError
 
 from uring.cli.one_machine.folder import NodeFolder
+from uring.client.local_choice import assignment
 from uring.core.auth.tokens import digest, is_id
 from uring.raft_node.peers.address import BACKLOG, format_address
 from uring.raft_node.store.directory import has_data
@@ -114,7 +115,10 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool) -> None:
             size = settings.journal_mb << 20
             new_cluster.create(folder.data, settings.node_id, settings.endpoint, size)
         if not has_data(folder.data):
-            raise ValueError(f"{folder.data} has lost its data; restore a backup, or delete it")
+            raise ValueError(
+                f"{folder.data} has lost its data; put it back, or restore it with: "
+                f"{assignment(folder.path)} uring restore BACKUP --replace"
+            )
     except (DirectoryError, OSError, UsageError, ValueError) as problem:
         raise SystemExit(f"uring: {problem}") from None
     node.startService()

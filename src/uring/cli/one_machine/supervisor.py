@@ -6,6 +6,7 @@ import os
 import signal
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
+from pathlib import Path
 from queue import Empty, SimpleQueue
 from subprocess import Popen
 
@@ -16,16 +17,23 @@ from uring.cli.command_under_lock import GRACE_SECONDS, start_guarded
 from uring.cli.exit_codes import BY_SIGNAL, FAILED, Stop, code_of_process
 from uring.cli.one_machine import signals
 from uring.cli.one_machine.command import Command, adopt_orphans
+from uring.cli.one_machine.earlier_nodes import check_default, describe_creation, start_directories
 from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.one_machine.node import SupervisedNode, listen
+from uring.cli.one_machine.placement import placement_warnings
 from uring.cli.progress import warn
 from uring.client.configuration import ONE_MACHINE_VARIABLE
+from uring.client.local_announcements import LocalCluster, published
+from uring.client.local_choice import shared_directory_warning
 from uring.client.local_cluster import (
+    ANNOUNCEMENT,
+    FOLDER_VARIABLE,
+    SERVICE_FOLDER,
     Access,
     announced,
     current_directory,
+    named_folder,
     record_service,
-    shared_directory_warning,
 )
 from uring.utils.inputs.escaping import printable
 
@@ -38,10 +46,16 @@ _PASS_SOCKETS = ("/bin/sh", "-c", 'LISTEN_PID=$$; unset LISTEN_PIDFDID; exec "$@
 
 
 class Supervisor:
-    """Takes over this process's signals and children."""
+    """Takes over this process's signals and children.
 
-    def __init__(self, folder: NodeFolder) -> None:
-        self._folder = folder
+    :param folder: The node's folder, if the user has named it.
+    """
+
+    def __init__(self, folder: Path | None) -> None:
+        self._is_named = folder is not None
+        self._spelled = (folder or Path(SERVICE_FOLDER)).absolute()
+        # A deployment can change the links on the way while the node is running.
+        self._folder = NodeFolder(Path(os.path.realpath(self._spelled)))
         self._directory = current_directory()
         self._signals: SimpleQueue[int] = SimpleQueue()
         self._resources = ExitStack()
@@ -54,7 +68,7 @@ class Supervisor:
     def run(self, words: Sequence[str], port: int | None) -> int:
         """Return the command's exit code.  Raises Stop if it or the node cannot start."""
         with self._resources:
-            node = self._start_node(port)
+            node = self._start_node(words, port)
             command = self._start_command(words, node)
             while command.running():
                 is_steady = node.is_ready and command.is_steady
@@ -70,9 +84,10 @@ class Supervisor:
             raise Stop(FAILED, "the node cannot be restarted; see the errors above")
         return code_of_process(command.process.returncode)
 
-    def _start_node(self, port: int | None) -> SupervisedNode:
+    def _start_node(self, words: Sequence[str], port: int | None) -> SupervisedNode:
         keep = self._resources.enter_context
         try:
+            self._check_choice(words, port)
             lock = keep(self._folder.opened())
             listener = keep(listen(port))
         except ValueError as error:
@@ -80,6 +95,10 @@ class Supervisor:
         except OSError as error:
             place = error.filename or self._folder.path
             raise Stop(FAILED, f"{place}: {error.strerror}; choose a writable --data-dir") from None
+        for line in describe_creation(self._folder) if self._folder.is_new else ():
+            _say(line)
+        for warning in placement_warnings(self._folder.path):
+            warn(warning)
         self._record()
         node = keep(closing(SupervisedNode(self._folder, lock, listener)))
         while not node.is_ready:
@@ -91,25 +110,41 @@ class Supervisor:
         self._announce(node.address)
         return node
 
+    def _check_choice(self, words: Sequence[str], port: int | None) -> None:
+        if os.path.islink(self._spelled) and not os.path.exists(self._spelled):
+            raise ValueError(
+                f"{self._spelled} leads to {self._folder.path}, which does not exist; mount its "
+                "disk, or create that folder to start an empty cluster"
+            )
+        if self._is_named:
+            return
+        options = [] if port is None else [f"--port={port}"]
+        if warning := check_default(self._folder, [*options, "--", *words]):
+            warn(warning)
+
     def _record(self) -> None:
         try:
-            if self._directory is not None:
-                record_service(self._directory, self._folder.data)
+            for directory in start_directories():
+                record_service(directory, self._folder.data)
         except OSError as error:
-            warn(f"while this node is stopped, programs here may use another one: {error}")
+            if named_folder() is None:
+                warn(f"while this node is stopped, programs here may use another one: {error}")
 
     def _announce(self, address: str) -> None:
+        keep = self._resources.enter_context
         path = self._folder.path
         access = Access(token_file=str(self._folder.token_file))
+        cluster = LocalCluster((address,), str(path), *access, self._directory)
+        with suppress(OSError):  # only earlier releases depend on this
+            keep(announced([address], self._spelled, access, self._directory))
         try:
-            self._resources.enter_context(announced([address], path, access, self._directory))
+            keep(published(path / ANNOUNCEMENT, cluster))
         except OSError as error:
-            warn(f"other uring commands will not find this node by themselves: {error}")
-        if warning := shared_directory_warning(self._directory):
+            warn(f"other programs and commands may not find this node: {error}")
+        if named_folder() is None and (warning := shared_directory_warning(self._directory)):
             warn(warning)
-        text = f"uring: one node for this machine only, at http://{address}/, with data in {path}"
-        click.echo(printable(text), err=True)
-        click.echo(printable(f"uring: the dashboard's token is in {access.token_file}"), err=True)
+        _say(f"one node for this machine only, at http://{address}/, with data in {path}")
+        _say(f"the dashboard's token is in {access.token_file}")
 
     def _start_command(self, words: Sequence[str], node: SupervisedNode) -> Command:
         environment = self._environment(node.address)
@@ -130,6 +165,8 @@ class Supervisor:
         for name in _CREDENTIALS:
             if environment.pop(name, None):
                 warn(f"{name} is ignored, because the command gets this node's token")
+        if FOLDER_VARIABLE in environment:  # it may be relative, or outranked by --data-dir
+            environment[FOLDER_VARIABLE] = str(self._folder.path)
         return environment | {
             "URING_ENDPOINTS": address,
             "URING_TOKEN_FILE": str(self._folder.token_file),
@@ -147,6 +184,10 @@ class Supervisor:
         with suppress(Empty):
             return self._signals.get(timeout=seconds)
         return 0
+
+
+def _say(text: str) -> None:
+    click.echo(printable(f"uring: {text}"), err=True)
 
 
 def _reap(*known: Popen[bytes]) -> None:

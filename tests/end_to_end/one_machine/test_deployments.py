@@ -1,0 +1,135 @@
+"""A service keeps its node through deployments, and never gets an empty one unnoticed."""
+
+import re
+import shutil
+from pathlib import Path
+
+from contrib.cluster import free_ports
+from tests.end_to_end.one_machine.base import IDLE, UP, Up, UpTestCase
+from tests.selection import slow
+from tests.support.programs import paused, python
+from tests.support.waiting import WAIT_SECONDS, wait_until
+
+URING = python("-m", "uring")
+ROUTER = """
+import asyncio, os
+from uring.client.sync import Client
+from uring.integrations.asgi import Router
+
+async def api(scope, receive, send):
+    await receive()
+    await send({"type": "lifespan.startup.complete"})
+    await receive()
+
+async def main():
+    events = asyncio.Queue()
+    events.put_nowait({"type": "lifespan.startup"})
+    async def send(message):
+        os._exit(message["type"] != "lifespan.startup.complete")
+    await Router(api, "a", key="/{key}")({"type": "lifespan", "state": {}}, events.get, send)
+
+with Client(timeout=60).lock("leader", ttl=600):
+    asyncio.run(main())
+"""
+
+
+@slow
+class ReleaseTests(UpTestCase):
+    def setUp(self):
+        super().setUp()
+        self.top = self.folder.resolve()
+        self.deploy("1")
+        self.first = self.top / "releases/1/uring-node"
+
+    def deploy(self, name):
+        (self.top / "releases" / name).mkdir(parents=True)
+        self.folder = self.top / "current"
+        self.folder.unlink(missing_ok=True)
+        self.folder.symlink_to(Path("releases", name))
+        self.data = self.folder / "uring-node"
+        self.environment["PWD"] = str(self.folder)
+
+    def up(self, *words, **variables):
+        return self.complete(*UP, *words, **variables)
+
+    def test_a_new_release_is_refused_while_the_node_runs_and_if_only_its_log_has_a_key(self):
+        up = self.start(*IDLE)
+        with self.client(up) as client:
+            self.deploy("2")
+            self.assertFails(self.up("--", "true"), 6, "That node is running")
+            client.put("key", "kept")
+        with paused(up.pid):
+            up.kill_node()
+            up.process.kill()
+        up.wait()
+        refused = self.up("--", "true")
+        self.assertFails(refused, 6, "an earlier release")
+        self.assertFalse(self.data.exists())
+        folder = re.search(r"URING_NODE_DIR=(\S+) uring up -- true", refused.stderr)[1]
+        done = self.up("--", *URING, "get", "key", URING_NODE_DIR=folder)
+        self.assertIn("kept", done.stdout)
+        self.assertNotIn("creating", done.stderr)
+
+    def test_a_ring_counts_as_data_but_a_killed_router_and_its_lock_do_not(self):
+        self.assertFails(self.up("--", *python("-c", ROUTER)), 0, "creating a new, empty cluster")
+        self.deploy("2")
+        create = "from uring.client.sync import Client; Client(timeout=60).ring('a').create(4)"
+        self.assertFails(self.up("--", *python("-c", create)), 0, f"URING_NODE_DIR={self.first}")
+        self.deploy("3")
+        self.assertFails(self.up("--", "true"), 6, "releases/2/uring-node")
+
+    def test_without_the_links_name_the_siblings_data_is_announced(self):
+        self.environment["PWD"] = "/"
+        self.up("-d", self.top / "state", "--", *URING, "put", "key", "kept")
+        self.deploy("2")
+        self.assertFails(self.up("--", "true", PWD="/"), 0, f"URING_NODE_DIR={self.top}/state")
+
+    def test_a_forgotten_folder_is_refused(self):
+        state = self.top / "state"
+        self.up("-d", state, "--", "true", URING_NODE_DIR="outranked")
+        self.assertFails(self.up("--", "true"), 6, f"URING_NODE_DIR={state} uring up -- true")
+        self.assertEqual(list(self.folder.iterdir()), [])
+        shutil.rmtree(state)
+        self.assertFails(self.up("-d", state, "--", "true"), 0, "is no longer there")
+
+    def test_a_link_to_an_unmounted_disk_is_refused(self):
+        self.data.symlink_to(self.top / "disk/node")
+        self.assertFails(self.up("--", "true"), 6, "mount its disk")
+
+
+@slow
+class NamedFolderTests(UpTestCase):
+    def variables(self, name, private):
+        return {
+            "URING_NODE_DIR": str(self.folder / name),
+            "URING_UP_DIR": str(self.folder / f"tmp-{private}"),
+            "URING_TIMEOUT": str(WAIT_SECONDS),
+        }
+
+    def run_for(self, name, *words):
+        number = next(self._numbers)
+        environment = self.environment | self.variables(name, number)
+        log = self.folder / f"{number}.log"
+        return self.enterContext(Up(list(words), log, cwd=self.folder, env=environment))
+
+    def test_commands_stay_with_their_service_when_ports_are_swapped(self):
+        (self.folder / "uring").mkdir()
+        (self.folder / "uring/config.toml").write_text(
+            'endpoints = ["127.0.0.1:1"]\ntoken-file = "missing"\n'
+        )
+        first, second = (f"--port={each}" for each in free_ports(2))
+        watch = self.run_for("shop", *URING, "watch", "key")
+
+        def is_watched(value):
+            put = self.run_for("shop", *URING, "put", "key", value)
+            self.assertEqual(put.wait(), 0, put.output)
+            self.assertFalse(watch.has_exited, watch.output)
+            return value in watch.output
+
+        shop = self.run_for("shop", *UP, first, "--", *IDLE)
+        wait_until(lambda: is_watched("before"))
+        shop.stop()
+        self.run_for("blog", *UP, first, "--", *IDLE).wait_for("started")
+        self.run_for("shop", *UP, second, "--", *IDLE)
+        wait_until(lambda: is_watched("swapped"))
+        self.assertEqual(self.run_for("blog", *URING, "get", "key").wait(), 1)
