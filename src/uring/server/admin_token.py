@@ -55,7 +55,14 @@ def create(data_dir: Path) -> str:
     """
     if not has_data(data_dir):
         raise TokenFileError(f"{data_dir}: not a node's data directory; add --data-dir DIR")
-    name, secret = tokens.new_id_and_secret()
+    token = ".".join(tokens.new_id_and_secret())
+    write(data_dir, token)
+    return token
+
+
+def write(data_dir: Path, token: str) -> None:
+    """Have the node in ``data_dir`` accept ``token`` after its next start.  Raises OSError."""
+    name, _, secret = token.partition(".")
     path = data_dir / FILE
     partial = data_dir / f"{FILE}.new"
     partial.unlink(missing_ok=True)
@@ -69,7 +76,6 @@ def create(data_dir: Path) -> str:
         file.flush()
         os.fsync(descriptor)
     partial.rename(path)
-    return f"{name}.{secret}"
 
 
 def read(data_dir: Path) -> Token | None:

@@ -43,7 +43,7 @@ def require_finished(directory: DataDirectory) -> None:
     if directory.identity.cluster_id == UNFINISHED:
         raise DirectoryError(
             f"{directory.path}: a recovery or a restore was interrupted here; run uring recover "
-            "again with the same options, or empty this directory and run uring restore again"
+            "again with the same options, or uring restore with --replace"
         )
 
 

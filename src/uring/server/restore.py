@@ -3,25 +3,34 @@
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Callable
-from contextlib import closing, nullcontext, suppress
+from contextlib import closing, nullcontext
 from pathlib import Path
+
+from attrs import frozen
 
 from uring.raft_node.backup.backup_file import BackupReader, Manifest
 from uring.raft_node.format1.backups import PARTIAL, unpack
 from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.peers.address import parse
 from uring.raft_node.raft.types import ConfState, SnapshotMeta
-from uring.raft_node.store.directory import DataDirectory, lock_directory, open_directory
-from uring.raft_node.store.failures import DirectoryError, StoreFailed
-from uring.raft_node.store.snapshots import SnapshotRejected, SnapshotSummary
-from uring.server import new_cluster
+from uring.raft_node.store.directory import JOURNAL, LOCK, DataDirectory, open_directory
+from uring.raft_node.store.failures import DirectoryInUse, StoreFailed
+from uring.raft_node.store.snapshots import DATABASE, SnapshotRejected, SnapshotSummary
+from uring.server import admin_token, new_cluster
+from uring.server.data_replacement import REPLACED, STAGING, replace_data
 from uring.server.run_as_owner import as_owner
 
-_NO_DATA = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", PARTIAL))
-"""File names to ignore when checking that a directory is empty.  These files are created by file
-systems or left by an interrupted restore."""
+_OF_VOLUMES = ("lost+found", ".snapshot", ".snapshots", ".zfs", ".gitignore", ".gitkeep")
+_NO_DATA = frozenset((*_OF_VOLUMES, PARTIAL, STAGING, LOCK))
+"""File names to ignore when checking that a directory is empty."""
+
+
+@frozen
+class Restored:
+    manifest: Manifest
+    replaced: str | None
+    """The name of the subdirectory to which the old data was moved, if there was any."""
 
 
 def check(path: Path) -> Manifest:
@@ -36,38 +45,63 @@ def restore_file(
     node_id: int,
     advertise: str,
     progress: Callable[[int], None] = lambda size: None,
-) -> Manifest:
-    """Restore the backup at ``path`` into ``data_dir``, which must be new or empty.
+    *,
+    replace: bool = False,
+    token: str | None = None,
+) -> Restored:
+    """Restore the backup at ``path`` into ``data_dir``, which needs ``replace`` if it has data.
 
-    ``progress`` is called with the size of each chunk.  Raises DirectoryError, OSError or
-    ValueError, each with a message for the user.
+    ``progress`` is called with the size of each chunk.  ``token`` becomes an admin token.
+    Raises DirectoryError, OSError or ValueError, with a message for the user.
     """
     parse(advertise)
     if data_dir.is_symlink():
         # Name the real directory in errors, and create it again if it has been moved away.
         data_dir = data_dir.resolve()
     _check_private_directory(data_dir)
-    is_new = not os.path.lexists(data_dir)
-    if not is_new and (found := _contents(data_dir)):
-        raise ValueError(
-            f"{data_dir} is not empty (it has {found[0].name}); a backup is restored into a new "
-            "directory, or into an empty one such as a new volume"
-        )
+    check_target(data_dir, replace)
     with path.open("rb") as file:
         backup = BackupReader(file)
         if not backup.has_format_1 and backup.manifest.cluster_version > VERSION:
             raise ValueError(f"restore this backup with uring {backup.manifest.version} or newer")
+
+        def build(new: Path) -> None:
+            try:
+                _fill(new, backup, node_id, advertise, progress)
+            except (SnapshotRejected, StoreFailed) as problem:
+                raise ValueError(f"{problem}; nothing was replaced") from problem
+            if token is not None:
+                admin_token.write(new, token)
+
         # When root restores into an existing volume, act as the volume's owner so that the node can
         # write to the new files.
-        with nullcontext(data_dir) if is_new else as_owner(data_dir) as place:
+        with as_owner(data_dir) if data_dir.exists() else nullcontext(data_dir) as place:
             try:
-                _fill(place, backup, node_id, advertise, progress)
-            except BaseException as problem:
-                _discard(place, is_new)  # A node must never start from incomplete data.
-                if isinstance(problem, SnapshotRejected | StoreFailed):
-                    raise ValueError(str(problem)) from problem
-                raise
-        return backup.manifest
+                return Restored(backup.manifest, replace_data(place, build))
+            except DirectoryInUse:
+                raise ValueError(
+                    f"{data_dir} is in use by a running node, whose writes would be lost; stop the "
+                    "node, and run this command again"
+                ) from None
+
+
+def check_target(data_dir: Path, replace: bool) -> None:
+    """Raise ValueError unless ``data_dir`` is empty, or has a node's data that may be replaced."""
+    names = set(os.listdir(data_dir)) if data_dir.exists() else set()
+    found = sorted(name for name in names - _NO_DATA if not name.startswith(REPLACED))
+    if not found:
+        return
+    problem = f"{data_dir} is not empty (it has {found[0]})"
+    if not ({JOURNAL, STAGING, LOCK} & names or (data_dir / DATABASE / "CURRENT").exists()):
+        raise ValueError(
+            f"{problem}, and is not a node's data directory; a backup is restored into a new "
+            "directory, or into an empty one such as a new volume"
+        )
+    if not replace:
+        raise ValueError(
+            f"{problem}, and may have writes that the backup lacks; add --replace to set that data "
+            "aside, or restore into a new directory"
+        )
 
 
 def _check_private_directory(data_dir: Path) -> None:
@@ -80,12 +114,8 @@ def _check_private_directory(data_dir: Path) -> None:
     if os.path.exists(private / "journal"):
         raise ValueError(
             f"{private} still has a node's data, which systemd would use instead of {data_dir}; "
-            "move that directory away first"
+            f"restore with --data-dir {private} --replace"
         )
-
-
-def _contents(directory: Path) -> list[Path]:
-    return sorted(each for each in directory.iterdir() if each.name not in _NO_DATA)
 
 
 def _fill(
@@ -98,20 +128,6 @@ def _fill(
         if not backup.has_format_1:
             _install(directory, backup, progress)
         new_cluster.finish(directory, advertise)
-
-
-def _discard(path: Path, also_itself: bool) -> None:
-    """Remove the files of a failed restore, unless a node has locked the directory meanwhile."""
-    if not path.is_dir():
-        return
-    with suppress(DirectoryError, OSError), lock_directory(path):
-        for each in _contents(path):
-            if each.is_dir():
-                shutil.rmtree(each)
-            else:
-                each.unlink()
-        if also_itself:
-            path.rmdir()
 
 
 def _install(

@@ -11,34 +11,40 @@ from uring.cli.commands.backup import file_errors
 from uring.cli.output import fields, local_time, show, show_text
 from uring.cli.parameter_types import UserPath
 from uring.cli.progress import progress_bar, warn
+from uring.cli.restore_target import NodeTarget, find_target
 from uring.cli.settings import Settings
-from uring.raft_node.backup.contents import Contents, find_fuller, read_contents
-from uring.server import restore as restoring
-from uring.utils.inputs.addresses import without_scheme
+from uring.raft_node.backup.contents import Contents, find_fuller, newest_by_cluster, read_contents
+from uring.utils.inputs.escaping import one_line
 
 CLOCK_SECONDS = 5.0
 """How many seconds a backup's timestamp may be in the future before WRONG_CLOCK is shown."""
 WRONG_CLOCK = (
     "According to this machine's clock, the backup is from the future.  Fencing tokens are taken "
     "from this clock, and may be smaller than those after an earlier restore: correct the clock, "
-    "empty the data directory, and restore again."
+    "and restore again with --replace."
 )
 OLD_TOKENS = (
     "the new cluster has the backup's access tokens.  Tokens that were removed since are valid "
     "again, and newer ones are missing.  If the backup has none, anyone who can connect has full "
     'access.  Check "uring token list" before you let clients in.'
 )
+OTHER_MEMBERS = (
+    "if the old cluster has other members, stop them and move their data away before you start "
+    "this node.  Otherwise they remain a second cluster, which grants the same locks."
+)
 
 
 @click.command()
-@click.argument("file", type=UserPath(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=UserPath(exists=True, path_type=Path))
 @click.option("--id", "node_id", type=click.IntRange(1, 2**63 - 1), help="ID of the new node.")
 @click.option("--advertise", metavar="HOST:PORT", help="Address of the new node.")
 @click.option(
     "--data-dir",
     type=UserPath(path_type=Path),
-    help="A new or empty directory.  [default: raft-leveldb-<id>]",
+    help="The node's data directory, or the folder of `uring up -- COMMAND`.  "
+    "[default: $URING_NODE_DIR or raft-leveldb-<id>]",
 )
+@click.option("--replace", is_flag=True, help="Set a stopped node's data aside, and replace it.")
 @click.option("--check", is_flag=True, help="Verify the backup without restoring it.")
 @click.pass_obj
 def restore(
@@ -47,48 +53,77 @@ def restore(
     node_id: int | None,
     advertise: str | None,
     data_dir: Path | None,
+    replace: bool,
     check: bool,
 ) -> None:
     """Create the data directory of a new single-node cluster from the backup FILE.
 
+    FILE can also be a folder with one cluster's backups, whose newest intact backup is then used.
     The command first shows the backup's cluster, time and key count.  The command warns you if
     another backup in FILE's directory has far more data.
+
+    The node of `uring up -- COMMAND` needs neither --id nor --advertise.
     """
+    replaced = None
     with file_errors(file):
-        if check:
+        target = None if check else find_target(data_dir, node_id, advertise)
+        keys = None
+        # The preview reads the whole file.  Skip it for a pipe, which can be read only once.
+        if check or file.is_file() or file.is_dir():
             contents = _preview(settings, file)
+            file = contents.path
             manifest = contents.manifest
-            done = f"{file}: complete; cluster"
-            keys: int | None = contents.keys
-        elif node_id is None or advertise is None:
-            raise click.UsageError("name the new node: --id 1 --advertise HOST:PORT")
-        else:
-            directory = data_dir or Path(f"raft-leveldb-{node_id}")
-            address = without_scheme(advertise)
-            # The preview reads the whole file.  Skip it for a pipe, which can be read only once.
-            keys = _preview(settings, file).keys if file.is_file() else None
+            keys = contents.keys
+        done = f"{file}: complete; cluster"
+        if target is not None:
             with progress_bar("restoring", file.stat().st_size, "bytes") as progress:
-                manifest = restoring.restore_file(file, directory, node_id, address, progress)
+                restored = target.restore(file, replace, progress)
+            manifest = restored.manifest
+            replaced = restored.replaced and str(target.data / restored.replaced)
             if time.time() < manifest.taken - CLOCK_SECONDS:
                 click.echo(WRONG_CLOCK, err=True)
             warn(OLD_TOKENS)
-            done = f"{directory}: restored from a backup of cluster"
+            if replaced and isinstance(target, NodeTarget):
+                warn(OTHER_MEMBERS)
+            done = f"{target.data}: restored from a backup of cluster"
     result = {"file": str(file), **fields(manifest, "cluster", "revision", "taken"), "keys": keys}
+    if replaced:
+        result["replaced"] = replaced
+        if not settings.json:
+            show_text(f"{replaced}: the previous data")
     show(settings, result, f"{done} {manifest.cluster}, revision {manifest.revision}")
+
+
+def _choose(folder: Path) -> Contents:
+    """Return the newest intact backup in ``folder``.  Raises ValueError rather than guess."""
+    newest = newest_by_cluster(folder, lambda path, problem: warn(f"skipped {path}: {problem}"))
+    intact = sorted(filter(None, newest.values()), key=lambda each: -each.manifest.taken)
+    if not intact:
+        raise ValueError("there is no intact backup in this folder; check that its disk is mounted")
+    if len(newest) > 1:
+        for each in intact:
+            click.echo(one_line(_describe(each)), err=True)
+        raise ValueError(
+            f"this folder has backups of {len(newest)} clusters, and the newest may lack your "
+            "data; run this command again with one of the files above"
+        )
+    return intact[0]
 
 
 def _preview(settings: Settings, file: Path) -> Contents:
     """Verify a backup, show what it contains, and warn if it is probably the wrong one."""
-    with progress_bar("checking", file.stat().st_size, "bytes") as progress:
-        contents = read_contents(file, progress)
+    if file.is_dir():
+        contents = _choose(file)
+    else:
+        with progress_bar("checking", file.stat().st_size, "bytes") as progress:
+            contents = read_contents(file, progress)
     if not settings.json:
         show_text(_describe(contents))
     if fuller := find_fuller(contents):
         warn(
             f"this backup {'has far fewer keys than' if contents.keys else 'is empty, unlike'} "
             f"{_describe(fuller)}.  A node that loses its disk can create a new, empty cluster "
-            "and back that up.  If you need those keys, restore that file into an empty "
-            "directory instead."
+            "and back that up.  If you need those keys, restore that file instead."
         )
     return contents
 

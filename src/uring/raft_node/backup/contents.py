@@ -1,4 +1,4 @@
-"""Counts the keys in a backup, and looks for a neighbouring backup with many more keys."""
+"""Counts the keys in a backup, and compares the backups in a folder."""
 
 from __future__ import annotations
 
@@ -45,7 +45,10 @@ def find_fuller(backup: Contents) -> Contents | None:
     connect.  Backups from the same cluster as ``backup`` are compared only if ``backup`` is empty.
     """
     compared = {backup.manifest.cluster} if backup.keys else set()
-    for path, manifest in sorted(_siblings(backup.path), key=lambda each: -each[1].taken):
+    siblings = []
+    with suppress(OSError):
+        siblings = list(_manifests(backup.path.resolve().parent, lambda path, problem: None))
+    for path, manifest in sorted(siblings, key=lambda each: -each[1].taken):
         if manifest.cluster in compared:
             continue
         with suppress(BackupDamaged, OSError):
@@ -58,11 +61,41 @@ def find_fuller(backup: Contents) -> Contents | None:
     return None
 
 
-def _siblings(path: Path) -> Iterator[tuple[Path, Manifest]]:
-    """Yield the readable backups in the same directory as ``path``, skipping temporary files."""
-    with suppress(OSError):
-        for other in path.resolve().parent.iterdir():
-            with suppress(BackupDamaged, OSError):
-                if other.is_file() and not other.name.startswith("."):
-                    with other.open("rb") as file:
-                        yield other, BackupReader(file).manifest
+def newest_by_cluster(
+    folder: Path, skipped: Callable[[Path, Exception], None]
+) -> dict[str, Contents | None]:
+    """Return each cluster's newest intact backup in ``folder``, or None if all are damaged.
+
+    Backups are ordered by log index, because clocks may be wrong and members may lag.  ``skipped``
+    is called for each unusable backup that could be newer.
+    """
+    found = sorted(_manifests(folder, skipped), key=lambda each: (each[1].index, each[1].taken))
+    newest: dict[str, Contents | None] = {}
+    for path, manifest in reversed(found):
+        if newest.setdefault(manifest.cluster, None) is None:
+            try:
+                newest[manifest.cluster] = read_contents(path)
+            except (BackupDamaged, OSError) as problem:
+                skipped(path, problem)
+    return newest
+
+
+def list_backups(folder: Path) -> list[Path]:
+    """Return the backups in ``folder``, including unusable ones.  Raises OSError."""
+    unusable: list[Path] = []
+    readable = [path for path, _ in _manifests(folder, lambda path, _: unusable.append(path))]
+    return readable + unusable
+
+
+def _manifests(
+    folder: Path, skipped: Callable[[Path, Exception], None]
+) -> Iterator[tuple[Path, Manifest]]:
+    """Yield the readable backups in ``folder``, except for temporary files."""
+    for path in folder.iterdir():
+        try:
+            if not path.name.startswith(".") and path.is_file():
+                with path.open("rb") as file:
+                    yield path, BackupReader(file).manifest
+        except (BackupDamaged, OSError) as problem:
+            if path.suffix == ".backup":
+                skipped(path, problem)

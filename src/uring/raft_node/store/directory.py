@@ -17,7 +17,13 @@ from attrs import define, evolve, field
 from uring.raft_node.raft.types import Snapshot
 from uring.raft_node.store.database import Database
 from uring.raft_node.store.disk_thread import Job
-from uring.raft_node.store.failures import DirectoryError, Health, StoreDamaged, StoreFailed
+from uring.raft_node.store.failures import (
+    DirectoryError,
+    DirectoryInUse,
+    Health,
+    StoreDamaged,
+    StoreFailed,
+)
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE, make_private
 from uring.raft_node.store.identity import ID_BYTES, Identity
 from uring.raft_node.store.journal import (
@@ -244,7 +250,7 @@ def lock_directory(directory: Path) -> BinaryIO:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         file.close()
-        raise DirectoryError(
+        raise DirectoryInUse(
             f"{directory}: is in use by another process; stop that one or name another directory"
         ) from None
     return file

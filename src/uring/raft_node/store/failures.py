@@ -28,6 +28,10 @@ class DirectoryError(Exception):
     """The data directory cannot be used.  The message is one line with the path and a remedy."""
 
 
+class DirectoryInUse(DirectoryError):
+    """Another process has locked the data directory."""
+
+
 FAILURES = (plyvel.Error, OSError, StoreFailed)
 """The LevelDB and file system exceptions after which the store must not be used any more."""
 

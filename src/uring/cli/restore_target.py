@@ -1,0 +1,125 @@
+"""Where ``uring restore`` puts a backup: in a data directory, or in a service's folder."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import click
+from attrs import frozen
+
+from uring.cli.one_machine.folder import NodeFolder
+from uring.client.local_cluster import named_folder
+from uring.core.auth.tokens import is_id
+from uring.raft_node.store.directory import has_data
+from uring.server.restore import Restored, check_target, restore_file
+from uring.server.run_as_owner import as_owner
+from uring.utils.inputs.addresses import without_scheme
+from uring.utils.inputs.token_files import read_token
+
+_LOCKS = ("up.lock", "node.lock")
+_DEFAULT_FOLDER = Path("uring-node")
+_ANY_ADDRESS = "127.0.0.1:7481"
+"""``uring up`` chooses a port at every start, and the node then corrects its address."""
+
+
+@frozen
+class NodeTarget:
+    data: Path
+    node_id: int
+    address: str
+
+    def restore(self, file: Path, replace: bool, progress: Callable[[int], None]) -> Restored:
+        return restore_file(file, self.data, self.node_id, self.address, progress, replace=replace)
+
+
+@frozen
+class ServiceTarget:
+    """The node of ``uring up -- COMMAND``."""
+
+    folder: NodeFolder
+
+    @property
+    def data(self) -> Path:
+        return self.folder.data
+
+    def restore(self, file: Path, replace: bool, progress: Callable[[int], None]) -> Restored:
+        if not (self.folder.exists or self.folder.token_file.exists()):
+            self._refuse_other_files()
+        self.folder.path.mkdir(0o700, parents=True, exist_ok=True)
+        with as_owner(self.folder.path) as place, self._stopped(place):
+            folder = NodeFolder(place)
+            token = _token_of(folder)
+            return restore_file(
+                file, folder.data, 1, _ANY_ADDRESS, progress, replace=replace, token=token
+            )
+
+    def _refuse_other_files(self) -> None:
+        if has_data(self.folder.path):
+            raise ValueError(
+                f'{self.folder.path} is a node\'s data directory, not a folder of "uring up"; '
+                "name it with --data-dir, and add --id 1 --advertise HOST:PORT"
+            )
+        if not self.data.is_dir():
+            check_target(self.folder.path, replace=True)
+
+    @contextmanager
+    def _stopped(self, place: Path) -> Iterator[None]:
+        """Hold the locks of ``uring up``.  The node's own lock is free while it is restarted."""
+        with ExitStack() as stack:
+            for name in _LOCKS:
+                descriptor = os.open(place / name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+                stack.callback(os.close, descriptor)
+                try:
+                    fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    raise ValueError(
+                        f'{self.folder.path} is in use by a running "uring up", whose writes '
+                        "would be lost; stop the service, and run this command again"
+                    ) from None
+            yield
+
+
+def find_target(
+    data_dir: Path | None, node_id: int | None, advertise: str | None
+) -> NodeTarget | ServiceTarget:
+    """Interpret the options of ``uring restore``.  Raises UsageError."""
+    folder = _service_folder(data_dir, names_node=node_id is not None or advertise is not None)
+    if folder is not None:
+        if node_id not in (None, 1):
+            raise click.UsageError(f'the node of "uring up" in {folder} has the ID 1; omit --id')
+        return ServiceTarget(NodeFolder(folder))
+    if node_id is None or advertise is None:
+        raise click.UsageError(
+            'name the new node: --id 1 --advertise HOST:PORT, or for "uring up", set URING_NODE_DIR'
+        )
+    directory = data_dir or Path(f"raft-leveldb-{node_id}")
+    return NodeTarget(directory, node_id, without_scheme(advertise))
+
+
+def _service_folder(data_dir: Path | None, names_node: bool) -> Path | None:
+    if data_dir is None:
+        is_here = not names_node and _has_served(_DEFAULT_FOLDER)
+        return named_folder() or (_DEFAULT_FOLDER if is_here else None)
+    named = named_folder()
+    if _has_served(data_dir) or (named and named.resolve() == data_dir.resolve()):
+        return data_dir
+    folder = data_dir.parent if NodeFolder(data_dir.parent).data == data_dir else data_dir
+    is_lost = not (names_node or has_data(data_dir))
+    return folder if is_lost or _has_served(folder) else None
+
+
+def _has_served(folder: Path) -> bool:
+    return os.path.exists(folder / _LOCKS[0])
+
+
+def _token_of(folder: NodeFolder) -> str | None:
+    """Return the token that the service's programs use.  ``uring up`` replaces a missing one."""
+    with suppress(ValueError):
+        token = read_token(str(folder.token_file), str(folder.token_file))
+        if is_id(token.partition(".")[0]):
+            return token
+    return None
