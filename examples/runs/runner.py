@@ -42,7 +42,9 @@ class Runner:
             if self.run.status == "failed":
                 logger.error("run %s has failed: %s", self.run.id, self.run.reason)
         except store.Superseded:
-            logger.warning("a checkpoint of run %s was rejected", self.run.id)
+            row = await store.load(self.run.id)
+            text = "a checkpoint of run %s was rejected: our token is %s, and the row's is %s"
+            logger.warning(text, self.run.id, self.owned.token, row and row.token)
         finally:
             # The key and its streams must end, so that a wakeup can start the lifespan again.
             self.is_working = False

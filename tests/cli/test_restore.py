@@ -1,9 +1,14 @@
-"""What ``uring restore`` says about a backup before it restores it."""
+"""How ``uring restore`` chooses and describes a backup, and replaces a node's data."""
 
+import errno
 import json
 import os
+import shutil
+from contextlib import closing
+from functools import partial
 from itertools import count
 from pathlib import Path
+from unittest import mock
 
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
@@ -12,12 +17,19 @@ from tests.selection import slow
 from tests.support.commands import put
 from tests.support.node_harness import make_harness
 from uring.cli.main import main
+from uring.cli.one_machine.folder import NodeFolder
+from uring.raft_node.store.directory import open_directory
+from uring.raft_node.store.failures import DirectoryError
+from uring.server import admin_token, new_cluster, restore
+from uring.server.options import Options
+from uring.server.startup_checks import open_data
 
 
-class RestoreTests(SynchronousTestCase):
+class RestoreTestCase(SynchronousTestCase):
     def setUp(self):
         self.folder, self.hours = Path(self.mktemp()), count(1)
         self.folder.mkdir()
+        self.patch(restore, "open_directory", partial(open_directory, journal_bytes=1 << 20))
 
     def backup(self, name, keys, cluster=b"a"):
         """Write a backup that is an hour newer than the previous one."""
@@ -44,6 +56,13 @@ class RestoreTests(SynchronousTestCase):
     def place(self):
         return "--id=1", "--advertise=a:1", f"--data-dir={self.mktemp()}"
 
+    def refused(self, file, *options):
+        result = CliRunner().invoke(main, ["restore", str(file), *options])
+        self.assertIsInstance(result.exception, SystemExit)
+        return result.stderr
+
+
+class RestoreTests(RestoreTestCase):
     def test_contents_are_shown_before_the_result(self):
         result = self.restore(self.backup("a.backup", 3), "--text", *self.place())
         first, last = result.stdout.splitlines()
@@ -114,3 +133,117 @@ class RestoreTests(SynchronousTestCase):
         self.assertIn(
             "restored", self.restore(f"/dev/fd/{reading}", "--text", *self.place()).stdout
         )
+
+
+class FolderTests(RestoreTestCase):
+    @slow
+    def test_the_intact_backup_with_the_latest_writes_is_chosen(self):
+        self.backup("older.backup", 0)
+        good = self.backup("good.backup", 2)
+        damaged = self.backup("damaged.backup", 3)
+        damaged.write_bytes(damaged.read_bytes()[:-1])
+        self.backup("of-a-lagging-member.backup", 0)
+        result = self.restore(self.folder, "--json", *self.place())
+        self.assertEqual(json.loads(result.stdout)["file"], str(good))
+        self.assertIn(f"skipped {damaged}", result.stderr)
+
+    @slow
+    def test_backups_of_several_clusters_are_listed_instead(self):
+        files = [self.backup("a.backup", 2), self.backup("b.backup", 0, b"b")]
+        for file in files:
+            self.assertIn(f"{file}: ", self.refused(self.folder, *self.place()))
+        files[0].write_bytes(files[0].read_bytes()[:-1])
+        self.assertIn("2 clusters", self.refused(self.folder, *self.place()))
+
+    def test_an_empty_folder_is_refused(self):
+        self.assertIn("no intact backup", self.refused(self.folder, "--check"))
+
+
+def cluster_at(path):
+    """Return the ID of the cluster that a node would start with."""
+    options = Options()
+    options.parseOptions([f"--data-dir={path}", "--bootstrap"])
+    with closing(open_data(options.settings)) as directory:
+        return directory.identity.cluster_id
+
+
+class ReplaceTests(RestoreTestCase):
+    def setUp(self):
+        super().setUp()
+        self.file = self.backup("a.backup", 1)
+        self.data = self.folder / "data"
+        self.restore(self.file, *self.replacing(self.data))
+        self.old = cluster_at(self.data)
+
+    def replacing(self, path):
+        return "--replace", "--id=1", "--advertise=a:1", f"--data-dir={path}"
+
+    def fail_for_lack_of_space(self, path):
+        with mock.patch.object(new_cluster, "finish", side_effect=OSError(errno.ENOSPC, "full")):
+            self.refused(self.file, *self.replacing(path))
+
+    @slow
+    def test_refusals_and_failures_change_nothing(self):
+        before = set(self.folder.glob("*/*"))
+        options = self.replacing(self.data)
+        self.assertIn("add --replace", self.refused(self.file, *options[1:]))
+        self.assertIn("--id 1", self.refused(self.file, "--replace", options[-1]))
+        self.assertIn("not a node's", self.refused(self.file, *self.replacing(self.folder)))
+        with closing(open_directory(self.data, 1)):
+            self.assertIn("running node", self.refused(self.file, *options))
+        self.fail_for_lack_of_space(self.data)
+        self.file.write_bytes(self.file.read_bytes()[:-1])
+        self.assertIn("checksum", self.refused(self.file, *options))
+        self.assertEqual(set(self.folder.glob("*/*")), before)
+        self.assertEqual(cluster_at(self.data), self.old)
+
+    @slow
+    def test_after_a_kill_at_any_step_no_node_starts_empty_and_a_retry_keeps_the_old_data(self):
+        crashes = []
+        rename = Path.rename
+
+        def rename_and_copy(source, target):
+            rename(source, target)
+            crashes.append(shutil.copytree(self.data, Path(self.mktemp())))
+
+        with mock.patch.object(Path, "rename", rename_and_copy):
+            self.restore(self.file, *self.replacing(self.data))
+        self.assertGreater(len(crashes), 5)
+        for path in crashes:
+            self.fail_for_lack_of_space(path)
+            try:
+                self.assertIn(cluster_at(path), (self.old, cluster_at(self.data)))
+            except DirectoryError as refusal:
+                self.assertIn("again with --replace", str(refusal))
+            self.restore(self.file, *self.replacing(path))
+            self.assertNotIn(cluster_at(path), (self.old, b""))
+            self.assertEqual(cluster_at(min(path.glob("replaced-*"))), self.old)
+
+
+class ServiceTests(RestoreTestCase):
+    def setUp(self):
+        super().setUp()
+        self.file = self.backup("a.backup", 1)
+        self.service = NodeFolder(self.folder / "service")
+
+    @slow
+    def test_every_name_of_the_folder_works_whether_it_is_lost_or_not(self):
+        for options, variables in (
+            ([], {"URING_NODE_DIR": str(self.service.path.absolute())}),
+            ([f"--data-dir={self.service.path}"], {}),
+            ([f"--data-dir={self.service.data}"], {}),
+        ):
+            with mock.patch.dict(os.environ, variables):
+                self.restore(self.file, "--replace", *options)
+                with self.service.opened():
+                    self.assertIn("running", self.refused(self.file, "--replace", *options))
+                self.restore(self.file, "--replace", *options)
+            token = self.service.token_file.read_text()
+            self.assertEqual(admin_token.read(self.service.data).id, token.partition(".")[0])
+            shutil.rmtree(self.service.path)
+
+    @slow
+    def test_a_separate_node_does_not_start_empty_above_the_restored_data(self):
+        self.restore(self.file, f"--data-dir={self.service.path}")
+        with self.assertRaisesRegex(DirectoryError, f"--data-dir {self.service.data}"):
+            cluster_at(self.service.path)

@@ -75,6 +75,20 @@ class BootstrapTests(SynchronousTestCase):
         self.assertEqual((values(written), self.harness.clock.seconds()), ([None], 0.0))
         self.assertEqual(set(self.harness.mesh.renewed), self.harness.mesh.connected())
 
+    def test_the_very_first_write_comes_after_the_first_revision(self) -> None:
+        self.bootstrap.first_revision = lambda: 5000
+        self.answer(a=NEW, b=NEW)
+        written = self.harness.submit(put("beep", "boop"))
+        self.harness.settle()
+        self.assertEqual([each.revision for each in written], [5001])
+
+    def test_an_objection_stops_the_node_only_once_no_peer_has_a_cluster(self) -> None:
+        self.bootstrap.objection = "there are backups"
+        self.answer(a=NEW)
+        self.assertEqual(self.harness.stopped, [])
+        self.answer(b=NEW)
+        self.assertEqual(self.stopped(), "there are backups")
+
     def test_waiting_for_all(self) -> None:
         """A peer that does not run may have the only disk that is left of a cluster."""
         self.bootstrap.waits_for_all = True

@@ -10,7 +10,14 @@ from twisted.python.usage import Options
 TOPICS = {
     "Form a cluster": ("endpoint", "peer", "id", "bootstrap"),
     "Configuration": ("config", "check-config", "help", "version"),
-    "New clusters": ("ring-size", "initial-cluster", "initial-wait-for-all", "initial-token"),
+    "New clusters": (
+        "ring-size",
+        "initial-cluster",
+        "initial-wait-for-all",
+        "initial-from-clock",
+        "initial-check-backups",
+        "initial-token",
+    ),
     "Addresses": ("advertise", "http", "allow-host", "allow-origin"),
     "Security": ("peer-secret-file", "peer-ca", "peer-cert", "peer-key", "client-ca", "insecure"),
     "Storage": (

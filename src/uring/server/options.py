@@ -86,6 +86,12 @@ class Settings:
         False,
         "Create the cluster only after all initial members confirm they have no data",
     )
+    initial_from_clock: bool = _option(
+        False, "Start a new cluster's fencing tokens from the clock instead of 1"
+    )
+    initial_check_backups: bool = _option(
+        False, "Create no cluster while --backup-dir has backups or is missing"
+    )
     initial_token: str | None = _option(None, "First admin token of a new cluster, as ID:SHA256")
     ring_size: int | None = _number(
         None, 1, SIZE_MAX, "Number of ring vnodes; requires --bootstrap", short="r"

@@ -37,8 +37,8 @@ The log of node {node} ends with entry {index} of term {term}.  Its members are 
 
 With --yes, this node becomes the only member of a new cluster, with everything in its own log.
   - Writes that other members acknowledged and that never reached this node are lost.
-  - No old member may run again with its old data: empty the data directory of each, start it with
-    --peer, and add it.
+  - No old member may run again with its old data: move the data directory of each away, start it
+    with --peer, and add it.
   - Do this on one node only.  Run this command without --yes on every node that survived, and
     choose the one whose log ends with the highest term, and among equal terms the highest entry.
 If a majority of the members can be started again with their data, start them instead.{alive}"""

@@ -28,7 +28,7 @@ from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.monitoring.disk_probe import DiskProbe
 from uring.raft_node.node import Node
 from uring.raft_node.peers.address import client_endpoint, client_url
-from uring.raft_node.peers.hello import NEWEST, OLDEST, Hello
+from uring.raft_node.peers.hello import NEWEST, OLDEST, Hello, HelloRefused
 from uring.raft_node.peers.mesh import Mesh
 from uring.raft_node.raft.rawnode import RawNode
 from uring.raft_node.raft.settings import RaftSettings
@@ -42,6 +42,8 @@ from uring.server import admin_token, initial_cluster
 from uring.server.api.etcd.server import Publication
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest
+from uring.server.empty_start import objection_to_new_cluster
+from uring.server.new_cluster import first_revision
 from uring.server.options import Settings
 from uring.server.start_command import shown
 from uring.server.startup_checks import open_data
@@ -59,6 +61,7 @@ class NodeService(ApiService):
         super().__init__(settings, reactor)
         self._random = random.Random(os.urandom(16))
         self._bootstrap: Bootstrap | None = None
+        self._has_objected = False
 
     # -- starting --------------------------------------------------------------------------------
 
@@ -80,6 +83,8 @@ class NodeService(ApiService):
             # A log without a cluster ID means that the process died while bootstrapping a cluster.
             # Finish the bootstrap.
             found_cluster(self._directory, self._address, os.urandom(16))
+        is_empty = not self._directory.identity.cluster_id
+        self._objection = objection_to_new_cluster(self.settings) if is_empty else ""
 
     def _create(self) -> None:
         """Create the components and add them in startup order."""
@@ -149,16 +154,34 @@ class NodeService(ApiService):
                 self._create_core,
                 waits_for_all=settings.initial_wait_for_all,
                 peers_option="--initial-cluster" if members else "--peer",
+                first_revision=self._first_revision,
+                objection=self._objection,
             )
             founder = initial_cluster.Founder(bootstrap, len(members)) if members else bootstrap
             mesh.on_answer = founder.answered
             self._add(stop=bootstrap.stop)
 
+    def _first_revision(self) -> int:
+        return first_revision(1, time.time()) if self.settings.initial_from_clock else 0
+
+    def _check_peer(self, hello: Hello) -> HelloRefused | None:
+        # The founder may keep no backups itself.  It waits for as long as a peer refuses it.
+        if hello.bootstraps and self._objection and not self._directory.identity.cluster_id:
+            if not self._has_objected:
+                self._has_objected = True
+                self.log.warn("{objection}", objection=self._objection)
+            return HelloRefused(
+                "objection",
+                f"node {self.settings.node_id} refuses to form an empty cluster; its log says why, "
+                'and whether to run "uring restore"',
+            )
+        return (self._bootstrap or self.node.admission).check(hello)
+
     def _create_mesh(self) -> Mesh:
         mesh = Mesh(
             clock=self.reactor,
             me=self._hello,
-            check=lambda hello: (self._bootstrap or self.node.admission).check(hello),
+            check=self._check_peer,
             connect=partial(client_endpoint, self.reactor),
             random=self._random,
             tls=self.security.peer_tls,

@@ -31,6 +31,8 @@ from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.snapshots import DATABASE
 from uring.server import admin_token
 from uring.server.certificate_checks import objections
+from uring.server.data_replacement import require_no_restore
+from uring.server.empty_start import check_empty_start
 from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
 from uring.server.run_as_owner import as_owner, reachable
@@ -45,6 +47,7 @@ def open_data(settings: Settings) -> DataDirectory:
     Raises DirectoryError or ValueError if this node can't use the directory, for example because it
     is locked or needs a newer release.
     """
+    check_empty_start(settings)
     path = Path(settings.data_dir)
     size = settings.journal_mb << 20
     if has_format_1(path):
@@ -60,6 +63,8 @@ def open_data(settings: Settings) -> DataDirectory:
     directory.state.cache.limit = settings.cache_mb << 20
     try:
         require_finished(directory)
+        if not directory.identity.cluster_id:
+            require_no_restore(path)
         require_support(directory.state.cluster_version, VERSION)
     except BaseException:
         directory.close()
@@ -196,6 +201,7 @@ class _Checks:
             open_data(self.settings).close()
             admin_token.read(path)
         else:
+            check_empty_start(self.settings)
             try:
                 with TemporaryDirectory(prefix=".uring-check-", dir=existing) as new:
                     open_directory(new, self.settings.node_id, journal_bytes=1 << 20).close()

@@ -14,6 +14,10 @@ peer-ca = "${config_dir}/ca.pem"
 peer-cert = "${config_dir}/node.pem"
 peer-key = "${config_dir}/node.key"\
 """
+CHECK_BACKUPS = """\
+# Backups in backup-dir show that there was data, so no empty cluster is created then.
+initial-check-backups = true
+"""
 
 
 def node_configuration(node_id: int, address: Address, membership: str) -> str:
@@ -66,7 +70,9 @@ def forming(members: Mapping[int, Address], token_digest: str) -> str:
 initial-cluster = "{cluster}"
 initial-wait-for-all = true
 initial-token = "{token_digest}"
-"""
+# Fencing tokens start above those of any earlier cluster.
+initial-from-clock = true
+{CHECK_BACKUPS}"""
 
 
 def joining(peers: Sequence[Address]) -> str:

@@ -9,12 +9,14 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 
-from attrs import define, field
+from attrs import define, evolve, field
 from twisted.internet import error
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from uring.core.keyspace.commands import RaiseCounters
+from uring.core.keyspace.entry_encoding import encode_commands, join
 from uring.raft_node.context import Context
 from uring.raft_node.interfaces import Directory
 from uring.raft_node.members.admission import Admission
@@ -31,6 +33,7 @@ from uring.raft_node.raft.types import (
     EntryKind,
     HardState,
 )
+from uring.raft_node.store.identity import Identity
 
 REMINDER_SECONDS = 1.0
 """After this many seconds, the node logs which peers it is still waiting for."""
@@ -44,12 +47,15 @@ _REMEDIES = {"id": "give one of them another --id", "level": "upgrade uring on t
 """Advice for the operator, for the refusal codes where joining the cluster would fail too."""
 
 
-def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None:
+def found_cluster(directory: Directory, address: str, cluster_id: bytes, revision: int = 0) -> None:
     """Make an open, empty data directory the first member of a new cluster, and sync it.
 
     The first log entry adds the founder as a member, so later members learn about the founder from
     the log, like any other member.  The cluster ID is written last, so it is safe to call this
     function again after a crash.
+
+    With a ``revision``, a second entry skips to it.  Both entries are in one journal record, so
+    neither a crash nor a client's write can come between them.
     """
     identity = directory.identity
     if directory.log.last_index() == 0:
@@ -58,11 +64,21 @@ def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None
             changes=(ConfChangeSingle(ConfChangeKind.ADD_NODE, identity.node_id),),
             context=encode_member(identity.node_id, founder, VERSION),
         )
-        entry = seal(1, 1, EntryKind.CONF_CHANGE_V2, encode_conf_change(change))
-        batch = directory.log.prepare(HardState(term=1, commit=1), [entry])
+        entries = [seal(1, 1, EntryKind.CONF_CHANGE_V2, encode_conf_change(change))]
+        if revision:
+            entries.append(seal(1, 2, EntryKind.NORMAL, _skip_to(revision, identity)))
+        batch = directory.log.prepare(HardState(term=1, commit=len(entries)), entries)
         batch.write()
         batch.done()
     directory.set_cluster_id(cluster_id)
+
+
+def _skip_to(revision: int, identity: Identity) -> bytes:
+    # Propose as the run before the node's first.  Under the current run's number, the node's own
+    # first batch would be dropped as a duplicate.
+    life = evolve(identity, incarnation=0).life
+    commands = encode_commands([RaiseCounters(revision, revision)])
+    return join(identity.node_id, life, sequence=1, floor=1, count=1, commands=[commands], tokens=0)
 
 
 @define(eq=False)
@@ -89,6 +105,10 @@ class Bootstrap:
     """If True, also wait for peers that refuse connections, as their disks may hold a cluster."""
     peers_option: str = "--peer"
     """The command-line option that listed the peers, for use in error messages."""
+    first_revision: Callable[[], int] = lambda: 0
+    """Returns the revision that the new cluster skips to, or 0."""
+    objection: str = ""
+    """If set, the node exits with this message instead of founding a cluster."""
     log: Logger = field(factory=lambda: Logger(namespace="uring.bootstrap"))
     _free: set[str] = field(factory=set, init=False)
     """The addresses of the peers whose last response allows this node to found a cluster."""
@@ -149,7 +169,11 @@ class Bootstrap:
         if self._missing() or not self.is_waiting:
             return
         self.stop()
-        found_cluster(self.node.directory, self.node.settings.address, os.urandom(16))
+        if self.objection:
+            self.node.fail_stop(self.objection)
+            return
+        address = self.node.settings.address
+        found_cluster(self.node.directory, address, os.urandom(16), self.first_revision())
         self.founded(self.core())
 
     def _reason(self) -> str:

@@ -59,8 +59,8 @@ class Hello(Struct, frozen=True, array_like=True, tag="H"):
 class HelloRefused(Struct, frozen=True, array_like=True, tag="R"):
     """A handshake refusal, sent just before the connection is closed.
 
-    ``code`` is one of "version", "level", "certificate", "secret", "cluster", "id", "instance" or
-    "self".
+    ``code`` is one of "version", "level", "certificate", "secret", "cluster", "id", "instance",
+    "objection" or "self".
     """
 
     code: Annotated[str, Meta(max_length=32)]

@@ -1,0 +1,61 @@
+"""Keeps a node from starting empty while its data is probably somewhere else."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import time
+from pathlib import Path
+
+from uring.core.keyspace.successor_revision import clock_revision
+from uring.raft_node.backup.contents import list_backups
+from uring.raft_node.peers.address import advertised
+from uring.raft_node.store.directory import JOURNAL, has_format_1
+from uring.raft_node.store.failures import DirectoryError
+from uring.server.data_replacement import require_no_restore
+from uring.server.options import Settings
+
+
+def check_empty_start(settings: Settings) -> None:
+    """Raise DirectoryError if the node has no data directory yet, and must not create one."""
+    path = Path(settings.data_dir)
+    if os.path.exists(path / JOURNAL):
+        return
+    require_no_restore(path)
+    if has_format_1(path):
+        return
+    if os.path.exists(path / "node" / JOURNAL):
+        raise DirectoryError(
+            f'{path}: the node would start empty, because the data is in a subdirectory, as "uring '
+            f'up" keeps it; start with --data-dir {shlex.quote(str(path / "node"))}'
+        )
+    # A node with peers may only be rejoining their cluster, so it has to ask them first.
+    founds_alone = (settings.bootstrap or settings.initial_cluster) and not settings.peers
+    if founds_alone and (objection := objection_to_new_cluster(settings)):
+        raise DirectoryError(objection)
+
+
+def objection_to_new_cluster(settings: Settings) -> str:
+    """Return why a node without data must not help to create a cluster, or "" if it may."""
+    refusal = f"node {settings.node_id} has no data, and will not create an empty cluster, because"
+    if settings.initial_from_clock and not clock_revision(time.time()):
+        return f"{refusal} its clock is years behind, which would give low fencing tokens; set it"
+    if not settings.initial_check_backups or settings.backup_dir is None:
+        return ""
+    folder = shlex.quote(os.path.abspath(settings.backup_dir))
+    try:
+        if not list_backups(Path(settings.backup_dir)):
+            return ""
+        evidence = f"{folder} has backups"
+        start_empty = "move the backups away"
+    except OSError as problem:
+        evidence = f"it cannot look for backups in {folder} ({problem.strerror})"
+        start_empty = f"create a readable folder (mkdir -p {folder})"
+    address = shlex.quote(advertised(settings.advertise or settings.endpoint))
+    data = shlex.quote(os.path.abspath(settings.data_dir))
+    return (
+        f"{refusal} {evidence}.  If a disk is not mounted, mount it and restart the node.  If the "
+        f'data is lost, stop the node and run "uring restore {folder} --replace --id '
+        f'{settings.node_id} --advertise {address} --data-dir {data}".  To start empty, '
+        f"{start_empty} and restart, or start once with URING_INITIAL_CHECK_BACKUPS=false"
+    )

@@ -1,0 +1,114 @@
+"""Nodes without data, with the options that ``uring init`` generates."""
+
+import shutil
+import time
+from contextlib import closing
+from pathlib import Path
+from unittest import mock
+
+from twisted.trial.unittest import TestCase
+
+from contrib.cluster import free_ports
+from tests.selection import slow
+from tests.support.commands import put
+from tests.support.waiting import TEST_SECONDS, until
+from uring.core.engine.requests import write
+from uring.core.keyspace.successor_revision import clock_revision
+from uring.raft_node.members.bootstrap import found_cluster
+from uring.raft_node.store.directory import open_directory
+from uring.raft_node.store.journal import Journal
+from uring.server import empty_start
+from uring.server.embedded import EmbeddedNode, StartFailed
+
+GENERATED = ("--initial-from-clock", "--initial-check-backups")
+
+
+class Killed(Exception):
+    pass
+
+
+class EmptyStartTests(TestCase):
+    timeout = TEST_SECONDS
+
+    def setUp(self):
+        self.path = Path(self.mktemp()).absolute()
+        self.addresses = {n: f"127.0.0.1:{port}" for n, port in enumerate(free_ports(3), 1)}
+        for node_id in self.addresses:
+            (self.path / f"backups-{node_id}").mkdir(parents=True)
+
+    def start(self, node_id=1, size=1, options=GENERATED):
+        members = ",".join(f"{n}={self.addresses[n]}" for n in range(1, size + 1))
+        node = EmbeddedNode(
+            *(f"--id={node_id}", f"--endpoint={self.addresses[node_id]}", "--journal-mb=16"),
+            f"--data-dir={self.path}/data-{node_id}",
+            f"--backup-dir={self.path}/backups-{node_id}",
+            *(f"--initial-cluster={members}", "--initial-wait-for-all", *options),
+        )
+        self.addCleanup(node.stopService)
+        node.startService()
+        return node
+
+    def add_backup(self, node_id):
+        (self.path / f"backups-{node_id}/old.backup").touch()
+
+    async def next_revision(self, node):
+        await node.wait_until_ready()
+        (result,) = await write(node.engine, put("a", ""))
+        return result.revision
+
+    def assert_refused(self, pattern):
+        with self.assertRaisesRegex(StartFailed, pattern):
+            self.start()
+        self.assertFalse((self.path / "data-1").exists())
+
+    def test_a_single_node_creates_nothing_beside_backups(self):
+        self.add_backup(1)
+        self.assert_refused("uring restore .* --replace .* To start empty")
+
+    def test_a_missing_backup_folder_may_be_on_an_unmounted_disk(self):
+        (self.path / "backups-1").rmdir()
+        self.assert_refused("mkdir -p")
+
+    def test_a_clock_that_was_never_set_is_refused(self):
+        self.patch(empty_start, "time", mock.Mock(time=lambda: 60.0))
+        self.assert_refused("clock")
+
+    @slow
+    async def test_files_of_earlier_releases_start_at_the_first_revision_beside_backups(self):
+        self.add_backup(1)
+        self.assertEqual(await self.next_revision(self.start(options=())), 2)
+
+    @slow
+    async def test_a_founder_that_is_killed_after_its_first_write_gives_no_low_token(self):
+        original = Journal.write
+
+        def write_and_die(*arguments):
+            original(*arguments)
+            raise Killed
+
+        directory = open_directory(self.path / "data-1", 1, journal_bytes=16 << 20)
+        with closing(directory), mock.patch.object(Journal, "write", write_and_die):
+            self.assertRaises(Killed, found_cluster, directory, self.addresses[1], b"c" * 16, 5000)
+        self.assertEqual(await self.next_revision(self.start()), 5001)
+
+    @slow
+    async def test_backups_of_another_node_keep_the_founder_waiting(self):
+        self.add_backup(2)
+        founder = self.start(1, size=2)
+        self.start(2, size=2)
+        await until(lambda: "uring restore" in str(founder.engine.status()["faults"]))
+
+    @slow
+    async def test_all_members_count_from_the_clock_and_the_founder_rejoins_beside_backups(self):
+        before = clock_revision(time.time())
+        nodes = [self.start(node_id, size=3) for node_id in (3, 2, 1)]
+        for node in nodes:
+            self.assertGreater(await self.next_revision(node), before)
+        await nodes[-1].stopService()
+        shutil.rmtree(self.path / "data-1")
+        self.add_backup(1)
+        await self.next_revision(nodes[0])
+        await nodes[0].engine.remove_member(1)
+        founder = self.start(1, size=3)
+        await nodes[0].engine.add_member(1, self.addresses[1], as_learner=True)
+        self.assertGreater(await self.next_revision(founder), before)
