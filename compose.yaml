@@ -6,6 +6,7 @@ services:
       context: .
       dockerfile: contrib/container/Containerfile
     pull_policy: build
+    stop_grace_period: 30s
     read_only: true
     environment:
       URING_BOOTSTRAP: "true"

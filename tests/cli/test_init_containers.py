@@ -3,7 +3,6 @@
 import os
 import re
 import stat
-import subprocess
 import tomllib
 from base64 import b64decode
 from operator import methodcaller
@@ -103,6 +102,25 @@ class ComposeTests(FolderTestCase):
         self.assertEqual(modes, [0o700, 0o755, 0o644, 0o600])
 
     @slow
+    def test_backups_are_in_no_volume_of_the_project(self):
+        self.init("--compose", "--nodes=1")
+        self.init("--add", "uring-2")
+        self.assertEqual(list(self.project()["volumes"]), ["data-1", "data-2"])
+        for node_id, service in enumerate(self.project()["services"].values(), 1):
+            self.assertIn(f"./backups-{node_id}:/backups:z", service["volumes"])
+            self.assertEqual(self.mode(f"backups-{node_id}"), 0o777)
+            self.assertTrue(self.settings(node_id).initial_check_backups)
+        self.assertTrue(self.settings(1).initial_from_clock)
+
+    @slow
+    def test_node_added_to_an_older_project_gets_no_newer_option(self):
+        self.init("--compose", "--nodes=1")
+        file = self.folder / "node-1/uring.toml"
+        file.write_text(file.read_text().replace("initial-check-backups = true", ""))
+        self.init("--add", "uring-2")
+        self.assertFalse(self.settings(2).initial_check_backups)
+
+    @slow
     def test_added_node_keeps_changes(self):
         self.init("--compose", "--nodes=1", "--port=7000")
         file = self.folder / "compose.yaml"
@@ -111,7 +129,7 @@ class ComposeTests(FolderTestCase):
         self.assertIn("up --detach uring-2", self.init("--add", "uring-2", "--client=app"))
         added = self.project()["services"]["uring-2"]
         self.assertEqual((added["restart"], added["ports"]), ("always", ["127.0.0.1:7001:8080"]))
-        self.assertLessEqual({"data-1", "data-2", "backups-2"}, self.project()["volumes"].keys())
+        self.assertLessEqual({"data-1", "data-2"}, self.project()["volumes"].keys())
         self.assertIn("uring", self.names(2))
         self.assertEqual(self.mode("node-2/node.key"), 0o644)
         for name in ("admin", "client-app"):
@@ -150,7 +168,7 @@ class ComposeTests(FolderTestCase):
             self.init("--add", "uring-2")
             project = yaml.load(file.read_text(), yaml.BaseLoader)
             self.assertEqual(project["services"]["uring-2"]["ports"], ["127.0.0.1:7001:8080"])
-            self.assertLessEqual({"data-2", "backups-2"}, project["volumes"].keys())
+            self.assertLessEqual({"data-2"}, project["volumes"].keys())
             after = iter(file.read_bytes().splitlines())
             self.assertTrue(all(line in after for line in before))
             self.assertIn(file.read_bytes().count(b"\r"), (0, file.read_bytes().count(b"\n")))
@@ -160,9 +178,9 @@ class ComposeTests(FolderTestCase):
         for old, new, reason in (
             ("services:\n", "services:\n  uring-2: {image: a}\n", "already has uring-2"),
             ("  data-1:\n", "  data-1:\n  data-2:\n", "already has data-2"),
-            ("\n  data-1:\n  backups-1:", " {data-1: , backups-1: }", "without braces"),
+            ("\n  data-1:", " {data-1: }", "without braces"),
             ("node\n", "common\n", "anchor &node"),
-            ("  read_only", "\tread_only", "line 9: invalid YAML"),
+            ("  read_only", "\tread_only", "line 10: invalid YAML"),
         ):
             file = self.edit(methodcaller("replace", old, new))
             before = file.read_bytes()
@@ -217,7 +235,6 @@ class KubernetesTests(FolderTestCase):
     def test_the_manifests_match_the_settings_and_certificates(self):
         self.init(*KUBERNETES)
         objects = self.objects()
-        self.assertEqual(next(iter(objects)), ("Namespace", "uring"))
         self.assertTrue(objects["Service", "uring-nodes"]["spec"]["publishNotReadyAddresses"])
         spec = objects["StatefulSet", "uring"]["spec"]
         self.assertEqual(spec["podManagementPolicy"], "Parallel")
@@ -244,9 +261,10 @@ class KubernetesTests(FolderTestCase):
             [{"topologyKey": "kubernetes.io/hostname", "labelSelector": spec["selector"]}],
         )
 
-    def test_printed_commands_leave_nothing_that_deletes_the_volumes(self):
-        (move,) = re.findall(r"(?m)^  (mv .*)", self.init(*KUBERNETES))
-        subprocess.run(move, shell=True, check=True)
+    def test_deleting_the_manifests_keeps_the_volumes(self):
+        first, _ = re.findall(r"kubectl apply -f (.*)", self.init(*KUBERNETES))
+        self.assertEqual(yaml.safe_load(Path(first).read_text())["kind"], "Namespace")
+        self.assertEqual(yaml.safe_load((self.folder / "restore.yaml").read_text())["kind"], "Pod")
         kinds = {kind for kind, _ in self.objects()}
         self.assertEqual(kinds & {"Namespace", "PersistentVolumeClaim"}, set())
 

@@ -111,10 +111,10 @@ def three_nodes(engine):
     cluster.lose_volume()
     backup = cluster.backup()
     cluster.stop()
-    for node in cluster.nodes:
+    for node in cluster.nodes[1:]:
         node.lose_data()
     first = cluster.nodes[0]
-    restore = ["uring", "restore", backup, "--id=1", "--advertise=uring-1:8080"]
+    restore = ["uring", "restore", backup, "--replace", "--id=1", "--advertise=uring-1:8080"]
     first.start([*restore, "--data-dir=/data/node"])
     assert first.process.wait(PATIENCE) == 0, f"see {first.log}"
     engine.release(first.address)

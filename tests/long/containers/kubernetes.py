@@ -105,6 +105,7 @@ def _succeeds(container, probe, node):
 
 
 def _apply(server, folder):
+    server.kubectl("apply", "--warnings-as-errors", "-f", folder / "namespace.yaml")
     server.kubectl("apply", "--warnings-as-errors", "-f", folder / "kubernetes")
     pods = f"{NAMESPACE}/pods"
     wait_until(lambda: len(server.call("GET", pods)["items"]) == 3, "three pods", PATIENCE)
@@ -149,12 +150,12 @@ def _run(engine, server, folder):
         node.stop()
     passed("two empty volumes found no cluster, and their pods stay alive")
 
-    for node in nodes:
+    for node in nodes[1:]:
         node.lose_data()
     restore = kubelet.container("uring-restore")
     restore.start(kubelet.get("pods/uring-restore")["spec"]["containers"][0]["command"])
     place = ["--id=1", f"--advertise={nodes[0].names[0]}:8080", "--data-dir=/data/node"]
-    restore.execute("uring", "restore", backup, *place)
+    restore.execute("uring", "restore", backup, "--replace", *place)
     restore.stop(signal.SIGKILL)
     cluster.start_restored()
     cluster.stop()

@@ -72,6 +72,7 @@ class ComposeFolder(ClusterFolder):
             text = text.replace("\n", "\r\n")
         super().add_node(address, node_id, names, lifetime)
         _share_key(self.node(node_id))
+        _create_backup_folder(self.path, node_id)
         replace_file(self.file, text.encode())
         return node_id
 
@@ -84,6 +85,7 @@ class ComposeFolder(ClusterFolder):
         for node_id, address in members.items():
             text = self._with_service(text, node_id, address)
             _share_key(ClusterFolder(new).node(node_id))
+            _create_backup_folder(new, node_id)
         write_files(new, {_FILE: text.encode()})
 
     def _published(self, node_id: int) -> int:
@@ -110,9 +112,9 @@ class ComposeFolder(ClusterFolder):
   volumes:
     - ./node-{node_id}:/etc/uring:ro,z
     - data-{node_id}:/data
-    - backups-{node_id}:/backups
+    - ./backups-{node_id}:/backups:z
 """
-        additions = {"services": service, "volumes": f"data-{node_id}:\nbackups-{node_id}:\n"}
+        additions = {"services": service, "volumes": f"data-{node_id}:\n"}
         return compose_file.add_entries(text, str(self.file), additions)
 
 
@@ -143,6 +145,16 @@ def _share_key(node: Path) -> None:
     because they cannot enter the cluster's folder.
     """
     (node / "node.key").chmod(0o644)
+
+
+def _create_backup_folder(project: Path, node_id: int) -> None:
+    """Keep a node's backups on the host, where ``down --volumes`` does not delete them.
+
+    The mode lets the container's user write, and is safe for the reason in :func:`_share_key`.
+    """
+    folder = project / f"backups-{node_id}"
+    folder.mkdir(exist_ok=True)
+    folder.chmod(0o777)
 
 
 def _checkout() -> Path:

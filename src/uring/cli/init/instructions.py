@@ -32,10 +32,7 @@ def _containers_created(folder: ComposeFolder | KubernetesFolder, has_settings: 
         kubectl = f"kubectl -n {folder.namespace}"
         commands = [f"kubectl apply -f {_quoted(folder.manifests)}"]
         if folder.creates_namespace:
-            commands.append(
-                f"mv {_quoted(folder.manifests / 'namespace.yaml')} {_quoted(folder.path)}  "
-                '# or "kubectl delete -f" would delete the backups'
-            )
+            commands.insert(0, f"kubectl apply -f {_quoted(folder.namespace_file)}")
         commands += [
             f"{kubectl} wait --for=jsonpath='{{.status.availableReplicas}}'=3 --timeout=5m "
             "statefulset/uring  # needs three machines",

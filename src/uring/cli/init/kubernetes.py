@@ -69,6 +69,11 @@ class KubernetesFolder(ClusterFolder):
     def secrets(self) -> Path:
         return self.manifests / _SECRETS
 
+    @property
+    def namespace_file(self) -> Path:
+        """Not among the manifests, because deleting the namespace would delete the backups."""
+        return self.path / "namespace.yaml"
+
     def pods(self) -> tuple[Address, ...]:
         """Return the pods' addresses, without the cluster domain, which the DNS resolver adds."""
         domain = f"uring-nodes.{self.namespace}.svc"
@@ -106,10 +111,8 @@ class KubernetesFolder(ClusterFolder):
             _SECRETS: self._secrets(new),
             "uring.yaml": self._manifest("uring.yaml", items=indent(items, " " * 14)),
         }
-        # kubectl applies files in alphabetical order, so namespace.yaml comes before the files that
-        # need the namespace.
         if self.creates_namespace:
-            files["namespace.yaml"] = self._manifest("namespace.yaml")
+            write_files(new, {self.namespace_file.name: self._manifest("namespace.yaml")})
         write_folder(new / _MANIFESTS, 0o755, files)
         write_files(new, {"restore.yaml": self._manifest("restore.yaml")})
 

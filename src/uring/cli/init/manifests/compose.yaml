@@ -2,6 +2,7 @@
 x-uring-node: &node
 ${image}
   restart: unless-stopped
+  stop_grace_period: 30s
   user: "10001:10001"
   read_only: true
   cap_drop: [ALL]

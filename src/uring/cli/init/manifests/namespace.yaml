@@ -1,5 +1,5 @@
-# Deleting the namespace deletes the volumes with all data and backups.  Move this file out of its
-# folder after the first "kubectl apply", so that "kubectl delete -f" on the folder keeps them.
+# Deleting the namespace deletes the volumes with all data and backups.  This file is kept apart
+# from the other manifests, so that "kubectl delete -f" on their folder keeps the volumes.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,16 +1,5 @@
-# Only for restoring a backup, while no node runs: a new volume for the data of node 1, and a pod
-# that mounts it together with the backups of this node.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: data-uring-1
-  namespace: ${namespace}
-spec:
-  accessModes: [ReadWriteOnce]
-  resources:
-    requests:
-      storage: 10Gi
----
+# Only for restoring a backup, while no node runs: a pod that mounts the data and the backups of
+# node 1.  The StatefulSet creates both volumes, so "kubectl delete -f" on this file keeps them.
 apiVersion: v1
 kind: Pod
 metadata:
