@@ -149,9 +149,11 @@ _FINDINGS = {
         "`uring ring recover --force --prefer WORKER`.",
     ),
     Kind.NOTICE: (
-        "The cluster works, but a named ring with `hold` is not upgraded yet, or a router's "
+        "The cluster works, but a named ring with `hold` is not upgraded yet, or its files have no "
+        "backup on another file system, or a router's "
         "workers report a [probable mistake](router.md#notices), or their reports cannot be read.",
-        "[Upgrade the ring](named-rings.md#upgrading-a-ring), or "
+        "[Upgrade the ring](named-rings.md#upgrading-a-ring), "
+        "[back it up](../guides/ring-files.md), or "
         "[troubleshoot the router](../guides/router-troubleshooting.md).",
     ),
     Kind.CRASHING_JOB: (

@@ -269,6 +269,7 @@ class FakeEngine:
             "peer_problems": [],
             "fault_codes": ["disk"] if self.faults else [],
             "backup": None,
+            "lacks_backup": False,
             "faults": self.faults,
             "reactor_delay_max_ms": 0.0,
             "host": "machine",

@@ -56,6 +56,8 @@ class LoopState:
         self.resources: WeakKeyDictionary[Resource, None] = WeakKeyDictionary()
         self.failures: dict[str, str] = {}
         """The error that stopped each failed background worker, keyed by the worker's title."""
+        self.created_rings: set[str] = set()
+        """The named rings for which this client has called ``create``."""
         self._shared: dict[type, dict[Hashable, Any]] = {}
         self.former_leases = FormerLeases(runtime)
         self.disconnect = partial(_disconnect, self.former_leases, transport)

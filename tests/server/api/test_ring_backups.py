@@ -91,13 +91,34 @@ class DatabaseTests(BackupTestCase):
         self.assertEqual(await self.failures(), {})
 
 
+class UnprotectedFilesTests(BackupTestCase):
+    async def named_workers(self):
+        notices = (await self.ring())["notices"]
+        return [it["evidence"] for it in notices if it["subject"] == "the files of the ring 'r'"]
+
+    async def test_one_notice_names_the_workers_that_report_a_missing_backup(self):
+        await self.start("a", "b", "older")
+        self.assertEqual(await self.named_workers(), [])
+        for name in "ab":
+            self.store(name, WorkerReport(lacks_backup=True).encode())
+        self.assertEqual(await self.named_workers(), [["workers: a, b"]])
+        self.assertEqual(await self.failures(), {})
+
+    async def test_only_the_worker_with_a_local_backup_is_named(self):
+        await self.start("a", "b")
+        self.report("a")
+        self.report("b", is_local=True)
+        self.assertEqual(await self.named_workers(), [["workers: b"]])
+        self.assertEqual(await self.failures(), {})
+
+
 class AgeTests(BackupTestCase):
     async def test_each_worker_has_its_own_age(self):
         await self.start("a", "b")
         self.report("a")
         self.report("b", age=0)
         expected = {"id": "one", "age": 5, "interval": 10, "failing": False, "cause": ""}
-        expected |= {"damage": "", "locked": ""}
+        expected |= {"damage": "", "locked": "", "local": False}
         self.assertEqual(await self.backups(), {"a": expected, "b": expected | {"age": 0}})
         self.assertEqual(await self.failures(), {})
         self.assertEqual(await self.metrics(), ({"a": 5, "b": 0}, {"r": 0}))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from uring.cli.parameter_types import Parsed, UserPath, parse_time
+from uring.cli.parameter_types import Duration, Parsed, UserPath, parse_time
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 from uring.cli.with_ring import named_ring_option
@@ -59,6 +59,11 @@ def _parse_before(text: str) -> float:
 )
 @click.option("--check", is_flag=True, help="Verify the backup, but write nothing.  Omit TARGET.")
 @click.option(
+    "--max-age",
+    type=Duration(least=1),
+    help="With --check, also fail if a vnode's last complete backup is older, such as 5m.",
+)
+@click.option(
     "--list", "lists", is_flag=True, help="List the kept states of each vnode.  Omit TARGET."
 )
 @click.option(
@@ -76,6 +81,7 @@ def restore(
     vnodes: tuple[list[int], ...],
     before: float | None,
     check: bool,
+    max_age: float | None,
     lists: bool,
     skip_damaged: bool,
 ) -> None:
@@ -93,6 +99,8 @@ def restore(
         raise click.UsageError("pass either --worker or --vnode")
     if [bool(target), check, lists].count(True) != 1:
         raise click.UsageError("pass either a TARGET to restore into, or --check, or --list")
+    if max_age is not None and (not check or before is not None):
+        raise click.UsageError("--max-age needs --check, and cannot be combined with --before")
     numbers = sorted({number for each in vnodes for number in each})
     selection = Selection(os.path.abspath(backup), name, worker, numbers, before)
     if target:
@@ -100,4 +108,4 @@ def restore(
     elif lists:
         list_backup(settings, selection)
     else:
-        check_backup(settings, selection)
+        check_backup(settings, selection, max_age)

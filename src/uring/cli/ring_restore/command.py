@@ -14,6 +14,7 @@ from uring.cli.progress import progress_bar, warn
 from uring.cli.ring_restore.output import (
     Selection,
     describe_damaged_databases,
+    describe_excess_age,
     describe_gaps,
     show_outcome,
     show_states,
@@ -69,14 +70,16 @@ def restore_backup(
                             break
             if faults:
                 stop_for_faults(faults, "nothing was restored")
-            reader.write_record(root)
+            reader.write_record(root, vnodes)
     show_outcome(settings, selection, choices, reader.damaged_progress, target)
 
 
-def check_backup(settings: Settings, selection: Selection) -> None:
+def check_backup(settings: Settings, selection: Selection, max_age: float | None) -> None:
     with _explained():
         reader = Reader(selection.backup, selection.ring, selection.before)
         choices, faults = _choose_all(reader, _select(settings, selection, reader))
+    # Measure the age first, because reading a large backup can take longer than the limit.
+    too_old = "" if max_age is None else describe_excess_age(choices, max_age, time.time())
     with _showing_progress("checking", reader, choices):
         for vnode in choices:
             try:
@@ -88,7 +91,11 @@ def check_backup(settings: Settings, selection: Selection) -> None:
             if damage:
                 faults[vnode] = damage
     if faults:
+        if too_old:
+            warn(too_old)
         stop_for_faults(faults, "the backup has failed the check")
+    if too_old:
+        raise Stop(exit_codes.FAILED, too_old)
     show_outcome(settings, selection, choices, reader.damaged_progress, None)
 
 

@@ -153,6 +153,23 @@ def _describe_time(complete_at: float | None) -> str:
     return f"they have every write from before {local_time(complete_at)} ({age:,.0f} s ago)"
 
 
+def describe_excess_age(choices: Mapping[int, Choice], max_age: float, now: float) -> str:
+    """Return an empty string unless a vnode's last complete backup is older than ``max_age``."""
+    ages = {
+        vnode: math.inf if each.complete_at is None else now - each.complete_at
+        for vnode, each in choices.items()
+    }
+    old = [vnode for vnode, age in ages.items() if age > max_age]
+    if not old:
+        return ""
+    oldest = max(ages.values())
+    age = "has never been complete" if oldest == math.inf else f"is up to {oldest:,.0f} s old"
+    return (
+        f"the backup of {describe_vnodes(old)} {age}, but --max-age allows {max_age:,.0f} s.  "
+        "Check that the workers are running and use this folder, and run: uring doctor"
+    )
+
+
 def describe_gaps(choice: Choice) -> Iterator[str]:
     for name, reason in choice.missing.items():
         yield f"{name} is missing: {reason}"

@@ -18,8 +18,10 @@ from uring.client.named_rings.tasks.changes import Changes
 from uring.client.named_rings.tasks.claims import Claims
 from uring.client.problems import Problem, ProblemGroup
 from uring.client.workers.errors import StepFailed
+from uring.client.workers.reports import Reports
 from uring.core.recipes.problems import Topic, ring_worker_subject
 from uring.core.recipes.rings import Mark
+from uring.core.recipes.routers import ring_reports_prefix
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -51,7 +53,10 @@ class Resources:
         self.claims = Claims(runtime, self.changes)
         self.gates = Gates(in_loop, lambda vnode: self.changes.touch([vnode]))
         self.hooks = hooks
-        if hooks is not None:
+        if hooks is None:
+            self.reports = Reports(context, ring_reports_prefix(ring), options.ttl)
+        else:
+            self.reports = hooks.reports
             self.gates.on_revoke = hooks.lose
         self.storage = Storage(runtime, storage, self._storage_returned)
 

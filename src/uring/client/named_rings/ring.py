@@ -98,6 +98,7 @@ class Ring:
         """
         size = check_number("size", size, 1, SIZE_MAX)
         await self._calls.change("CreateRing", size=size, hold=check_flag("hold", hold))
+        self._context.state.created_rings.add(self.name)
         self._size = size
 
     # -- owners ------------------------------------------------------------------------------------

@@ -11,6 +11,7 @@ from contextlib import (
     suppress,
 )
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field
@@ -19,6 +20,7 @@ from uring.client.argument_checks import check_number, check_seconds, check_text
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.lease_renewal import RELEASE_SECONDS
+from uring.client.named_rings.backups.absence import report_missing_backup
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.membership.membership import Membership
@@ -83,6 +85,7 @@ class RingWorker:
     _backup: WorkerBackup | None = field(default=None, init=False)
     _running: Task[None] | None = field(default=None, init=False)
     _watching: Task[None] | None = field(default=None, init=False)
+    _reporting: Task[None] | None = field(default=None, init=False)
     _exiting: Task[None] | None = field(default=None, init=False)
     _error: BaseException | None = field(default=None, init=False)
     _in_loop: InLoop = field(init=False)
@@ -222,11 +225,13 @@ class RingWorker:
     async def _join(self, port: Port) -> None:
         resources = self._resources
         await resources.directory.open(self._options.stop_seconds)
+        self._warn_if_created_at_startup()
         await self._bind_storage()
         address = await port.open()
         if self._router_hooks is not None:
             self._router_hooks.note_opened()
         await self._check_hold()
+        await self._check_size()
         membership = Membership(resources, address)
         self._membership = membership
         resources.follower.observers.append(membership.observe)
@@ -238,12 +243,12 @@ class RingWorker:
         if self._router_hooks is not None:
             self._router_hooks.note_joined(resources, membership, self._admission)
         self._running = resources.runtime.start(membership.run(), self._check_running)
+        await self._record_size(self._admission.size)
         await resources.changes.until(membership.has_opened, self._context.timeout)
 
     async def _bind_storage(self) -> None:
         directory = self._resources.directory
-        holds = directory.memory is not None and directory.memory.hold
-        has_copies = holds and any(mark.has_data for mark in directory.marks)
+        has_copies = directory.holds and any(mark.has_data for mark in directory.marks)
         storage = self._resources.storage
         binding = Binding(self._ring, self.name, self._options.directory, has_copies, storage.link)
         storage.link.open()
@@ -273,11 +278,42 @@ class RingWorker:
                 "exited workers, and cannot have a backup; remove backup=, or use a ring with hold"
             )
 
+    async def _check_size(self) -> None:
+        resources = self._resources
+        storage = resources.storage
+        if storage.link.root is not None:
+            memory = resources.directory.memory
+            size = len((await resources.follower.read()).vnodes) if memory is None else memory.size
+            await storage.in_thread(partial(storage.link.check_size, size))
+
+    async def _record_size(self, size: int) -> None:
+        storage = self._resources.storage
+        if self._holds_files():
+            await storage.in_thread(partial(storage.link.record_size, size))
+
+    def _holds_files(self) -> bool:
+        """Return whether the worker has a ``FolderStorage`` whose data is not disposable."""
+        resources = self._resources
+        return resources.directory.holds and resources.storage.link.root is not None
+
+    def _warn_if_created_at_startup(self) -> None:
+        # An installer or a test may create the ring before a first join, but not before a restart.
+        resources = self._resources
+        if resources.directory.holds and self._ring in self._context.state.created_rings:
+            text = (
+                "{subject} calls create() when it starts.  If the cluster is ever lost, a new "
+                "worker would create the ring again, and serve empty vnodes.  Remove that call, "
+                "and create the ring only once, with `uring ring size`"
+            )
+            resources.runtime.log.warn(text, subject=resources.subject)
+
     def _start_backup(self, membership: Membership) -> None:
         if (options := self._resources.storage.backup) is not None:
             from uring.client.named_rings.backups.worker_backup import WorkerBackup
 
             self._backup = WorkerBackup(self._resources, membership, options)
+        elif self._holds_files():
+            self._reporting = report_missing_backup(self._resources, membership)
 
     def _check_running(self) -> None:
         running = self._running
@@ -329,7 +365,7 @@ class RingWorker:
         resources = self._resources
         if self._admission is not None:
             self._admission.close(self._error)
-        for task in filter(None, (self._running, self._watching)):
+        for task in filter(None, (self._running, self._watching, self._reporting)):
             task.cancel()
         if self._port is not None:
             self._port.close()

@@ -40,6 +40,9 @@ class Reports:
         """Let the next change be written immediately."""
         self._due_at = -math.inf
 
+    def note_missing_backup(self) -> None:
+        self._report = replace(self._report, lacks_backup=True)
+
     async def publish(self, lease: HeldLease, **sections: BackupReport | RoutingReport) -> None:
         """Replace some sections, and write the report if that is due.  Call this regularly."""
         report = replace(self._report, **sections)

@@ -11,6 +11,7 @@ from uring.core.recipes.problems import ring_worker_subject
 from uring.core.recipes.worker_reports import describe_locking
 
 GUIDE = "docs/guides/ring-files.md"
+NAMES_MAX = 5
 _TOO_SLOW = (
     "it names no cause, so a round may take too long, its report may not reach the cluster, or "
     "its clock may be behind"
@@ -24,12 +25,29 @@ def check_backups(ring: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def backup_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
+    yield from _unprotected_files(ring)
     for worker in ring["workers"]:
         if locked := (worker.get("backup") or {}).get("locked"):
             # The doctor shows one notice for each subject, and the worker's router may have one.
             subject = f"the backup of {ring_worker_subject(ring['name'], worker['name'])}"
             text = f"the worker {describe_locking(locked)}"
             yield Finding(Kind.NOTICE, subject, text, next=[f"see {GUIDE}#sqlite-databases"])
+
+
+def _unprotected_files(ring: Mapping[str, Any]) -> Iterator[Finding]:
+    backups = {each["name"]: each["backup"] for each in ring["workers"] if each.get("backup")}
+    if backups:  # a worker without one then fails the doctor
+        names = [name for name, backup in backups.items() if backup.get("local")]
+        text = "they are on the same file system as their backup, so a lost disk loses both"
+        advice = f"move the backup to a mount that outlives the machine; see {GUIDE}#back-up"
+    else:
+        names = [each["name"] for each in ring["workers"] if each.get("lacks_backup")]
+        text = "they have no backup, so a lost disk loses them"
+        advice = f"pass backup= to the FolderStorage; see {GUIDE}#back-up"
+    if names:
+        workers = f"workers: {', '.join(names[:NAMES_MAX])}{', ...' * (len(names) > NAMES_MAX)}"
+        subject = f"the files of the ring {ring['name']!r}"
+        yield Finding(Kind.NOTICE, subject, text, [workers], [advice])
 
 
 def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, str]]:

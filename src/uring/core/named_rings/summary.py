@@ -41,6 +41,7 @@ class BackupSummary(TypedDict):
     cause: str
     damage: str
     locked: str
+    local: bool
 
 
 class WorkerSummary(TypedDict):
@@ -55,6 +56,8 @@ class WorkerSummary(TypedDict):
     kept: Ranges
     backup: BackupSummary | None
     """None unless the worker is running, and reports a backup."""
+    lacks_backup: bool
+    """Whether the worker is running, and reports a ``FolderStorage`` without a backup."""
     routing: WorkerFigures | None
     """None unless the worker is running, and reports the requests of a ``RingRouter``."""
 
@@ -216,6 +219,7 @@ def _worker(
         "target": target,
         "kept": kept,
         "backup": _backup(report.backup if report and state.record.hold else None),
+        "lacks_backup": report is not None and report.lacks_backup,
         "routing": worker_figures(report, time.time()),
     }
 
@@ -232,6 +236,7 @@ def _backup(report: BackupReport | None) -> BackupSummary | None:
         "cause": report.cause,
         "damage": report.damage,
         "locked": report.locked,
+        "local": report.is_local,
     }
 
 

@@ -72,6 +72,8 @@ class BackupReport(Stored, frozen=True):
     """Names a damaged database, and its last good state."""
     locked: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
     """The databases with WAL that the backup has recently had to lock."""
+    is_local: bool = False
+    """Whether the backup is on the same file system as the worker's files."""
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""
@@ -128,3 +130,5 @@ class RoutingReport(Stored, frozen=True):
 class WorkerReport(Stored, frozen=True):
     backup: BackupReport | None = None
     routing: RoutingReport | None = None
+    lacks_backup: bool = False
+    """Whether the worker has a ``FolderStorage`` without ``backup=``, in a ring with ``hold``."""

@@ -73,11 +73,11 @@ class ClaimTests(BackupTestCase):
         self.assertEqual(self.a.back_up(dict.fromkeys("abcd", b"1")).stale, "")
 
     def test_a_worker_with_the_last_restored_state_takes_over(self):
-        self.reader().write_record(str(self.b.root))
+        self.reader().write_record(str(self.b.root), [1])
         self.assert_takes_over_after(60)
 
     def test_files_from_a_running_rings_backup_give_no_right_to_it_in_a_later_outage(self):
-        self.reader().write_record(str(self.b.root))
+        self.reader().write_record(str(self.b.root), [1])
         self.a.back_up()
         for _ in range(3):
             self.assert_refused(after=HOUR)

@@ -65,6 +65,25 @@ class CommandTestCase(BackupTestCase):
         self.assertEqual(content(self.base), before)
 
 
+class MaxAgeTests(CommandTestCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(command, "time", SimpleNamespace(time=self.clock.seconds))
+
+    def test_only_the_vnodes_without_a_recent_pass_fail(self):
+        self.clock.advance(HOUR)
+        self.a.back_up()  # nothing has changed
+        text = "vnodes 0,2-3 is up to 3,604 s old"
+        self.assert_refuses(exit_codes.FAILED, text, "--check", "--max-age=5m")
+        self.assert_succeeds("--check", "--max-age=5m", "--vnode=1")
+        self.assert_succeeds("--check", "--max-age=2h")
+        self.assert_succeeds("--check")
+
+    def test_it_is_refused_unless_the_newest_state_is_checked(self):
+        for words in ([self.root], ["--list"], ["--check", "--before=2030-01-31T08:00"]):
+            self.assert_refuses(exit_codes.BAD_USE, "--max-age needs", "--max-age=5m", *words)
+
+
 class SelectionTests(CommandTestCase):
     def test_all_vnodes_are_restored_with_the_oldest_time(self):
         result = json.loads(self.restore(self.root, form="--json").stdout)

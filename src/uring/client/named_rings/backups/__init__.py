@@ -6,7 +6,7 @@ defines the format, and ``folder.py``, which finds, reads and writes its files.
 In the worker:
 
 - ``worker_backup.py`` starts and stops the backup, and reports its age.  ``options.py`` and
-  ``patterns.py`` check the arguments.
+  ``patterns.py`` check the arguments.  ``absence.py`` reports that there is no backup.
 - ``rounds.py`` decides in a thread which vnode gets a pass, and whether that pass counts.
   ``inbox.py`` has what other threads tell it, and ``status.py`` what it tells them.
 - ``child.py`` sends the requests of ``messages.py`` to the child process, and kills it if it hangs.

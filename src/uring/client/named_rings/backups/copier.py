@@ -134,7 +134,12 @@ class Copier:
                 if (found := complete_at(manifest, passes_of(vnode, progress))) is not None:
                     times[vnode] = found
             self._heartbeat()
-        return Opened(self._id, times)
+        return Opened(self._id, times, self._is_local())
+
+    def _is_local(self) -> bool:
+        with suppress(OSError):  # a pass explains a lost root better
+            return os.stat(self._backup.path).st_dev == os.stat(self._root).st_dev
+        return False
 
     def _stage(self, request: Stage) -> Staged:
         self._identity.check(self._backup)

@@ -36,6 +36,8 @@ class Open(Message, frozen=True):
 class Opened(Message, frozen=True):
     id: str
     complete_at: dict[int, float]
+    is_local: bool = False
+    """Whether the backup is on the same file system as the storage's root."""
 
 
 class Stage(Message, frozen=True):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 
 from uring.client.named_rings.backups.claim import activity_of
@@ -55,9 +55,10 @@ class Reader:
     def list_states(self, vnode: int) -> tuple[list[Choice], list[str]]:
         return list_states(self.backup.vnode(vnode), passes_of(vnode, self._progress))
 
-    def write_record(self, root: str) -> None:
+    def write_record(self, root: str, vnodes: Iterable[int]) -> None:
         """Tell the worker that will use ``root`` where its files come from."""
-        record = Restored(activity_of(self.backup, self._progress))
+        activity = activity_of(self.backup, self._progress)
+        record = Restored(activity, self.backup.header.size, tuple(vnodes))
         replace_file(os.path.join(root, RESTORED_NAME), record.encode().encode())
 
     def restore(self, vnode: int, root: str, skips_damaged: bool = False) -> Choice:

@@ -168,6 +168,7 @@ class Rounds:
             self._results.id = ""
             raise
         self._results.id = opened.id
+        self._results.is_local = opened.is_local
         self._cluster = opening.cluster
         for vnode, complete_at in opened.complete_at.items():
             age = max(0.0, time.time() - complete_at)

@@ -35,6 +35,7 @@ class Status(NamedTuple):
     cause: str
     damage: str
     locked: str
+    is_local: bool
 
 
 @define
@@ -47,6 +48,7 @@ class Results:
     last_round: Coverage
     """When the last round that stored its progress began.  It counts if there are no vnodes."""
     id: str = ""
+    is_local: bool = False
     failure: str = ""
     """Why the last round could not open the backup, or store its progress."""
     reading: Reading | None = None
@@ -85,6 +87,7 @@ class StatusView:
             results.failure or _describe_first(oldest_first, results.failures) or self._delay(now),
             _describe_first(sorted(served), results.damage),
             ", ".join(sorted(name for name, until in results.locked.items() if now < until)),
+            results.is_local,
         )
 
     def _delay(self, now: float) -> str:

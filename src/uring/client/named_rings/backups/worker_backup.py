@@ -17,9 +17,7 @@ from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.problems import Problem
-from uring.client.workers.reports import Reports
 from uring.core.recipes.problems import TEXT_LENGTH
-from uring.core.recipes.routers import ring_reports_prefix
 from uring.core.recipes.worker_reports import BackupReport
 from uring.errors import UringError
 
@@ -37,11 +35,7 @@ class WorkerBackup:
         self._resources = resources
         self._membership = membership
         self._options = options
-        if resources.hooks is None:
-            prefix = ring_reports_prefix(resources.ring)
-            self._reports = Reports(resources.context, prefix, resources.options.ttl)
-        else:
-            self._reports = resources.hooks.reports
+        self._reports = resources.reports
         # Nodes before 0.13.0 ignore the report, but their doctor shows this.
         self._problem = Problem(
             resources.context, resources.subject, fails_health=False, topic="backup"
@@ -161,6 +155,7 @@ class WorkerBackup:
             cause=status.cause[:TEXT_LENGTH].encode(errors="replace").decode(),
             damage=status.damage[:TEXT_LENGTH],
             locked=status.locked[:TEXT_LENGTH],
+            is_local=status.is_local,
         )
 
     async def _find_backup(self, session: Session) -> None:

@@ -101,6 +101,11 @@ class Directory:
     def is_synced(self) -> bool:
         return self._synced == self._changes
 
+    @property
+    def holds(self) -> bool:
+        """Whether the worker has ever joined its ring, and that ring has ``hold``."""
+        return self.memory is not None and self.memory.hold
+
     async def open(self, stop_seconds: float = 0.0) -> None:
         """Lock and read the directory.  Raises Conflict if this worker must not use it.
 

@@ -1,4 +1,7 @@
-"""The record that ``uring ring restore`` leaves in its target."""
+"""The record that ``uring ring restore`` leaves in its target.
+
+``examples/adopt.py`` reads and writes it too.
+"""
 
 from __future__ import annotations
 
@@ -11,8 +14,12 @@ RESTORED_NAME = ".restored.json"
 
 
 class Restored(Stored, frozen=True):
-    activity: str
+    activity: str | None = None
     """Identifies the last progress that the backup had at that time."""
+    size: int = 0
+    """The size of the ring that the files are divided for.  0.13.0 did not record it."""
+    vnodes: tuple[int, ...] = ()
+    """The restored vnodes, including the empty ones, which have no folder."""
 
     @classmethod
     def read(cls, root: str) -> Restored | None:

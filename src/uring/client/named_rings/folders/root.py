@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import os
+import shlex
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidValue
 from uring.client.named_rings.backups.options import WRAPPED
 from uring.client.named_rings.directory.state_file import create_directory, sync, sync_directory
 from uring.client.named_rings.errors import StorageRefused
-from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, shown
+from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
+from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, has_files, shown
 from uring.client.named_rings.storage.storage import Binding
 from uring.client.named_rings.storage.storage_links import StorageLink, open_links
-from uring.core.recipes.rings import SIZE_MAX
+from uring.core.recipes.rings import SIZE_MAX, ring_command
 from uring.core.recipes.stored_json import Stored
 from uring.errors import Conflict
 
@@ -26,6 +33,8 @@ RESTORING_NAME = ".restoring"
 class _Record(Stored, frozen=True):
     ring: str
     worker: str
+    size: int = 0
+    """The size of the ring, once the worker has joined one with ``hold``."""
 
 
 class Root:
@@ -103,7 +112,7 @@ class Root:
         if not path.exists():
             self._create_record(path, own)
         found = _Record.decode(path.read_bytes())
-        if found != own:
+        if found is None or (found.ring, found.worker) != (own.ring, own.worker):
             owner = "another worker"
             if found is not None:
                 owner = f"the worker {found.worker!r} of the ring {found.ring!r}"
@@ -113,7 +122,39 @@ class Root:
             )
         self._link = binding.link
         binding.link.check = self.check
+        binding.link.check_size = partial(self._check_size, found)
+        binding.link.record_size = partial(self._record_size, found)
         binding.link.root = root
+
+    def _check_size(self, record: _Record, size: int) -> None:
+        restored = Restored.read(self.path) or Restored()
+        previous = restored.size or record.size  # a restore leaves an earlier record in place
+        if previous in (0, size):
+            return
+        folders = (each for each in Path(self.path).iterdir() if each.name.isdecimal())
+        if any(has_files(str(each)) for each in folders):
+            raise self._wrong_size(record.ring, previous, size)
+        # The root was emptied, and its records would refuse the files that arrive from now on.
+        Path(self.path, RESTORED_NAME).unlink(missing_ok=True)
+        self._record_size(record, 0)
+
+    def _wrong_size(self, ring: str, previous: int, size: int) -> Conflict:
+        forget = shlex.join(["rm", "-f", self._record, os.path.join(self.path, RESTORED_NAME)])
+        return Conflict(
+            f"the storage's root {self.path} has the files of a ring of {previous} vnodes, but the "
+            f"ring {ring!r} has {size}, so most keys would start without their files.  To change "
+            "the size, see docs/guides/ring-files.md#change-the-rings-size.  Only if you have "
+            f"already moved each file to its new vnode, run `{forget}`.  If the new ring has no "
+            "data yet, stop its workers, move each one's directory= aside, and run: "
+            f"{ring_command('delete', ring)} && {ring_command('size', ring, str(previous))}"
+        )
+
+    def _record_size(self, record: _Record, size: int) -> None:
+        if record.size != size:
+            # A worker must start even on a full disk.  Its next start tries again.
+            with suppress(OSError), self._staging(replace(record, size=size)) as temporary:
+                self.check()
+                os.replace(temporary, self._record)
 
     def _is_used(self) -> bool:
         """A new volume is not used, although it has entries such as lost+found."""
@@ -124,17 +165,23 @@ class Root:
 
     def _create_record(self, path: Path, record: _Record) -> None:
         create_directory(self.path)
+        with self._staging(record) as temporary:
+            try:
+                os.link(temporary, path)  # unlike a rename, this lets only one worker win
+            except OSError:
+                if not path.exists():  # the file system has no hard links
+                    os.rename(temporary, path)
+
+    @contextmanager
+    def _staging(self, record: _Record) -> Iterator[str]:
+        """Yield a temporary file with the record, and sync the name that the block gives it."""
         descriptor, temporary = tempfile.mkstemp(dir=self.path)
         try:
             with open(descriptor, "w", encoding="utf-8") as file:
                 file.write(record.encode())
                 file.flush()
                 sync(descriptor)
-            try:
-                os.link(temporary, path)  # unlike a rename, this lets only one worker win
-            except OSError:
-                if not path.exists():  # the file system has no hard links
-                    os.rename(temporary, path)
+            yield temporary
         finally:
             Path(temporary).unlink(missing_ok=True)
         sync_directory(self.path)

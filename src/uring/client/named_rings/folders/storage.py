@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import stat
 from collections.abc import Generator, Iterable
 from contextlib import suppress
 from datetime import timedelta
@@ -21,7 +20,7 @@ from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.staging import remove_leftovers
-from uring.client.named_rings.folders.tree import has_folder, remove_folder, walk
+from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
 from uring.client.named_rings.storage.storage import Binding
 
 
@@ -117,7 +116,7 @@ class FolderStorage:
     def has_data(self, vnode: int) -> bool:
         """Return whether the vnode has any file.  Empty folders do not count."""
         self.__root.check()
-        return any(stat.S_ISREG(status.st_mode) for _, status in walk(self.__root.folder(vnode)))
+        return has_files(self.__root.folder(vnode))
 
     def _bind_to_ring_worker(self, binding: Binding) -> None:
         self.__root.bind(binding)

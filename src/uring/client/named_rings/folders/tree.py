@@ -68,6 +68,10 @@ def _check_kind(path: str, status: os.stat_result, may_be_file: bool) -> None:
         )
 
 
+def has_files(folder: str) -> bool:
+    return any(stat.S_ISREG(status.st_mode) for _, status in walk(folder))
+
+
 def remove_folder(folder: str) -> None:
     """Delete a folder, except for what another program keeps adding.  Raises UnsupportedFile.
 
