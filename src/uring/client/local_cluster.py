@@ -145,12 +145,15 @@ def folders_of(*directories: Path) -> list[Path]:
 
 def _own_folders(data: list[Path]) -> list[Path]:
     """Another user could have created one of these paths, to attract this user's programs."""
-    found = []
-    for each in data:
-        with suppress(OSError):
-            if (each.parent / "token").lstat().st_uid == os.getuid() and each.exists():
-                found.append(each.parent.resolve())
-    return list(dict.fromkeys(found))
+    own = [each for each in data if _is_own(each) or _is_own(each.parent / "token")]
+    return list(dict.fromkeys(each.parent.resolve() for each in own if os.path.exists(each)))
+
+
+def _is_own(path: Path) -> bool:
+    try:
+        return path.lstat().st_uid == os.getuid()
+    except OSError:
+        return False
 
 
 def current_directory() -> Path | None:

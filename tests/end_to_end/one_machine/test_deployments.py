@@ -87,6 +87,7 @@ class ReleaseTests(UpTestCase):
     def test_a_forgotten_folder_is_refused(self):
         state = self.top / "state"
         self.up("-d", state, "--", "true", URING_NODE_DIR="outranked")
+        (state / "token").unlink()
         self.assertFails(self.up("--", "true"), 6, f"URING_NODE_DIR={state} uring up -- true")
         self.assertEqual(list(self.folder.iterdir()), [])
         shutil.rmtree(state)
