@@ -17,16 +17,22 @@ from uring.client.sync import Client
 from uring.integrations.asgi import Router
 
 async def api(scope, receive, send):
+    if scope["type"] == "http":
+        os._exit(0)
     await receive()
     await send({"type": "lifespan.startup.complete"})
     await receive()
 
 async def main():
+    app = Router(api, "a", key="/{key}", timeout=60)
     events = asyncio.Queue()
+    replies = asyncio.Queue()
     events.put_nowait({"type": "lifespan.startup"})
-    async def send(message):
-        os._exit(message["type"] != "lifespan.startup.complete")
-    await Router(api, "a", key="/{key}")({"type": "lifespan", "state": {}}, events.get, send)
+    lifespan = asyncio.create_task(app({"type": "lifespan", "state": {}}, events.get, replies.put))
+    await replies.get()
+    request = {"type": "http", "method": "GET", "path": "/k", "query_string": b"", "headers": []}
+    await app(request, asyncio.Queue().get, replies.put)
+    os._exit(1)
 
 with Client(timeout=60).lock("leader", ttl=600):
     asyncio.run(main())
