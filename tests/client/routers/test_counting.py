@@ -185,6 +185,21 @@ class NoticeTests(MonitorTestCase):
         self.assertEqual(self.notices_after(10), ["blocked"])
         self.assertNotIn("app.py", self.written[-1])
 
+    def test_each_line_that_blocks_for_five_seconds_is_logged_once(self):
+        for position, seconds in (("a()", 9), ("brief()", 2), ("b()", 6), ("a()", 6)):
+            self.on_blocked(position)
+            self.clock.advance(seconds)
+        first, second = (each["message"] for each in self.logged)
+        self.assertRegex(first, r"for 9 s.* a\(\)")
+        self.assertRegex(second, r"for 6 s.* b\(\)")
+
+    def test_handlers_that_block_without_a_pause_are_both_logged(self):
+        self.on_blocked("a()")
+        self.clock.rightNow += 6
+        self.on_blocked("b()")
+        self.clock.advance(6)
+        self.assertRegex(str(self.logged), r" a\(\).* b\(\)")
+
     def test_a_worker_that_does_not_answer_is_a_notice_until_it_does(self):
         self.silent = ["b"]
         self.assertEqual(self.notices_after(10), ["silent"])

@@ -22,19 +22,22 @@ COOKIELESS_SECONDS = 300.0
 
 
 class Notices:
-    """A worker's current notices.  Each kind is logged only once."""
+    """A worker's current notices.  Each kind is logged only once for each of its culprits."""
 
     def __init__(self, log: Log, subject: str) -> None:
         self.current: dict[NoticeKind, Notice] = {}
         self._log = log
         self._subject = subject
-        self._logged: set[NoticeKind] = set()
+        self._logged: set[tuple[NoticeKind, str]] = set()
 
-    def add(self, kind: NoticeKind, text: str, detail: str = "") -> None:
-        """Add or replace a notice.  Only the log gets ``detail``."""
+    def add(self, kind: NoticeKind, text: str, detail: str = "", culprit: str = "") -> None:
+        """Add or replace a notice.  Only the log gets ``detail``.
+
+        :param culprit: The code or the worker at fault.  A request must not be able to invent one.
+        """
         self.current[kind] = Notice(kind, text)
-        if kind not in self._logged:
-            self._logged.add(kind)
+        if (kind, culprit) not in self._logged:
+            self._logged |= {(kind, culprit), (kind, "")}
             message = " ".join(filter(None, (self._subject, text, detail, "See", TROUBLESHOOTING)))
             self._log.warn("{message}", message=message)
 

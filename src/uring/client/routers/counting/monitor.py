@@ -70,29 +70,36 @@ class Monitor:
             recent.note_stall(now - due)
             if now - due >= NOTABLE_STALL_SECONDS:
                 self._notable_stalls += 1
-            self._review_notices()
+            self._review_notices(now - due)
             self._ticked_at = now
             self._blocker = ""
 
     def _note_blocker(self, position: str) -> None:
         """Runs in the watchdog's thread.  A loop that never returns could not log the warning."""
-        self._blocker = position
         stall = self._runtime.seconds() - self._ticked_at
+        # Handlers can block one after another, without a tick in between.
+        if self._blocker not in ("", position) and stall >= BLOCKED_SECONDS:
+            self._add_blocked(stall, self._blocker)
+        self._blocker = position
         if stall >= 2 * BLOCKED_SECONDS:
-            self._add_blocked(stall)
+            self._add_blocked(stall, position)
 
-    def _add_blocked(self, stall: float) -> None:
+    def _add_blocked(self, stall: float, position: str = "") -> None:
         self._notices.add(
             "blocked",
             f"has had its event loop blocked for {stall:.0f} s, and served nothing meanwhile. Move "
             "blocking calls out of `async def` code, for example with asyncio.to_thread.",
-            self._blocker and f"The loop was running {self._blocker}.",
+            position and f"The loop was running {position}.",
+            culprit=position,
         )
 
-    def _review_notices(self) -> None:
+    def _review_notices(self, latest_stall: float) -> None:
         notices = self._notices
+        threshold = BLOCKED_SECONDS - TICK_SECONDS  # a stall can have begun a whole tick earlier
+        if latest_stall >= threshold:
+            self._add_blocked(latest_stall, self._blocker)
         stall = self.traffic.recent.longest_stall()
-        if stall + TICK_SECONDS >= BLOCKED_SECONDS:  # it can have begun a whole tick earlier
+        if stall >= threshold:
             self._add_blocked(stall)
         else:
             notices.remove("blocked")
@@ -101,6 +108,7 @@ class Monitor:
                 "silent",
                 f"finds that the worker {peers[0]!r:.200} does not answer, although it accepts "
                 "connections. A handler is probably blocking that worker's event loop.",
+                culprit=peers[0],
             )
         else:
             notices.remove("silent")
