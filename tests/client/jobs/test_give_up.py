@@ -326,6 +326,7 @@ class ShutdownTests(GiveUpTestCase):
         waits = [each for each in map(formatEvent, events) if "waits for the run of" in each]
         self.assertEqual((returns, len(waits)), ([], 4))
         self.assertIn("the timer 'timer' of 'set'", "".join(waits))
+        self.assertIn("it has no time limit", waits[0])
 
     def test_invalid_timeout_is_refused(self):
         for value in (-1, "2", True):

@@ -16,6 +16,7 @@ from uring.client.routers.drain import (
     UNATTENDED_SECONDS,
     DrainStatus,
 )
+from uring.client.routers.stop_log import StopLog
 from uring.integrations.asgi import draining
 from uring.integrations.asgi.draining import closing_connection, drained_on_sigterm
 
@@ -24,7 +25,6 @@ class FakeWorker:
     """Also acts as its owners."""
 
     subject = "the worker"
-    table = SimpleNamespace(shared=SimpleNamespace(options=SimpleNamespace(shutdown_timeout=25)))
     is_idle = False
     has_replacement = False
     is_relaying = False
@@ -35,6 +35,8 @@ class FakeWorker:
     def __init__(self, host):
         self.host = host
         self.owners = self
+        stop_log = StopLog(None, self.subject, shutdown_timeout=25)
+        self.table = SimpleNamespace(shared=SimpleNamespace(stop_log=stop_log))
 
     def drain(self, seconds):
         self.drains += 1
@@ -54,6 +56,9 @@ class FakeWorker:
             successor_shares_sockets=self.has_replacement,
             others_accept=self.has_replacement,
         )
+
+    def note_drain_end(self, seconds):
+        pass
 
     def announce_closed(self):
         self.has_announced_closed = True
@@ -185,6 +190,14 @@ class DrainingRouterTests(RouterTestCase):
         for key, owner in {"early": "a", "claimed": "a", **dict.fromkeys("1234", "b")}.items():
             for entry in (old, new):
                 self.assertEqual((await entry.request(f"/rooms/{key}")).text, owner)
+
+    async def test_the_closing_line_says_that_a_drain_has_ended_too_early(self):
+        server = await self.worker()
+        await server.request("/rooms/k")
+        worker = server.app._worker()
+        await draining._drain(worker.host, {worker: 0.01})
+        await server.shut_down()
+        self.assertIn("still in use when its drain ended", self.log)
 
 
 class RelayTests(SessionTestCase):

@@ -15,7 +15,7 @@ from tests.integrations.asgi.support import (
     start,
 )
 from tests.selection import slow
-from uring.client.routers import endings, links, search
+from uring.client.routers import endings, links, search, stop_log
 
 
 class StoppingTests(RouterTestCase):
@@ -44,6 +44,30 @@ class StoppingTests(RouterTestCase):
         self.assertEqual((received, self.events), ([signal.SIGTERM], ["start k", "end k"]))
         await worker.shut_down()
         self.assertIs(signal.getsignal(signal.SIGTERM), handle)
+
+    async def test_an_owner_and_its_entry_each_log_how_long_they_may_wait(self):
+        self.patch(stop_log, "LASTING_SECONDS", 0)
+        may_end = self.add_slow_view()
+        owner, entry = await self.pair(shutdown_timeout=500)
+        request = entry.request("/rooms/k/slow")
+        await eventually(lambda: owner.app._worker().owners.table.keys["k"].uses)
+        owner.signal()
+        entry.signal()
+        await eventually(lambda: self.log.count("1 request. That can take 510 seconds") == 2)
+        may_end.set()
+        await request
+        await owner.shut_down()
+        self.assertIn("it saved 1 key; it cut nothing", self.log)
+
+    async def test_an_entry_logs_the_forwarded_request_that_it_cuts(self):
+        may_end = self.add_slow_view()
+        owner, entry = await self.pair(shutdown_timeout=0)
+        request = entry.request("/rooms/k/slow")
+        await eventually(lambda: owner.app._worker().owners.table.keys["k"].uses)
+        await entry.shut_down()
+        await request
+        may_end.set()
+        self.assertIn("it cut 1 request, because shutdown_timeout=0 ran out", self.log)
 
     async def test_libraries_still_find_the_server_through_its_signal_handler(self):
         server = SimpleNamespace(received=[])

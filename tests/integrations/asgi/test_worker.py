@@ -3,6 +3,7 @@
 import asyncio
 import math
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 from tests.integrations.asgi.fakes import (
     FakeChannel,
@@ -47,6 +48,7 @@ class FakeOwners:
         self.table.shared = SimpleNamespace(
             options=SimpleNamespace(timeout=NEVER, shutdown_timeout=NEVER),
             stop=SimpleNamespace(interrupt_at=NEVER, deadline_of=lambda began: NEVER),
+            stop_log=Mock(is_wait_unannounced=False),
         )
         self.stopping = SimpleNamespace(
             holds_up_server=lambda kind: kind == "socket", finish=nothing

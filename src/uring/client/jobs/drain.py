@@ -69,8 +69,11 @@ class Drain:
 
     def _log(self) -> None:
         self._log_timer = self._runtime.call_later(LOG_SECONDS, self._log)
-        text = "the worker for {name} is stopping, and waits for {what}"
-        self._runtime.log.warn(text, name=self._title, what=self._awaited())
+        text = "the worker for {name} is stopping, and waits for {what}; {limit}"
+        limit = "it has no time limit"
+        if self.timeout < math.inf:
+            limit = f"its shutdown_timeout is {self.timeout:g} seconds"
+        self._runtime.log.warn(text, name=self._title, what=self._awaited(), limit=limit)
 
     def _interrupt(self) -> None:
         self._timeout_timer = None

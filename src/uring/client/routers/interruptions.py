@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable
 
 from uring.client.routers import endings
+from uring.client.routers.stop_log import StopLog
 from uring.client.routers.uses import Use
 from uring.utils.runtime.base import Runtime
 
@@ -13,11 +14,14 @@ from uring.utils.runtime.base import Runtime
 class Interruptions:
     """The interrupted uses of a worker.  An abandoned one stays here after its key has ended."""
 
-    def __init__(self, runtime: Runtime, get_stop: Callable[[], endings.Stop]) -> None:
+    def __init__(
+        self, runtime: Runtime, get_stop: Callable[[], endings.Stop], stop_log: StopLog
+    ) -> None:
         self.calls = 0
         """How many calls have been interrupted so far."""
         self._runtime = runtime
         self._get_stop = get_stop
+        self._stop_log = stop_log
         self._uses: dict[Use, None] = {}
         self._is_watching = False
 
@@ -28,6 +32,7 @@ class Interruptions:
         self._uses[use] = None
         if use.kind != "task":
             self.calls += 1
+        self._stop_log.note_cut(use, use.kind)
         self._watch()
         use.interrupt()
 

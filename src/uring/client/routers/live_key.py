@@ -327,9 +327,13 @@ class LiveKey:
 
     async def _run_lifespan(self, lifespan: Lifespan) -> None:
         runtime = self._shared.runtime
+        stop_log = self._shared.stop_log
+        has_saved = False
         try:
             async with lifespan(self) as self.state:
+                stop_log.note_lifespan_start()
                 await self._hold_lifespan()
+            has_saved = self.lost_at == math.inf
         except GeneratorExit:
             raise
         except BaseException as error:
@@ -343,6 +347,9 @@ class LiveKey:
             text = f"the lifespan of the key {{key!r:.100}} has failed to {step}"
             log_failure(runtime, text, error, self.key)
             self._report_failure(f"has failed to {step}: {describe_error(error)}")
+        finally:
+            if self._lifespan is not LifespanStage.ENTERING:
+                stop_log.note_lifespan_exit(has_saved)
 
     async def _hold_lifespan(self) -> None:
         runtime = self._shared.runtime

@@ -9,6 +9,7 @@ from uring.client.routers import endings
 from uring.client.routers.file_budget import FileBudget
 from uring.client.routers.interruptions import Interruptions
 from uring.client.routers.options import KeyOptions
+from uring.client.routers.stop_log import StopLog
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -25,7 +26,8 @@ class Shared:
         self.subject = subject
         self.options = options
         self.stop = endings.Stop(options)
-        self.interruptions = Interruptions(context.runtime, lambda: self.stop)
+        self.stop_log = StopLog(context.runtime, subject, options.shutdown_timeout)
+        self.interruptions = Interruptions(context.runtime, lambda: self.stop, self.stop_log)
         self.files = FileBudget(context.runtime, subject, options.count_descriptors)
         self.failing = LapsingProblem(
             context, subject, fails_health=False, tolerated=FAILURES_TOLERATED

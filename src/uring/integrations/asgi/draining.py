@@ -18,8 +18,6 @@ from uring.integrations.asgi.signals import intercepting_sigterm
 from uring.integrations.asgi.worker import AsgiWorker
 from uring.utils.runtime.standard_log import StandardLog
 
-MARGIN_SECONDS = 10.0
-"""The time for the last steps of a stop, and for the lifespans' exits."""
 _log = StandardLog()
 
 
@@ -58,6 +56,8 @@ async def _drain(host: Host, workers: dict[AsgiWorker, float]) -> None:
         is_relaying = any(worker.has_lasting_relays() for worker in workers)
         action = drain.review(statuses, is_relaying, host.seconds())
         if action is Action.STOP:
+            for worker in workers:
+                worker.note_drain_end(host.seconds() - began)
             return
         if action is Action.CLOSE_LISTENERS and server is not None:
             await server.close_listeners()
@@ -86,11 +86,13 @@ _handlers: dict[asyncio.AbstractEventLoop, _SigtermHandler] = {}
 @contextmanager
 def drained_on_sigterm(worker: AsgiWorker, seconds: float) -> Iterator[None]:
     host = worker.host
+    stop_log = worker.owners.table.shared.stop_log
+    stop_log.drain = seconds
     # Servers show other programs' messages only from the level of warnings.
     _log.warn(
         "{subject} drains on SIGTERM, so its supervisor must allow {total:g} seconds for a stop",
         subject=worker.owners.subject,
-        total=seconds + worker.owners.table.shared.options.shutdown_timeout + MARGIN_SECONDS,
+        total=stop_log.grace_period,
     )
     if host.uvicorn is not None:
         _warn_of_server_options(host.uvicorn, worker.owners.subject)

@@ -36,6 +36,7 @@ class AsgiWorker:
         self.is_draining = False
         self._table = owners.table
         self._options = owners.table.shared.options
+        self._stop_log = owners.table.shared.stop_log
         self._context = context
         self._pools = Pools(context, owners)
         self.monitor = Monitor(context, owners, self._pools.silent_peers)
@@ -159,9 +160,14 @@ class AsgiWorker:
             if isinstance(exchange, Relay)
         )
 
+    def note_drain_end(self, seconds: float) -> None:
+        if not self._table.is_idle or self.has_lasting_relays():
+            self._stop_log.note_unfinished_drain(seconds)
+
     def stop(self, is_accepting: Callable[[], bool] = lambda: False) -> None:
         """Begin to end the keys.  The worker remains an entry while its server ``is_accepting``."""
         if self._ending_clients is None:
+            self._stop_log.begin()
             self.owners.stop(self.host.seconds() + self._options.shutdown_timeout)
             self._ending_clients = self.host.loop.create_task(self._end_clients(is_accepting))
 
@@ -175,9 +181,14 @@ class AsgiWorker:
             for exchange, began in list(self._clients.items()):
                 is_late = now >= stop.deadline_of(began)
                 if is_late or (is_waiting and holds_up_server(exchange.kind)):
+                    self._stop_log.note_cut(exchange, exchange.kind)
                     exchange.interrupt()
             if self._is_closing and not self._clients:
                 return
+            if self._stop_log.is_wait_unannounced:
+                uses = [use.kind for live in self._table.keys.values() for use in live.uses]
+                relayed = [each.kind for each in self._clients if isinstance(each, Relay)]
+                self._stop_log.announce_wait([*uses, *relayed])
             await asyncio.sleep(POLL_SECONDS)
 
     async def close(self) -> None:
@@ -195,6 +206,7 @@ class AsgiWorker:
             await self._ending_clients
         finally:
             self._ending_clients.cancel()
+            self._stop_log.close()
             self._pools.close()
             await self.owners.close()
             for inbound in list(self._inbound):
