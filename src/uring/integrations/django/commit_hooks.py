@@ -89,9 +89,16 @@ def open_transactions() -> list[BaseDatabaseWrapper]:
     opened its own transactions, only their connections are returned.  Otherwise, one TestCase
     connection is returned, preferably the default database's.
     """
-    found = [each for each in connections.all(initialized_only=True) if _is_in_transaction(each)]
-    own = [each for each in found if not _is_in_test_case(each, -1)]
-    return own or sorted(found, key=lambda each: each.alias != DEFAULT_DB_ALIAS)[:1]
+    if own := own_transactions():
+        return own
+    found = filter(_is_in_transaction, connections.all(initialized_only=True))
+    return sorted(found, key=lambda each: each.alias != DEFAULT_DB_ALIAS)[:1]
+
+
+def own_transactions() -> list[BaseDatabaseWrapper]:
+    """Return this thread's connections with a transaction other than a TestCase's own."""
+    found = filter(_is_in_transaction, connections.all(initialized_only=True))
+    return [each for each in found if not _is_in_test_case(each, -1)]
 
 
 def is_in_real_transaction(connection: BaseDatabaseWrapper) -> bool:

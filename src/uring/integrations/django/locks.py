@@ -13,6 +13,7 @@ from uring.client.argument_checks import TTL_SECONDS
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
+from uring.integrations.django.plain_locks import check_release
 from uring.integrations.sql.atomic_lock import fenced_lock
 
 if TYPE_CHECKING:
@@ -42,7 +43,9 @@ def atomic_lock(
     """
 
     def make_lock(seconds: float | None) -> Lock:
-        return client.lock(prefixed(name), ttl, wait=seconds, witness=witness)
+        lock = client.lock(prefixed(name), ttl, wait=seconds, witness=witness)
+        check_release.exempt.add(lock)
+        return lock
 
     check_database(using)
     with fenced_lock(DjangoBackend(using), DjangoConnection(using), make_lock, wait) as lock:

@@ -5,15 +5,18 @@ from unittest import mock, skipUnless
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, connections, transaction
-from django.test import Client
+from django.test import Client, TestCase
 
 from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.project.support import ThreadsTestCase, age_rows
 from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.client import sync
 from uring.client.sync import Lock, LockLost, LockTimeout
 from uring.integrations.django import atomic_lock, client
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection
 from uring.integrations.django.models import Fence
+from uring.integrations.django.plain_locks import check_release
+from uring.integrations.django.testing import UringMixin
 from uring.integrations.sql import fence_table
 from uring.testing.node import fresh_node
 
@@ -30,6 +33,38 @@ def open_after_block():
     with transaction.atomic():
         write("first")
         yield
+
+
+class PlainLockTests(UringMixin, TestCase):
+    def setUp(self):
+        check_release.has_warned = False
+        self.addCleanup(client.close)
+
+    def test_any_release_inside_a_transaction_warns_once(self):
+        def by_hand():
+            lock = client.lock("a")
+            lock.acquire()
+            lock.release()
+
+        other = self.enterContext(sync.Client())
+        for use in (by_hand, client.locked("a")(effects), other.locked("a")(effects)):
+            check_release.has_warned = False
+            with self.assertLogs("uring", "WARNING") as logs, transaction.atomic():
+                use()
+                use()
+            (line,) = logs.output
+            self.assertRegex(line, "the lock 'a' .* atomic_lock")
+
+    def test_the_transaction_of_a_test_case_causes_no_warning(self):
+        with client.lock("a"), transaction.atomic():
+            Effect.objects.create(text="kept")
+        self.assertFalse(check_release.has_warned)
+
+    def test_atomic_shared_and_unacquired_locks_cause_no_warning(self):
+        with transaction.atomic(), client.lock("b", limit=2), client.lock("c", shared=True):
+            write("kept")
+            client.lock("d").release()
+        self.assertFalse(check_release.has_warned)
 
 
 class BlockTests(ThreadsTestCase):
