@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import logging
 from contextlib import suppress
 from typing import Any
 
 from celery import Celery, beat
 
-from uring.integrations.celery.broker import connect_once
+from uring.integrations.celery.broker import connect_once, lacks_confirms
 from uring.integrations.celery.configuration import configure
 from uring.integrations.celery.delayed_sender import DelayedSender
+
+log = logging.getLogger("celery.beat")
 
 
 class BaseScheduler(beat.Scheduler):
@@ -28,6 +31,7 @@ class BaseScheduler(beat.Scheduler):
 
     def tick(self, *args: Any, **options: Any) -> float:
         if self._delayed is None:
+            self._check_confirms()
             self._delayed = DelayedSender(self.app, self._configuration)
             self._start()
         self._delayed.supervise()
@@ -44,6 +48,15 @@ class BaseScheduler(beat.Scheduler):
                 self._stop()
             if not self._configuration.is_shared:
                 self._configuration.client.close()
+
+    def _check_confirms(self) -> None:
+        # A transport that cannot be loaded is reported by the first attempt to connect.
+        with suppress(Exception), self.app.connection_for_write() as connection:
+            if lacks_confirms(connection):
+                log.warning(
+                    "beat: RabbitMQ does not confirm tasks, so they can be lost silently. Use a "
+                    "pyamqp:// URL, and do not turn off confirm_publish in broker_transport_options"
+                )
 
     def _start(self) -> None:
         raise NotImplementedError

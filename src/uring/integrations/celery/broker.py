@@ -11,6 +11,7 @@ from kombu import Producer
 
 from uring.integrations.private_parts import PRODUCER_PREPARE
 
+_CONFIRMING_DRIVER = "py-amqp"
 _OUTAGES = {"OperationalError", "InterfaceError", "ConnectionError", "TimeoutError"}
 """The names of exception classes that indicate an outage.
 
@@ -39,7 +40,25 @@ def connect_once(connection: Any) -> None:
     By default, Celery keeps retrying.  That would delay the task, even though another beat may be
     able to send it.
     """
+    _ask_for_confirms(connection)
     connection.ensure_connection(max_retries=len(connection.alt), interval_start=0, interval_step=0)
+
+
+def _ask_for_confirms(connection: Any) -> None:
+    """Make each send wait for RabbitMQ's confirmation, because uring then forgets the task."""
+    options = connection.transport_options
+    if connection.transport.driver_name == _CONFIRMING_DRIVER and "confirm_publish" not in options:
+        if connection.connected:  # the application has used this connection of its pool before
+            connection.close()
+        connection.transport_options = {**options, "confirm_publish": True}
+
+
+def lacks_confirms(connection: Any) -> bool:
+    """Return whether the broker is RabbitMQ, and the settings rule out its confirmations."""
+    transport = connection.transport
+    if transport.driver_name == _CONFIRMING_DRIVER:
+        return not connection.transport_options.get("confirm_publish", True)
+    return bool(transport.driver_type == "amqp")
 
 
 def is_refusal(error: BaseException) -> bool:
