@@ -24,7 +24,7 @@ async def api(scope, receive, send):
     await receive()
 
 async def main():
-    app = Router(api, "a", key="/{key}", timeout=60)
+    app = Router(api, "a", key="/{key}", timeout=60, witness=False)
     events = asyncio.Queue()
     replies = asyncio.Queue()
     events.put_nowait({"type": "lifespan.startup"})
