@@ -5,7 +5,7 @@ import shutil
 from unittest import TestCase
 
 from tests.client.named_rings.backups.support import RING, SIZE, notes
-from tests.client.named_rings.backups.test_workers import WorkerTestCase
+from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import fill
 from tests.support.waiting import wait_until
 from uring.client.asyncio import Client as AsyncioClient

@@ -9,7 +9,6 @@ import signal
 import subprocess
 import sys
 
-from click.testing import CliRunner
 from msgspec.structs import replace
 
 from tests.client.named_rings.backups.support import (
@@ -20,20 +19,18 @@ from tests.client.named_rings.backups.support import (
     overwrite,
     restored_content,
 )
+from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders import worker_program
-from tests.client.named_rings.folders.support import FolderTestCase, fill
-from tests.selection import real_starts, slow
+from tests.client.named_rings.folders.support import fill
 from tests.support.older_release import older_source
 from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli import exit_codes
-from uring.cli.main import main
 from uring.cli.ring_restore import command
 from uring.client.asyncio import Client as AsyncioClient
 from uring.client.internal import ring_state_of
 from uring.client.named_rings import storage_watch, worker
 from uring.client.named_rings.backups import worker_backup
-from uring.client.sync import Client, FolderStorage
 from uring.client.workers import reports
 from uring.client.wrappers import core_of
 from uring.core.recipes import worker_reports
@@ -56,51 +53,6 @@ with Client(sys.argv[1]) as client:
         with joined.serving(vnode=1, timeout=60):
             (storage.path(1) / "x").write_text(sys.argv[2])
 """
-
-
-@slow
-@real_starts
-class WorkerTestCase(FolderTestCase):
-    def setUp(self):
-        super().setUp()
-        self.patch(reports, "REPORT_SECONDS", 0.05)
-        self.patch(worker_backup, "REVIEW_SECONDS", 0.05)
-        self.patch(worker, "LAST_ROUND_SECONDS", WAIT_SECONDS)
-        self.patch(worker, "RELEASE_SECONDS", 2 * WAIT_SECONDS)
-        self.endpoint = self.enterContext(fresh_node()).endpoint
-        self.client = self.enterContext(Client(self.endpoint, timeout=WAIT_SECONDS))
-        self.ring = self.client.ring(RING)
-        self.ring.create(SIZE)
-        self.backup = self.base / "backup"
-        self.backup.mkdir()
-        self.addCleanup(self.flushLoggedErrors)
-
-    def join(self, name, kind=FolderStorage, ring=None, **options):
-        options = {"backup": self.backup, "backup_interval": 0.1} | options
-        storage = kind(self.base / name / "vnodes", **options)
-        directory = self.base / name / "ring"
-        return (ring or self.ring).join(storage, worker=name, directory=directory, ttl=WAIT_SECONDS)
-
-    def write(self, joined, vnode, text):
-        with joined.serving(vnode=vnode):
-            add_note(core_of(joined)._storage.path(vnode) / "db", text, "wal")
-
-    def report_of(self, name):
-        (ring,) = self.client.all_rings()
-        return next(each["backup"] for each in ring["workers"] if each["name"] == name) or {}
-
-    def uring(self, *words):
-        words = ["--json", "-e", self.endpoint, "ring", *map(str, words), "--ring", RING]
-        return CliRunner().invoke(main, words)
-
-    def restore(self, target, *words):
-        result = self.uring("restore", self.backup, self.base / target, *words)
-        self.assertEqual(result.exit_code, 0, result.output)
-        self.warnings = result.stderr
-        return json.loads(result.stdout)
-
-    def wait_for_notice(self, text):
-        wait_until(lambda: text in str(self.client.health().notices), text)
 
 
 class LifetimeTests(WorkerTestCase):
