@@ -13,18 +13,21 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 URING = python("-m", "uring")
 ROUTER = """
 import asyncio, os
+from uring.cli.child_guard import children
 from uring.client.sync import Client
 from uring.integrations.asgi import Router
 
 async def api(scope, receive, send):
     if scope["type"] == "http":
+        for witness in children(os.getpid()):  # it would release the keys
+            os.kill(witness, 9)
         os._exit(0)
     await receive()
     await send({"type": "lifespan.startup.complete"})
     await receive()
 
 async def main():
-    app = Router(api, "a", key="/{key}", timeout=60, witness=False)
+    app = Router(api, "a", key="/{key}", timeout=60)
     events = asyncio.Queue()
     replies = asyncio.Queue()
     events.put_nowait({"type": "lifespan.startup"})
