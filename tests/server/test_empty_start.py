@@ -104,9 +104,11 @@ class EmptyStartTests(TestCase):
         nodes = [self.start(node_id, size=3) for node_id in (3, 2, 1)]
         for node in nodes:
             self.assertGreater(await self.next_revision(node), before)
+        await until(lambda: all(len(x.engine.context.raft.conf_state.voters) == 3 for x in nodes))
         await nodes[-1].stopService()
         shutil.rmtree(self.path / "data-1")
         self.add_backup(1)
+        await until(lambda: nodes[0].engine.context.raft.leader_id in (2, 3))
         await self.next_revision(nodes[0])
         await nodes[0].engine.remove_member(1)
         founder = self.start(1, size=3)

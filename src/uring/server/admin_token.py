@@ -14,6 +14,7 @@ import shlex
 import stat
 from contextlib import suppress
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Annotated
 
@@ -122,12 +123,13 @@ class TokenRecovery:
     async def _add(self) -> None:
         file = str(self._path)
         last = ""
-        while True:
+        for attempt in count():
             try:
                 await update(self._engine, tokens.QUERY, partial(tokens.recover, token=self._token))
                 break
             except UringError as error:
-                if str(error) != last:
+                # The first attempt normally comes before the election.
+                if attempt and str(error) != last:
                     last = str(error)
                     self.log.warn("cannot apply {file} yet: {reason}", file=file, reason=last)
             await deferLater(self._clock, RETRY_SECONDS)

@@ -9,6 +9,9 @@ from pathlib import Path
 
 from attrs import frozen
 
+from uring.core.auth import tokens
+from uring.core.keyspace.state_machine import StateMachine
+from uring.errors import Conflict
 from uring.raft_node.backup.backup_file import BackupReader, Manifest
 from uring.raft_node.format1.backups import PARTIAL, unpack
 from uring.raft_node.members.cluster_version import VERSION
@@ -67,11 +70,9 @@ def restore_file(
 
         def build(new: Path) -> None:
             try:
-                _fill(new, backup, node_id, advertise, progress)
+                _fill(new, backup, node_id, advertise, progress, token)
             except (SnapshotRejected, StoreFailed) as problem:
                 raise ValueError(f"{problem}; nothing was replaced") from problem
-            if token is not None:
-                admin_token.write(new, token)
 
         # When root restores into an existing volume, act as the volume's owner so that the node can
         # write to the new files.
@@ -119,7 +120,12 @@ def _check_private_directory(data_dir: Path) -> None:
 
 
 def _fill(
-    path: Path, backup: BackupReader, node_id: int, advertise: str, progress: Callable[[int], None]
+    path: Path,
+    backup: BackupReader,
+    node_id: int,
+    advertise: str,
+    progress: Callable[[int], None],
+    token: str | None,
 ) -> None:
     if backup.has_format_1:
         unpack(backup, path, node_id, new_cluster.UNFINISHED, progress)
@@ -128,6 +134,16 @@ def _fill(
         if not backup.has_format_1:
             _install(directory, backup, progress)
         new_cluster.finish(directory, advertise)
+        if token is not None and not _has_token(directory, token):
+            admin_token.write(path, token)
+
+
+def _has_token(directory: DataDirectory, token: str) -> bool:
+    try:
+        stored = tokens.load(StateMachine().query(directory.state, tokens.QUERY))
+    except Conflict:  # The list is damaged.
+        return False
+    return any(each.id == token.partition(".")[0] for each in stored)
 
 
 def _install(

@@ -20,7 +20,7 @@ def as_owner(path: Path) -> Iterator[Path]:
     Yields the path to use inside the block (see :func:`reachable`).
     """
     with reachable(path) as place:
-        if os.geteuid() != 0:
+        if os.geteuid() != 0 or place.stat().st_uid == 0:
             yield place
             return
         found = place.stat()

@@ -59,7 +59,7 @@ def recover(
             copy = recover_node(path, node_id, advertise)
             click.echo(
                 f"Node {node_id} is now the only member of a new cluster.  {copy} has the "
-                "directory as it was before.\nStart the node as usual.  Then empty the data "
+                "directory as it was before.\nStart the node as usual.  Then move away the data "
                 "directories of the others, start them with --peer, and add them."
             )
         else:
