@@ -11,8 +11,8 @@ from pathlib import Path
 import click
 from attrs import frozen
 
-from uring.cli.one_machine.folder import NodeFolder
-from uring.client.local_cluster import named_folder
+from uring.cli.one_machine.folder import NODE_LOCK, PARENT_LOCK, NodeFolder
+from uring.client.local_cluster import SERVICE_FOLDER, named_folder
 from uring.core.auth.tokens import is_id
 from uring.raft_node.store.directory import has_data
 from uring.server.restore import Restored, check_target, restore_file
@@ -20,8 +20,7 @@ from uring.server.run_as_owner import as_owner
 from uring.utils.inputs.addresses import without_scheme
 from uring.utils.inputs.token_files import read_token
 
-_LOCKS = ("up.lock", "node.lock")
-_DEFAULT_FOLDER = Path("uring-node")
+_DEFAULT_FOLDER = Path(SERVICE_FOLDER)
 _ANY_ADDRESS = "127.0.0.1:7481"
 """``uring up`` chooses a port at every start, and the node then corrects its address."""
 
@@ -70,7 +69,7 @@ class ServiceTarget:
     def _stopped(self, place: Path) -> Iterator[None]:
         """Hold the locks of ``uring up``.  The node's own lock is free while it is restarted."""
         with ExitStack() as stack:
-            for name in _LOCKS:
+            for name in (PARENT_LOCK, NODE_LOCK):
                 descriptor = os.open(place / name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
                 stack.callback(os.close, descriptor)
                 try:
@@ -113,7 +112,7 @@ def _service_folder(data_dir: Path | None, names_node: bool) -> Path | None:
 
 
 def _has_served(folder: Path) -> bool:
-    return os.path.exists(folder / _LOCKS[0])
+    return os.path.exists(folder / PARENT_LOCK)
 
 
 def _token_of(folder: NodeFolder) -> str | None:

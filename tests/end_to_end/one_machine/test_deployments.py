@@ -97,10 +97,25 @@ class ReleaseTests(UpTestCase):
         state = self.top / "state"
         self.up("-d", state, "--", "true", URING_NODE_DIR="outranked")
         (state / "token").unlink()
+        self.up("-d", self.top / "typo", "--", "true")
         self.assertFails(self.up("--", "true"), 6, f"URING_NODE_DIR={state} uring up -- true")
         self.assertEqual(list(self.folder.iterdir()), [])
         shutil.rmtree(state)
-        self.assertFails(self.up("-d", state, "--", "true"), 0, "is no longer there")
+        shutil.rmtree(self.top / "typo")
+        done = self.up("-d", state, "--", "true")
+        self.assertFails(done, 0, "is no longer there")
+        self.assertIn("typo, has been moved or lost", done.stderr)
+
+    def test_a_lost_folder_is_restored_instead_of_created_beside_its_backups(self):
+        backups = self.top / "backups"
+        backups.mkdir()
+        self.environment |= {"URING_NODE_DIR": str(self.first), "URING_BACKUP_DIR": str(backups)}
+        self.assertEqual(self.up("--", *URING, "backup", backups / "a.backup").returncode, 0)
+        shutil.rmtree(self.first)
+        self.assertFails(self.up("--", "true"), 6, f"uring restore {backups}")
+        self.assertFalse(self.first.exists())
+        self.assertFails(self.complete(*URING, "restore", backups, "--replace"), 0, "no data to")
+        self.assertEqual(self.up("--", "true").returncode, 0)
 
     def test_a_link_to_an_unmounted_disk_is_refused(self):
         self.data.symlink_to(self.top / "disk/node")

@@ -14,6 +14,7 @@ from uring.cli.progress import progress_bar, warn
 from uring.cli.restore_target import NodeTarget, find_target
 from uring.cli.settings import Settings
 from uring.raft_node.backup.contents import Contents, find_fuller, newest_by_cluster, read_contents
+from uring.raft_node.store.directory import has_data
 from uring.utils.inputs.escaping import one_line
 
 CLOCK_SECONDS = 5.0
@@ -85,6 +86,8 @@ def restore(
             warn(OLD_TOKENS)
             if replaced and isinstance(target, NodeTarget):
                 warn(OTHER_MEMBERS)
+            if replace and not replaced:
+                warn(f"{target.data} had no data to replace; if you expected some, check its name")
             done = f"{target.data}: restored from a backup of cluster"
     result = {"file": str(file), **fields(manifest, "cluster", "revision", "taken"), "keys": keys}
     if replaced:
@@ -98,6 +101,11 @@ def _choose(folder: Path) -> Contents:
     """Return the newest intact backup in ``folder``.  Raises ValueError rather than guess."""
     newest = newest_by_cluster(folder, lambda path, problem: warn(f"skipped {path}: {problem}"))
     intact = sorted(filter(None, newest.values()), key=lambda each: -each.manifest.taken)
+    if not intact and has_data(folder):
+        raise ValueError(
+            "this is a node's data, not a folder of backups; to return to it, see "
+            "docs/operations/backups.md#undoing-a-restore"
+        )
     if not intact:
         raise ValueError("there is no intact backup in this folder; check that its disk is mounted")
     if len(newest) > 1:

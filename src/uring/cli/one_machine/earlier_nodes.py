@@ -11,6 +11,8 @@ from pathlib import Path
 from uring.cli.one_machine.folder import NodeFolder
 from uring.client.local_choice import assignment, places
 from uring.client.local_cluster import cluster_in, current_directory, folders_of, recorded_data
+from uring.utils.inputs.environment import getenv
+from uring.utils.inputs.files import expand
 
 _LISTED_MAX = 5
 
@@ -35,19 +37,38 @@ def check_default(folder: NodeFolder, arguments: Sequence[str]) -> str | None:
         fact = f"a service of this directory has its data in {others[0]}"
         if not folder.is_new:
             return f"{fact}, but this one uses {folder.path}; choose with {assignment(others[0])}"
-        raise ValueError(_refusal(fact, others[0], folder, arguments))
+        raise ValueError(_refusal(fact, others, folder, arguments))
     for other in _other_folders(folder, links) if folder.is_new else ():
         if cluster_in(other) or _has_user_data(NodeFolder(other)):
             fact = f"an earlier release behind {links[0]} has its data in {other}"
             raise ValueError(
-                f"{_refusal(fact, other, folder, arguments)}\n"
+                f"{_refusal(fact, [other], folder, arguments)}\n"
                 "Before that release is removed, stop the service, move its node's folder to a "
                 "place that outlasts releases, and name that place instead."
             )
     return None
 
 
-def _refusal(fact: str, other: Path, folder: NodeFolder, arguments: Sequence[str]) -> str:
+def check_backups(folder: NodeFolder) -> None:
+    """Raise ValueError if the node would start empty beside its backups."""
+    backups = getenv("URING_BACKUP_DIR")
+    if backups is None or not folder.is_new:
+        return
+    from uring.raft_node.backup.contents import list_backups
+
+    path = Path(expand(backups)).absolute()
+    with suppress(OSError):  # the node reports a folder that it cannot use
+        if list_backups(path):
+            raise ValueError(
+                f"{folder.path} has no data, but {path} has backups, whose keys, jobs and rings a "
+                "new node would lack.  Check the folder's name, and that its disk is mounted.  If "
+                f"the data is lost, run:\n    {assignment(folder.path)} uring restore "
+                f"{shlex.quote(str(path))}\nTo start an empty node, choose a new URING_BACKUP_DIR."
+            )
+
+
+def _refusal(fact: str, others: list[Path], folder: NodeFolder, arguments: Sequence[str]) -> str:
+    other, *older = others
     command = shlex.join(["uring", "up", *arguments])
     lines = [f"{fact}, and a new node would lack its keys, jobs and rings.  Nothing was changed."]
     if cluster_in(other):
@@ -57,6 +78,8 @@ def _refusal(fact: str, other: Path, folder: NodeFolder, arguments: Sequence[str
     else:
         lines.append("To continue with that data:")
     lines.append(f"    {assignment(other)} {command}")
+    for each in older[:_LISTED_MAX]:
+        lines.append(f"To use an earlier node of this directory:\n    {assignment(each)} {command}")
     lines.append(f"To start a separate, empty node:\n    {assignment(folder.path)} {command}")
     return "\n".join(lines)
 
@@ -79,10 +102,13 @@ def describe_creation(folder: NodeFolder) -> Iterator[str]:
         yield "an earlier node's data is no longer there; if its disk is not mounted, stop now"
     directories = start_directories()
     if directories:
+        for data in set(recorded_data(*directories)) - {folder.data}:
+            if not os.path.exists(data):
+                yield f"this directory's earlier node, in {data.parent}, has been moved or lost"
         directories += [*places(directories[0]), *_siblings(directories[0])]
     others = _other_folders(folder, directories)
     for other in others[:_LISTED_MAX]:
-        yield f"a service nearby has data; to use that instead, restart with {assignment(other)}"
+        yield f"a service nearby has data; if it is this one, restart with {assignment(other)}"
     if len(others) > _LISTED_MAX:
         yield f"older services nearby with data: {len(others) - _LISTED_MAX}"
 

@@ -14,8 +14,8 @@ from attrs import frozen
 from uring.cli.init.atomic_writes import keep_out_of_git, replace_file
 from uring.client.local_choice import assignment
 
-_PARENT_LOCK = "up.lock"
-_NODE_LOCK = "node.lock"
+PARENT_LOCK = "up.lock"
+NODE_LOCK = "node.lock"
 _OF_VOLUMES = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", ".gitignore", ".gitkeep"))
 _OLD_NODE_SECONDS = 15.0
 """How long a start waits for the node of a killed parent to exit."""
@@ -44,7 +44,7 @@ class NodeFolder:
     @property
     def exists(self) -> bool:
         """Whether an earlier start, or ``uring restore``, has written to the folder."""
-        return os.path.exists(self.path / _PARENT_LOCK) or os.path.exists(self.data / "journal")
+        return os.path.exists(self.path / PARENT_LOCK) or os.path.exists(self.data / "journal")
 
     @property
     def is_new(self) -> bool:
@@ -52,7 +52,7 @@ class NodeFolder:
 
     def node_lock(self) -> AbstractContextManager[int]:
         """Wait until no node has the folder, and yield the lock's descriptor."""
-        return self._locked(_NODE_LOCK, _OLD_NODE_SECONDS)
+        return self._locked(NODE_LOCK, _OLD_NODE_SECONDS)
 
     @contextmanager
     def opened(self) -> Iterator[int]:
@@ -63,7 +63,7 @@ class NodeFolder:
         """
         self.path.mkdir(0o700, parents=True, exist_ok=True)
         self._refuse_other_files()
-        with self._locked(_PARENT_LOCK, 0), self.node_lock() as lock:
+        with self._locked(PARENT_LOCK, 0), self.node_lock() as lock:
             keep_out_of_git(self.path)
             self._prepare_token()
             yield lock
@@ -124,7 +124,8 @@ class NodeFolder:
         # The data may have moved to another node, and an empty one would grant its locks again.
         if not (self.data.exists() or self._unfinished_data.exists()):
             raise ValueError(
-                f"{self.data} is missing, although a node has run here; put it back, or restore "
+                f"{self.data} is missing, although a node has run here.  If it has moved to a "
+                'separate node, run the command without "uring up".  Else put it back, or restore '
                 f"it with: {assignment(self.path)} uring restore BACKUP --replace.  To start an "
                 "empty cluster instead, choose a new folder"
             )

@@ -29,6 +29,7 @@ from uring.raft_node.peers.address import BACKLOG, format_address
 from uring.raft_node.store.directory import has_data
 from uring.raft_node.store.failures import DirectoryError
 from uring.server import admin_token, new_cluster
+from uring.server.data_replacement import require_no_restore
 from uring.server.log_format import text_line
 from uring.server.options import Options, Settings
 from uring.server.process import STOP_SECONDS, NodeProcess, configure_process
@@ -115,6 +116,7 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool) -> None:
             size = settings.journal_mb << 20
             new_cluster.create(folder.data, settings.node_id, settings.endpoint, size)
         if not has_data(folder.data):
+            require_no_restore(folder.data)
             raise ValueError(
                 f"{folder.data} has lost its data; put it back, or restore it with: "
                 f"{assignment(folder.path)} uring restore BACKUP --replace"

@@ -17,7 +17,12 @@ from uring.cli.command_under_lock import GRACE_SECONDS, start_guarded
 from uring.cli.exit_codes import BY_SIGNAL, FAILED, Stop, code_of_process
 from uring.cli.one_machine import signals
 from uring.cli.one_machine.command import Command, adopt_orphans
-from uring.cli.one_machine.earlier_nodes import check_default, describe_creation, start_directories
+from uring.cli.one_machine.earlier_nodes import (
+    check_backups,
+    check_default,
+    describe_creation,
+    start_directories,
+)
 from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.one_machine.node import SupervisedNode, listen
 from uring.cli.one_machine.placement import placement_warnings
@@ -116,6 +121,9 @@ class Supervisor:
                 f"{self._spelled} leads to {self._folder.path}, which does not exist; mount its "
                 "disk, or create that folder to start an empty cluster"
             )
+        # Services of earlier releases may start empty on purpose, but they lack the variable.
+        if named_folder() is not None:
+            check_backups(self._folder)
         if self._is_named:
             return
         options = [] if port is None else [f"--port={port}"]
