@@ -18,6 +18,7 @@ FILES = (
     "uring/utils/__init__.py",
     "uring/errors.py",
     "uring/utils/inputs",
+    "uring/utils/system",
     "uring/core/recipes",
     "uring/utils/runtime",
     "uring/client",

@@ -32,6 +32,7 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import update
 from uring.errors import UringError
 from uring.raft_node.store.directory import has_data
+from uring.utils.system.durable_files import sync
 
 FILE = "admin-token"
 """The name of the token file inside the data directory."""
@@ -75,7 +76,7 @@ def write(data_dir: Path, token: str) -> None:
             os.fchown(descriptor, owner.st_uid, owner.st_gid)
         file.write(msgspec.json.encode(_Content(name, digest(secret).hex())))
         file.flush()
-        os.fsync(descriptor)
+        sync(descriptor)
     partial.rename(path)
 
 

@@ -19,9 +19,9 @@ from pathlib import Path
 from uring.raft_node.store.directory import CONVERTING, JOURNAL, JOURNAL_NEW, LOCK, lock_directory
 from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE, make_private
-from uring.raft_node.store.leveldb import sync_directory
 from uring.raft_node.store.snapshots import DATABASE, DATABASE_NEW, DATABASE_OLD
 from uring.server import admin_token
+from uring.utils.system.durable_files import sync_directory
 
 STAGING = "restoring"
 REPLACED = "replaced-"

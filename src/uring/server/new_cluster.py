@@ -24,8 +24,8 @@ from uring.raft_node.raft.types import ConfState, HardState
 from uring.raft_node.store.directory import DataDirectory, explained, open_directory
 from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.identity import ID_BYTES
-from uring.raft_node.store.leveldb import sync_directory
 from uring.server.restored_owners import replace_owners
+from uring.utils.system.durable_files import sync_directory
 
 UNFINISHED = bytes(ID_BYTES)
 """The placeholder cluster ID between :func:`begin` and :func:`finish`.  No real cluster has it."""

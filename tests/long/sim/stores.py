@@ -25,6 +25,7 @@ from attrs import define, field, frozen
 
 from tests.long.sim.journal import DurableLog, JournalFiles, JournalOs
 from tests.long.sim.leveldb import Database, DatabaseFiles
+from tests.long.sim.syncs import patch_file_system
 from tests.long.sim.values import ValueOs, ValuePath
 from uring.raft_node.store import database as database_module
 from uring.raft_node.store import directory as directory_module
@@ -254,14 +255,14 @@ def simulated_files(random: Random) -> Iterator[None]:
         patch.object(overlay_module, "HIDDEN_KEYS", 2),
         patch.object(tombstones, "perf_counter", itertools.count().__next__),
         patch.object(tombstones, "thread_time", itertools.count().__next__),
-        patch.object(journal_module, "os", JournalOs()),
+        patch_file_system(journal_module, JournalOs()),
         patch.object(leveldb_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "create_file", _create_journal),
         patch.object(directory_module, "make_private", lambda *_: None),
         patch.object(directory_module, "shutil", _Shutil),
         patch.object(directory_module, "os", _Os(random)),
-        patch.object(value_log_module, "os", ValueOs()),
+        patch_file_system(value_log_module, ValueOs()),
         patch.object(value_log_module, "sync_directory", _sync_directory),
         patch.object(snapshots_module, "sync_directory", _sync_directory),
         patch.object(snapshots_module, "shutil", _Shutil),

@@ -18,6 +18,7 @@ from tempfile import mkdtemp
 import msgspec
 
 from uring.utils.inputs.files import InputError, read_text
+from uring.utils.system.durable_files import replace_file, write_new_file
 
 _STRING = r'"[^"\n]*"' r"|'[^'\n]*'"
 _LIST = rf"\[(?:{_STRING}|#.*\n|[\s,])*\]"
@@ -66,16 +67,13 @@ def write_files(folder: Path, files: Mapping[str, bytes]) -> None:
     """
     for name, content in files.items():
         is_secret = name == "token" or name.endswith((".key", "secrets.yaml"))
-        _create(folder / name, content, 0o600 if is_secret else 0o644)
+        write_new_file(folder / name, content, 0o600 if is_secret else 0o644)
 
 
-def replace_file(file: Path, content: bytes) -> None:
+def rewrite_file(file: Path, content: bytes) -> None:
     """Atomically replace a file's content, preserving its mode and any symlinks to it."""
     file = file.resolve()
-    partial = file.with_name(f"{file.name}.new")
-    partial.unlink(missing_ok=True)
-    _create(partial, content, stat.S_IMODE(file.stat().st_mode))
-    partial.replace(file)
+    replace_file(file, content, stat.S_IMODE(file.stat().st_mode))
 
 
 def set_options(file: Path, options: Mapping[str, str | list[str]]) -> None:
@@ -97,12 +95,4 @@ def set_options(file: Path, options: Mapping[str, str | list[str]]) -> None:
         is_right = False
     if not is_right:
         raise InputError(str(file), f"cannot set {' and '.join(options)} in this file")
-    replace_file(file, text.encode())
-
-
-def _create(file: Path, content: bytes, mode: int) -> None:
-    with open(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as stream:
-        os.fchmod(stream.fileno(), mode)
-        stream.write(content)
-        stream.flush()
-        os.fsync(stream.fileno())
+    rewrite_file(file, text.encode())

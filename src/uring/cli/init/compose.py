@@ -16,7 +16,7 @@ from attrs import frozen
 
 from uring.cli.init import compose_file, templates
 from uring.cli.init.addresses import DEFAULT_PORT, Address
-from uring.cli.init.atomic_writes import replace_file, write_files
+from uring.cli.init.atomic_writes import rewrite_file, write_files
 from uring.cli.init.folders import ClusterFolder
 from uring.utils.inputs.files import read_bytes, read_text
 
@@ -73,7 +73,7 @@ class ComposeFolder(ClusterFolder):
         super().add_node(address, node_id, names, lifetime)
         _share_key(self.node(node_id))
         _create_backup_folder(self.path, node_id)
-        replace_file(self.file, text.encode())
+        rewrite_file(self.file, text.encode())
         return node_id
 
     def _node_texts(self, node_id: int, address: Address, membership: str) -> dict[str, str]:

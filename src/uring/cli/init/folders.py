@@ -32,7 +32,7 @@ from uring.cli.init.addresses import Address
 from uring.cli.init.atomic_writes import (
     keep_out_of_git,
     new_folder,
-    replace_file,
+    rewrite_file,
     set_options,
     write_files,
     write_folder,
@@ -224,7 +224,7 @@ class ClusterFolder:
                 raise InputError(str(file), str(problem)) from None
         keep_out_of_git(self.path)
         for file, certificate in certificates.items():
-            replace_file(file, certificate.public_bytes(Encoding.PEM))
+            rewrite_file(file, certificate.public_bytes(Encoding.PEM))
         return certificates
 
     def _node_files(

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from uring.cli.init.atomic_writes import keep_out_of_git, replace_file, set_options, write_files
+from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file, set_options, write_files
 from uring.utils.inputs.addresses import split_list
 from uring.utils.inputs.files import read_pem
 from uring.utils.inputs.toml_file import FOLDER, TomlFile
@@ -53,7 +53,7 @@ def use_certificate(file: Path, admin: Path) -> None:
     certificate, key = (file.parent / name for name in _CERTIFICATE.values())
     originals = {name: (admin / name).read_bytes() for name in _CERTIFICATE.values()}
     if key.exists() and key.read_bytes() == originals[key.name]:
-        replace_file(certificate, originals[certificate.name])
+        rewrite_file(certificate, originals[certificate.name])
     if "cert" in TomlFile(file).content:
         return
     if not key.exists():

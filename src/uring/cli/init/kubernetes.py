@@ -15,7 +15,7 @@ from attrs import frozen
 
 from uring.cli.init import templates
 from uring.cli.init.addresses import DEFAULT_PORT, Address
-from uring.cli.init.atomic_writes import replace_file, write_files, write_folder
+from uring.cli.init.atomic_writes import rewrite_file, write_files, write_folder
 from uring.cli.init.folders import ClusterFolder
 from uring.utils.inputs.files import read_text
 
@@ -97,7 +97,7 @@ class KubernetesFolder(ClusterFolder):
 
     def update_secrets(self) -> None:
         """Regenerate the Secret's manifest from the node folders."""
-        replace_file(self.secrets, self._secrets(self.path))
+        rewrite_file(self.secrets, self._secrets(self.path))
 
     def _own_names(self, address: Address) -> list[str]:
         return [*address.names, f"{address.host}.cluster.local"]

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from uring.cli.init.atomic_writes import keep_out_of_git, replace_file
+from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file
 from uring.client.local_choice import assignment
 
 PARENT_LOCK = "up.lock"
@@ -144,7 +144,7 @@ class NodeFolder:
         else:
             self._unfinished_data.mkdir(0o700, exist_ok=True)
             token = ".".join(new_id_and_secret())
-        replace_file(self.token_file, f"{token}\n".encode())
+        rewrite_file(self.token_file, f"{token}\n".encode())
 
 
 def _try_lock(descriptor: int) -> bool:

@@ -21,7 +21,7 @@ from typing import BinaryIO
 from attrs import define, field, frozen
 
 from uring.raft_node.backup.backup_file import BackupReader, Manifest
-from uring.raft_node.store.leveldb import sync_directory
+from uring.utils.system.durable_files import sync, sync_directory
 
 _STAMP = "%Y%m%dT%H%M%SZ"
 _NAME = re.compile(r"uring-(\w+)-node(\d+)-(\d{8}T\d{6}Z)-(\d+)\.backup")
@@ -168,7 +168,7 @@ class Draft:
     def verified(self) -> Manifest:
         """Sync the file and return its manifest.  Raise BackupDamaged if the file is corrupt."""
         self.file.flush()
-        os.fsync(self.file.fileno())
+        sync(self.file.fileno())
         self.file.seek(0)
         return BackupReader(self.file).verify()
 

@@ -19,9 +19,9 @@ from uring.raft_node.store.failures import StoreDamaged
 from uring.raft_node.store.file_permissions import make_private
 from uring.raft_node.store.identity import ID_BYTES, Identity
 from uring.raft_node.store.journal import JOURNAL_BYTES
-from uring.raft_node.store.leveldb import sync_directory
 from uring.raft_node.store.records import Covered
 from uring.raft_node.store.snapshots import DATABASE
+from uring.utils.system.durable_files import sync_directory
 
 _LENGTHS = struct.Struct(">II")
 PARTIAL = ".partial"

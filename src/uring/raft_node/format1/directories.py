@@ -13,7 +13,6 @@ where the node can write.
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -34,10 +33,10 @@ from uring.raft_node.store.directory import (
 )
 from uring.raft_node.store.failures import DirectoryError, StoreDamaged
 from uring.raft_node.store.journal import JOURNAL_BYTES
-from uring.raft_node.store.leveldb import sync_directory
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.records import Covered
 from uring.raft_node.store.snapshots import DATABASE
+from uring.utils.system.durable_files import sync, sync_directory
 
 ORIGINAL = "format-1"
 """The subdirectory that keeps the format 1 files after the conversion.  The old release can use it
@@ -232,7 +231,7 @@ def _complete(path: Path) -> None:
     with (path / LOG).open("w") as marker:
         marker.write(_MARKER)
         marker.flush()
-        os.fsync(marker.fileno())
+        sync(marker.fileno())
     sync_directory(path)
     for name in (DATABASE, JOURNAL):
         _move(path / _NEW / name, path)

@@ -32,9 +32,10 @@ from uring.raft_node.store.failures import StoreDamaged
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE
 from uring.raft_node.store.identity import Identity
 from uring.raft_node.store.journal import create_file
-from uring.raft_node.store.leveldb import open_database, sync_directory
+from uring.raft_node.store.leveldb import open_database
 from uring.raft_node.store.records import COVERED, Checkpoint, Covered, encode
 from uring.raft_node.store.snapshots import DATABASE, complete
+from uring.utils.system.durable_files import sync_directory
 
 
 class UnknownEntry(Exception):

@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from uring.errors import Unavailable
+from uring.utils.system.durable_files import sync_data
 
 NAME = "PROBE"
 WRITES = 5
@@ -35,7 +36,7 @@ def measure(directory: str | os.PathLike[str], clock: Callable[[], float]) -> li
         while len(found) < WRITES and sum(found) < SECONDS_MAX:
             before = clock()
             os.pwrite(handle, bytes(BYTES), len(found) * BYTES)
-            os.fdatasync(handle)
+            sync_data(handle)
             found.append(clock() - before)
     finally:
         os.close(handle)

@@ -34,7 +34,7 @@ from uring.raft_node.store.journal import (
     create_file,
     title,
 )
-from uring.raft_node.store.leveldb import LevelDB, open_database, sync_directory
+from uring.raft_node.store.leveldb import LevelDB, open_database
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.log import WINDOW_BYTES, LogStore
 from uring.raft_node.store.records import (
@@ -55,6 +55,7 @@ from uring.raft_node.store.snapshots import (
 )
 from uring.raft_node.store.state import StateStore
 from uring.raft_node.store.value_log import open_values
+from uring.utils.system.durable_files import sync_directory
 
 LOCK = "LOCK"
 JOURNAL = "journal"

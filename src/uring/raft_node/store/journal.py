@@ -26,6 +26,7 @@ from zlib_ng.zlib_ng import crc32
 from uring.raft_node.raft.types import HardState
 from uring.raft_node.store.failures import StoreDamaged, StoreFailed
 from uring.raft_node.store.file_permissions import FILE_MODE
+from uring.utils.system.durable_files import disable_readahead, drop_cache, sync, sync_data
 
 PAGE = 4096
 JOURNAL_BYTES = 64 << 20
@@ -88,10 +89,10 @@ class JournalFile:
         # pages.  The page cache can hold a record that never reached the disk, if the previous
         # process was killed before its sync or the sync failed. (The kernel does not retry a failed
         # sync.)
-        os.fdatasync(self._descriptor)
-        os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+        sync_data(self._descriptor)
+        drop_cache(self._descriptor)
         # Disable readahead.  It fills the cache with large pages, which slow down small writes.
-        os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_RANDOM)
+        disable_readahead(self._descriptor)
 
     def read(self, offset: int, size: int) -> bytes:
         return os.pread(self._descriptor, size, offset)
@@ -101,7 +102,7 @@ class JournalFile:
         written = os.pwrite(self._descriptor, data, offset)
         while written < len(data):
             written += os.pwrite(self._descriptor, data[written:], offset + written)
-        os.fdatasync(self._descriptor)
+        sync_data(self._descriptor)
 
     def close(self) -> None:
         os.close(self._descriptor)
@@ -120,7 +121,7 @@ def create_file(path: Path, instance_id: bytes, size: int) -> None:
             file.write(bytes(_BLOCK))
         file.truncate(size)
         file.flush()
-        os.fsync(file.fileno())
+        sync(file.fileno())
 
 
 def title(instance_id: bytes, size: int) -> bytes:

@@ -11,6 +11,7 @@ from typing import Protocol
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.manifest import find_torn_record
+from uring.utils.system.durable_files import sync_directory
 
 MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB
@@ -187,12 +188,3 @@ def end_of_part(db: Readable, start: bytes, stop: bytes) -> bytes:
             if size >= MERGED_BYTES and key > start:
                 return key
     return stop
-
-
-def sync_directory(path: Path) -> None:
-    """Make renames, creations and removals in ``path`` durable."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

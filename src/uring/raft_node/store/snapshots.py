@@ -24,15 +24,7 @@ from attrs import define, field, frozen
 from uring.raft_node.raft.types import SnapshotMeta
 from uring.raft_node.store.failures import Health, StoreDamaged
 from uring.raft_node.store.identity import Identity
-from uring.raft_node.store.leveldb import (
-    LevelDB,
-    flush,
-    open_cursor,
-    open_database,
-    read,
-    sync_directory,
-    walk,
-)
+from uring.raft_node.store.leveldb import LevelDB, flush, open_cursor, open_database, read, walk
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.overlay import Item
 from uring.raft_node.store.records import (
@@ -52,6 +44,7 @@ from uring.raft_node.store.records import (
 )
 from uring.raft_node.store.value_log import resolve
 from uring.raft_node.store.view import StateView
+from uring.utils.system.durable_files import sync_directory
 
 DATABASE = "db"
 DATABASE_NEW = "db.new"

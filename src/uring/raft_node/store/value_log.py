@@ -26,15 +26,10 @@ from attrs import define, field
 from zlib_ng.zlib_ng import crc32
 
 from uring.raft_node.store.failures import StoreDamaged
-from uring.raft_node.store.leveldb import (
-    WRITE_BUFFER,
-    Readable,
-    open_cursor,
-    step_back,
-    sync_directory,
-)
+from uring.raft_node.store.leveldb import WRITE_BUFFER, Readable, open_cursor, step_back
 from uring.raft_node.store.records import APPENDED, APPENDED_END
 from uring.raft_node.store.state_cache import RECORD_OVERHEAD
+from uring.utils.system.durable_files import drop_cache, sync_data, sync_directory
 
 FILE_BYTES = 16 << 20
 """Once a value file has this many bytes, a new file is started after the next flush."""
@@ -103,16 +98,16 @@ class ValueFile:
             self.size += os.pwrite(self._descriptor, data[self.size - end :], self.size)
         # Make the kernel start writing the data now.  If dirty pages piled up until the next sync,
         # writing them all together would delay the journal's syncs.
-        os.posix_fadvise(self._descriptor, end - len(data), 0, os.POSIX_FADV_DONTNEED)
+        drop_cache(self._descriptor, end - len(data))
 
     def wait_for_disk(self) -> None:
         """Sync the file's contents.  Unlike :meth:`sync`, do not sync its directory."""
-        os.fdatasync(self._descriptor)
+        sync_data(self._descriptor)
 
     def sync(self) -> None:
         size = self.size
         if self.synced < size:
-            os.fdatasync(self._descriptor)
+            sync_data(self._descriptor)
             if self.synced < 0:
                 sync_directory(self.path.parent)
             self.synced = size

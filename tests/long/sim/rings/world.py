@@ -22,6 +22,7 @@ from tests.long.sim.rings.operator import RingOperator
 from tests.long.sim.rings.ownership import Ownership
 from tests.long.sim.rings.plots import OLD_FORMAT, choose_plot
 from tests.long.sim.rings.routers import ENDING_TIMES, ROUTERS, choose_key_options
+from tests.long.sim.syncs import patch_file_system
 from tests.long.sim.world import World
 from uring.client import context
 from uring.client.named_rings.directory import state_file
@@ -118,7 +119,7 @@ class RingWorld(World):
             stack.enter_context(patch("time.time", self.wall_time))
             host = SimpleNamespace(gethostname=lambda: "machine", getpid=lambda: 1)
             stack.enter_context(patch.multiple(context, socket=host, os=host))
-            stack.enter_context(patch.multiple(state_file, os=self.files, fcntl=self.files))
+            stack.enter_context(patch_file_system(state_file, self.files, fcntl=self.files))
             if self.key_options is not None:
                 stack.enter_context(patch.multiple(endings, **ENDING_TIMES))
             if self.cuts_batches:

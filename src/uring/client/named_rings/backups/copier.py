@@ -48,8 +48,8 @@ from uring.client.named_rings.backups.messages import (
 from uring.client.named_rings.backups.pruning import Pruner
 from uring.client.named_rings.backups.records import Manifest, Owner, Pass, Progress
 from uring.client.named_rings.backups.scratch import HEARTBEAT_SECONDS, Heartbeat, Scratch
-from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.utils.system.durable_files import sync_directory
 
 SCRATCH_NAME = "backup-scratch"
 """The folder in the worker's directory where copies wait until they are stored."""

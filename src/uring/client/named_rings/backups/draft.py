@@ -9,11 +9,11 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from uring.client.named_rings.backups.folder import STAGED_SUFFIX, VnodeFolder, writing_to
+from uring.client.named_rings.backups.folder import VnodeFolder, writing_to
 from uring.client.named_rings.backups.records import Chunk, Entry, Manifest, seal
 from uring.client.named_rings.backups.scratch import Copy, Heartbeat, split_into_chunks
-from uring.client.named_rings.directory.state_file import sync, sync_directory
 from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.utils.system.durable_files import STAGED_SUFFIX, sync, sync_directory
 
 
 class Draft:

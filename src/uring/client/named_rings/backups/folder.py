@@ -32,13 +32,12 @@ from uring.client.named_rings.backups.records import (
     seal,
     unseal,
 )
-from uring.client.named_rings.directory.state_file import sync, sync_directory
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.tree import shown
 from uring.core.recipes.stored_json import decode
+from uring.utils.system.durable_files import replace_file
 
 HEADER_NAME = "backup.json"
-STAGED_SUFFIX = ".tmp"
 _NUMBERED = re.compile(r"([0-9]+)(?:(\.json)|(-[0-9a-f]{64})|-\w+\.tmp)")
 _FREE_SPACE = "free some space there, or lower backup_keep"
 _GRANT_ACCESS = "let the workers' user write there"
@@ -64,17 +63,6 @@ def writing_to(backup: str) -> Iterator[None]:
         advice = _ADVICE.get(error.errno or 0, "check its volume")
         reason = error.strerror or error
         raise BackupError(f"{shown(backup)} cannot be written: {reason}; {advice}") from error
-
-
-def replace_file(path: str, content: bytes) -> None:
-    """Replace a file that has a single writer, atomically and durably."""
-    staged = path + STAGED_SUFFIX
-    with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-        file.write(content)
-        file.flush()
-        sync(file.fileno())
-    os.replace(staged, path)
-    sync_directory(os.path.dirname(path))
 
 
 def read_header(backup: str) -> Header | None:

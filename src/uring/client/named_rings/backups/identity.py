@@ -15,20 +15,18 @@ import msgspec
 from uring.client.named_rings.backups.claim import Claim
 from uring.client.named_rings.backups.folder import (
     HEADER_NAME,
-    STAGED_SUFFIX,
     BackupFolder,
     check_ring,
     read_header,
-    replace_file,
     writing_to,
 )
 from uring.client.named_rings.backups.messages import Open
 from uring.client.named_rings.backups.options import MEMORY_NAME, overlap
 from uring.client.named_rings.backups.records import FORMAT, Header
-from uring.client.named_rings.directory.state_file import sync, sync_directory
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.tree import is_vacant, shown
 from uring.core.recipes.stored_json import decode
+from uring.utils.system.durable_files import STAGED_SUFFIX, replace_file, sync, sync_directory
 
 _ID_BYTES = 8
 _NO_LINKS = (errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP, errno.EMLINK, errno.EXDEV)

@@ -19,8 +19,8 @@ from uring.client.named_rings.backups.backup_clock import BackupClock
 from uring.client.named_rings.backups.folder import Listed, VnodeFolder
 from uring.client.named_rings.backups.records import Owner
 from uring.client.named_rings.backups.scratch import Heartbeat
-from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.errors import DamagedBackup
+from uring.utils.system.durable_files import sync_directory
 
 TENURE_KEEP_SECONDS = 30 * 86_400
 """How long a tenure's last manifest stays at least, because the next may have begun by mistake."""

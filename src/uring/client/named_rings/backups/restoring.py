@@ -14,7 +14,6 @@ from uring.client.named_rings.backups.folder import (
     check_ring,
     passes_of,
     read_header,
-    replace_file,
 )
 from uring.client.named_rings.backups.history import (
     ATTEMPTS,
@@ -24,12 +23,12 @@ from uring.client.named_rings.backups.history import (
     overtaken,
 )
 from uring.client.named_rings.backups.records import Chunk, Entry, Manifest, decode_name
-from uring.client.named_rings.directory.state_file import sync, sync_directory
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.pieces import path_within
 from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.tree import remove_folder, shown
 from uring.client.named_rings.folders.writing import create_subfolder, set_attributes
+from uring.utils.system.durable_files import replace_file, sync, sync_directory
 
 
 class Reader:

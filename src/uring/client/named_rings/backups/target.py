@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from uring.client.named_rings.directory.state_file import create_directory, sync_directory
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.restored import RESTORED_NAME
 from uring.client.named_rings.folders.root import RECORD_NAME, RESTORING_NAME
 from uring.client.named_rings.folders.tree import remove_folder, shown
+from uring.utils.system.durable_files import create_directory, sync_directory
 
 _IGNORED = {RECORD_NAME, RESTORED_NAME, RESTORING_NAME, "lost+found"}
 """Even a worker that was refused leaves its record in the root."""

@@ -13,6 +13,8 @@ import os
 from contextlib import suppress
 from weakref import WeakSet
 
+from uring.utils.system.durable_files import create_directory, sync
+
 NAME = "ring.json"
 _READ_BYTES = 1 << 20
 _locked: WeakSet[StateFile] = WeakSet()
@@ -133,30 +135,3 @@ def _write_all(descriptor: int, content: bytes) -> None:
 def _pad(descriptor: int, size: int) -> None:
     with suppress(OSError):
         _write_all(descriptor, b" " * (size - os.lseek(descriptor, 0, os.SEEK_END)))
-
-
-def sync(descriptor: int) -> None:
-    # On macOS, fsync leaves the data in the drive's cache.
-    if (full_sync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
-        with suppress(OSError):  # not every file system supports it
-            fcntl.fcntl(descriptor, full_sync)
-            return
-    os.fsync(descriptor)
-
-
-def create_directory(directory: str) -> None:
-    """Create a directory and its parents, so that they survive a power cut."""
-    if os.path.isdir(directory):
-        return
-    parent = os.path.dirname(directory)
-    create_directory(parent)
-    os.makedirs(directory, exist_ok=True)
-    sync_directory(parent)
-
-
-def sync_directory(directory: str) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        sync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidValue
 from uring.client.named_rings.backups.options import WRAPPED
-from uring.client.named_rings.directory.state_file import create_directory, sync, sync_directory
 from uring.client.named_rings.errors import StorageRefused
 from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, has_files, shown
@@ -24,6 +23,7 @@ from uring.client.named_rings.storage.storage_links import StorageLink, open_lin
 from uring.core.recipes.rings import SIZE_MAX, ring_command
 from uring.core.recipes.stored_json import Stored
 from uring.errors import Conflict
+from uring.utils.system.durable_files import create_directory, sync, sync_directory
 
 RECORD_NAME = "worker.json"
 RESTORING_NAME = ".restoring"

@@ -15,7 +15,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.folders.checks import damaged, verify_file
 from uring.client.named_rings.folders.pieces import Check, Page, Part, path_within
 from uring.client.named_rings.folders.tree import (
@@ -26,6 +25,7 @@ from uring.client.named_rings.folders.tree import (
     remove_folder,
 )
 from uring.client.named_rings.folders.writing import PieceWriter, create_subfolder
+from uring.utils.system.durable_files import sync_directory
 
 INCOMPLETE = "some of the vnode's pieces are missing; load all pieces of one dump, in their order"
 _PREFIX = ".incoming-"

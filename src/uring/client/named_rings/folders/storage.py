@@ -15,13 +15,13 @@ from uring.client.named_rings.backups.options import (
     check_backup_options,
 )
 from uring.client.named_rings.backups.patterns import check_patterns
-from uring.client.named_rings.directory.state_file import sync_directory
 from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
 from uring.client.named_rings.storage.storage import Binding
+from uring.utils.system.durable_files import sync_directory
 
 
 class FolderStorage:

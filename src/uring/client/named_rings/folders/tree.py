@@ -8,7 +8,7 @@ import stat
 from collections.abc import Iterator
 from contextlib import suppress
 
-from uring.client.named_rings.directory.state_file import sync_directory
+from uring.utils.system.durable_files import sync_directory
 
 LITESTREAM_SUFFIX = "-litestream"
 """Litestream keeps its metadata for the database NAME in the folder .NAME-litestream."""

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import groupby
 
-from uring.client.named_rings.directory.state_file import sync, sync_directory
 from uring.client.named_rings.folders.checks import damaged
 from uring.client.named_rings.folders.pieces import BLOCK_BYTES, END_OF_HOLE, Part, space_for
+from uring.utils.system.durable_files import sync, sync_directory
 
 SYNC_BYTES = 16 << 20
 """A large file is synced at such intervals, so that no single sync takes long."""

@@ -1,0 +1,1 @@
+"""The calls that differ between operating systems.  Every module can be imported on all of them."""
