@@ -22,7 +22,7 @@ from uring.raft_node.peers.address import advertised, canonical
 from uring.server.api.etcd.server import EtcdFactory
 from uring.server.api.site import ProbesFactory, UringSite, make_site
 from uring.server.certificate_checks import objections
-from uring.server.file_descriptors import Reserve, fit_limits, present_limit
+from uring.server.file_descriptors import Reserve, fit_limits, usable_descriptors
 from uring.server.log_observers import RecentWarnings
 from uring.server.options import Settings
 from uring.server.security import secure
@@ -87,7 +87,7 @@ class ApiService(MultiService):
         """
         self._started_at = self.reactor.seconds()
         globalLogPublisher.addObserver(self._warnings)
-        self._limits = fit_limits(self.settings.limits, present_limit())
+        self._limits = fit_limits(self.settings.limits, usable_descriptors(self.reactor))
         self._open()
         self._create()
         if self.security.has_files:
@@ -166,7 +166,7 @@ class ApiService(MultiService):
             (settings.http, None, ProbesFactory(site) if settings.client_ca else site),
             (settings.etcd, None, EtcdFactory(site, settings.etcd_progress_ms / 1000)),
         ]
-        reserve = Reserve(present_limit(), reactor)
+        reserve = Reserve(usable_descriptors(self.reactor), reactor)
         for endpoint, others, clients in served:
             if endpoint is not None:
                 https = self.security.https.get(endpoint)

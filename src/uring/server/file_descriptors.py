@@ -9,7 +9,6 @@ closing.  :class:`Reserve` therefore also checks each socket as it is accepted.
 from __future__ import annotations
 
 import math
-import resource
 from typing import Any
 
 from attrs import define, evolve, field
@@ -21,6 +20,7 @@ from twisted.python.failure import Failure
 
 from uring.server.api.http.refused_connections import WARNING_SECONDS
 from uring.server.limit_options import AllLimits
+from uring.utils.system.open_files import present_limit
 
 RESERVED = 256
 """The number of file descriptors reserved for storage, peers and logging.  If the process's limit
@@ -32,21 +32,27 @@ limit."""
 PORTS = 3
 """The maximum number of listening ports.  It is used to set aside descriptors for each port's new
 connections, which haven't yet sent enough data to identify their protocol."""
+SELECT_MAX = 1024
+"""``select``, which Twisted uses on macOS, only accepts descriptors below this number."""
 
 _log = Logger(namespace="uring")
 
 
-def raise_limit() -> None:
-    """Raise the soft limit on open files to the hard limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft != hard:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+def usable_descriptors(reactor: object) -> int:
+    """Return how many descriptors this process may open, and ``reactor`` can watch."""
+    # Look for the method, because the reactor may be behind a proxy.
+    uses_select = hasattr(reactor, "doSelect")
+    return min(present_limit(), SELECT_MAX) if uses_select else present_limit()
 
 
-def present_limit() -> int:
-    """Return how many files this process may open."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return soft if soft != resource.RLIM_INFINITY else 1 << 20
+def _is_selects_limit(descriptors: int) -> bool:
+    return descriptors == SELECT_MAX < present_limit()
+
+
+def _cause(descriptors: int) -> str:
+    if _is_selects_limit(descriptors):
+        return "the most that Twisted's select reactor can watch"
+    return "ulimit -n, or systemd's LimitNOFILE"
 
 
 def _reserved(descriptors: int) -> int:
@@ -59,9 +65,12 @@ def fit_limits(limits: AllLimits, descriptors: int) -> AllLimits:
     undecided = min(limits.peers.undecided, max(1, descriptors // 16))
     left = max(1, descriptors - _reserved(descriptors) - PORTS * undecided)
     if left < wanted:
-        _log.warn(
+        # Do not warn at every start about a limit that ulimit cannot raise.
+        log = _log.info if _is_selects_limit(descriptors) else _log.warn
+        log(
             "client connections are limited to {left} instead of {wanted}: this process may open "
-            "no more than {descriptors} files (ulimit -n, or systemd's LimitNOFILE)",
+            "no more than {descriptors} files ({cause})",
+            cause=_cause(descriptors),
             left=left,
             wanted=wanted,
             descriptors=descriptors,
@@ -99,7 +108,8 @@ class Reserve:
             self._warned = self._clock.seconds()
             _log.warn(
                 "closing new connections: this process is near its limit of {descriptors} open "
-                "files; raise it (ulimit -n, or systemd's LimitNOFILE)",
+                "files ({cause})",
+                cause=_cause(self._descriptors),
                 descriptors=self._descriptors,
             )
         return False

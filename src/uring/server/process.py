@@ -19,13 +19,13 @@ from uring.raft_node.requests.queries import allow_short_switch_interval
 from uring.raft_node.store.failures import DirectoryError, StoreFailed
 from uring.server import log_format, memory_release
 from uring.server.api_service import ApiService
-from uring.server.file_descriptors import raise_limit
 from uring.server.log_observers import UnhandledErrors
 from uring.server.monotonic_clock import use_monotonic_time
 from uring.server.options import Options, Settings
 from uring.server.service import NodeService
 from uring.server.systemd import SystemdNotifier
 from uring.server.watchdog import Watchdog, exit_after
+from uring.utils.system.open_files import raise_limit
 
 __all__ = ["Options", "makeService"]
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import pwd
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -47,7 +48,12 @@ def reachable(path: Path) -> Iterator[Path]:
     The alias is a path under /proc/self/fd, so it needs no access to the parent directories.  In
     exception messages, the alias is replaced with the original path.
     """
-    if os.geteuid() != 0 or not path.exists() or not os.path.exists("/proc/self/fd"):
+    if (
+        sys.platform != "linux"
+        or os.geteuid() != 0
+        or not path.exists()
+        or not os.path.exists("/proc/self/fd")
+    ):
         yield path
         return
     descriptor = os.open(path, os.O_PATH)

@@ -104,6 +104,8 @@ class Command:
 
 def _is_child(pid: int) -> bool:
     """Check a PID from /proc, which may have been mounted for another PID namespace."""
+    if sys.platform != "linux":
+        return False
     try:
         os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:

@@ -109,6 +109,8 @@ class Witness:
 
         The keyword arguments are passed to :class:`uring.client.witness.program.LeaseWatcher`.
         """
+        if sys.platform != "linux":
+            return None  # without a warning, because the user can do nothing about it
         if self._locator is not None:
             self._ca = self._locator.destination.ca
             self._token = self._locator.destination.token
@@ -139,8 +141,6 @@ class Witness:
         self._has_failed = True
 
     def _send(self, order: bytes, times: Iterable[float]) -> tuple[socket.socket, Any]:
-        if sys.platform != "linux":
-            raise OSError("it needs Linux")
         if has_gevent_without_threads():
             raise OSError("gevent cannot start it from a real thread; let gevent patch threads")
         with ExitStack() as stack:
