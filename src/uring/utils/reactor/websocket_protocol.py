@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from autobahn.twisted.websocket import WebSocketServerProtocol
 
+from uring.utils.reactor import websocket_payloads
+
+websocket_payloads.install()
+
 
 class ExtensibleProtocol(WebSocketServerProtocol):  # type: ignore[misc]
     """A WebSocket protocol that lets a subclass see incoming data before autobahn parses it.

@@ -5,10 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 
-try:
-    from websockets.speedups import apply_mask
-except ImportError:  # No C extension on this platform. The pure Python version is six times slower.
-    from websockets.utils import apply_mask
+from uring.utils.reactor.websocket_payloads import apply_mask
 
 COUNT_MAX = 1 << 30
 _LENGTH64 = struct.Struct(">Q")
