@@ -83,7 +83,7 @@ class BootstrapTests(SynchronousTestCase):
         self.assertEqual([each.revision for each in written], [5001])
 
     def test_an_objection_stops_the_node_only_once_no_peer_has_a_cluster(self) -> None:
-        self.bootstrap.objection = "there are backups"
+        self.bootstrap.objection = lambda: "there are backups"
         self.answer(a=NEW)
         self.assertEqual(self.harness.stopped, [])
         self.answer(b=NEW)

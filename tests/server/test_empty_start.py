@@ -1,6 +1,10 @@
 """Nodes without data, with the options that ``uring init`` generates."""
 
+import io
+import os
 import shutil
+import sys
+import threading
 import time
 from contextlib import closing
 from pathlib import Path
@@ -12,13 +16,16 @@ from contrib.cluster import free_ports
 from tests.selection import slow
 from tests.support.commands import put
 from tests.support.waiting import TEST_SECONDS, until
+from uring.cli.one_machine.earlier_nodes import check_backups
 from uring.core.engine.requests import write
 from uring.core.keyspace.successor_revision import clock_revision
+from uring.raft_node.backup import contents, hung_disk
 from uring.raft_node.members.bootstrap import found_cluster
 from uring.raft_node.store.directory import open_directory
 from uring.raft_node.store.journal import Journal
-from uring.server import empty_start
+from uring.server import empty_start, process, service, startup_checks
 from uring.server.embedded import EmbeddedNode, StartFailed
+from uring.server.options import Options
 
 GENERATED = ("--initial-from-clock", "--initial-check-backups")
 
@@ -68,6 +75,58 @@ class EmptyStartTests(TestCase):
     def test_a_missing_backup_folder_may_be_on_an_unmounted_disk(self):
         (self.path / "backups-1").rmdir()
         self.assert_refused("mkdir -p")
+
+    def hang(self, owner, name):
+        """Make a function block for node 1's backups, until the returned event is set."""
+        original = getattr(owner, name)
+        recovered = threading.Event()
+        self.addCleanup(recovered.set)
+
+        def call(path, **options):
+            if "backups-1" in str(path):
+                self.assertIsNot(threading.current_thread(), threading.main_thread())
+                recovered.wait()
+            return original(path, **options)
+
+        self.patch(owner, name, call)
+        self.patch(hung_disk, "BRIEF_SECONDS", 0.01)
+        self.patch(hung_disk, "PATIENT_SECONDS", 0.01)
+        self.patch(sys, "stderr", io.StringIO())
+        return recovered
+
+    def options(self):
+        options = Options()
+        options.parseOptions(["--bootstrap", f"--backup-dir={self.path}/backups-1", *GENERATED])
+        return options
+
+    def test_a_hung_share_is_only_a_warning_for_the_options(self):
+        self.hang(os.path, "realpath")
+        self.assertIn("not responding", "".join(self.options().warnings))
+
+    def test_the_configuration_check_reports_a_hung_share(self):
+        self.hang(startup_checks, "reachable")
+        self.assertIn("not responding", startup_checks.backup_problem(self.options().settings))
+
+    def test_a_stop_gives_up_on_a_hung_share_before_it_is_forced(self):
+        waits = service.HAND_OVER_SECONDS + service.ARCHIVE_STOP_SECONDS
+        self.assertLess(waits, process.STOP_SECONDS)
+
+    def test_a_single_node_says_that_it_waits_for_a_hung_share_and_creates_nothing(self):
+        self.hang(empty_start, "list_backups")
+        self.assert_refused("not responding")
+        self.assertRegex(sys.stderr.getvalue(), "waiting .*backups-1")
+
+    def test_uring_up_does_not_start_empty_beside_a_hung_share(self):
+        self.hang(contents, "list_backups")
+        with mock.patch.dict(os.environ, URING_BACKUP_DIR=f"{self.path}/backups-1"):
+            self.assertRaisesRegex(ValueError, "not responding", check_backups, mock.Mock())
+
+    async def test_a_node_with_peers_objects_only_until_its_share_responds(self):
+        recovered = self.hang(empty_start, "list_backups")
+        objection = empty_start.look_for_objection(self.options().settings)
+        self.assertIn("not responding", objection())
+        recovered.set()
+        await until(lambda: not objection())
 
     def test_a_clock_that_was_never_set_is_refused(self):
         self.patch(empty_start, "time", mock.Mock(time=lambda: 60.0))

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import socket
 from pathlib import Path
 from typing import Any
+from unittest import mock
 from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -105,6 +108,13 @@ class ProblemsTests(SynchronousTestCase):
         place.mkdir()
         self.assertIsNone(backup_problem(options.settings))
         self.assertEqual(list(place.iterdir()), [])
+
+    def test_an_unwritable_backup_directory_is_reported_with_a_remedy(self) -> None:
+        options = Options()
+        options.parseOptions(["-d", str(self.data), "--backup-dir", str(self.base)])
+        for code in (errno.EROFS, errno.EACCES):
+            with mock.patch.object(Path, "unlink", side_effect=OSError(code, os.strerror(code))):
+                self.assertIn("docs/operations/backups.md", str(backup_problem(options.settings)))
 
     def test_running_node(self) -> None:
         """The node that runs with the same settings stands in its own way only."""

@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import os
 import shlex
+import sys
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from uring.core.keyspace.successor_revision import clock_revision
+from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.contents import list_backups
 from uring.raft_node.peers.address import advertised
 from uring.raft_node.store.directory import JOURNAL, has_format_1
 from uring.raft_node.store.failures import DirectoryError
 from uring.server.data_replacement import require_no_restore
 from uring.server.options import Settings
+
+_REFUSAL = "node {} has no data, and will not create an empty cluster, because"
 
 
 def check_empty_start(settings: Settings) -> None:
@@ -31,13 +37,41 @@ def check_empty_start(settings: Settings) -> None:
         )
     # A node with peers may only be rejoining their cluster, so it has to ask them first.
     founds_alone = (settings.bootstrap or settings.initial_cluster) and not settings.peers
-    if founds_alone and (objection := objection_to_new_cluster(settings)):
+    if founds_alone and (objection := _wait_for_objection(settings)):
         raise DirectoryError(objection)
 
 
-def objection_to_new_cluster(settings: Settings) -> str:
-    """Return why a node without data must not help to create a cluster, or "" if it may."""
-    refusal = f"node {settings.node_id} has no data, and will not create an empty cluster, because"
+def look_for_objection(settings: Settings) -> Callable[[], str]:
+    """Return a function that says why a node without data must not help to create a cluster.
+
+    It returns "" if the node may.  While --backup-dir hangs, the node objects, but it can still
+    join a cluster that exists.
+    """
+    answer = hung_disk.begin(partial(_find_objection, settings))
+    return lambda: answer.result() if answer.done() else _hang_objection(settings)
+
+
+def _wait_for_objection(settings: Settings) -> str:
+    try:
+        return hung_disk.search_patiently(
+            Path(settings.backup_dir or ""),
+            partial(_find_objection, settings),
+            partial(print, "uring:", file=sys.stderr),  # twist has not yet begun to log
+        )
+    except TimeoutError:
+        return _hang_objection(settings)
+
+
+def _hang_objection(settings: Settings) -> str:
+    return (
+        f"{_REFUSAL.format(settings.node_id)} it cannot look for backups in {settings.backup_dir} "
+        f"({hung_disk.NOT_RESPONDING}).  Repair that disk or share.  To start empty, start once "
+        "with URING_INITIAL_CHECK_BACKUPS=false"
+    )
+
+
+def _find_objection(settings: Settings) -> str:
+    refusal = _REFUSAL.format(settings.node_id)
     if settings.initial_from_clock and not clock_revision(time.time()):
         return f"{refusal} its clock is years behind, which would give low fencing tokens; set it"
     if not settings.initial_check_backups or settings.backup_dir is None:

@@ -16,6 +16,7 @@ from attrs import field, frozen
 from twisted.python import usage
 
 from uring.core.mring.model import SIZE_MAX
+from uring.raft_node.backup import hung_disk
 from uring.raft_node.peers.address import canonical
 from uring.raft_node.settings import HISTORY_CAP_BYTES
 from uring.request_handlers.client_limits import Limits
@@ -428,9 +429,18 @@ class Options(usage.Options):
             )
         self["data-dir"] = self["data-dir"] or f"./raft-leveldb-{self['id']}"
         if self["backup-dir"] is not None:
-            data = os.path.realpath(self["data-dir"])
-            if Path(os.path.realpath(self["backup-dir"])).is_relative_to(data):
-                raise usage.UsageError(
-                    f"--backup-dir={self['backup-dir']!r} is inside --data-dir and would be lost "
-                    "with it: choose another directory, preferably on another disk"
-                )
+            self._check_backup_dir(self["backup-dir"])
+
+    def _check_backup_dir(self, given: str) -> None:
+        try:
+            real = hung_disk.briefly(lambda: os.path.realpath(given))
+        except TimeoutError as problem:
+            self.warnings.append(
+                f"--backup-dir={given}: {problem.strerror}; no backups can be made until it does"
+            )
+            return
+        if Path(real).is_relative_to(os.path.realpath(self["data-dir"])):
+            raise usage.UsageError(
+                f"--backup-dir={given!r} is inside --data-dir and would be lost with it: choose "
+                "another directory, preferably on another disk"
+            )

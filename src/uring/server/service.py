@@ -42,16 +42,16 @@ from uring.server import admin_token, initial_cluster
 from uring.server.api.etcd.server import Publication
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest
-from uring.server.empty_start import objection_to_new_cluster
+from uring.server.empty_start import look_for_objection
 from uring.server.new_cluster import first_revision
 from uring.server.options import Settings
 from uring.server.start_command import shown
 from uring.server.startup_checks import open_data
 
 HAND_OVER_SECONDS = 1.0
-ARCHIVE_STOP_SECONDS = 5.0
-"""How long shutdown waits for the backup thread.  The wait is limited because the backup disk may
-hang."""
+ARCHIVE_STOP_SECONDS = 0.5
+"""How long shutdown waits for the backup thread, whose disk may hang.  The whole shutdown must fit
+in :data:`uring.server.process.STOP_SECONDS`."""
 
 
 class NodeService(ApiService):
@@ -84,7 +84,7 @@ class NodeService(ApiService):
             # Finish the bootstrap.
             found_cluster(self._directory, self._address, os.urandom(16))
         is_empty = not self._directory.identity.cluster_id
-        self._objection = objection_to_new_cluster(self.settings) if is_empty else ""
+        self._objection = look_for_objection(self.settings) if is_empty else lambda: ""
 
     def _create(self) -> None:
         """Create the components and add them in startup order."""
@@ -166,10 +166,11 @@ class NodeService(ApiService):
 
     def _check_peer(self, hello: Hello) -> HelloRefused | None:
         # The founder may keep no backups itself.  It waits for as long as a peer refuses it.
-        if hello.bootstraps and self._objection and not self._directory.identity.cluster_id:
+        is_empty = not self._directory.identity.cluster_id
+        if hello.bootstraps and is_empty and (objection := self._objection()):
             if not self._has_objected:
                 self._has_objected = True
-                self.log.warn("{objection}", objection=self._objection)
+                self.log.warn("{objection}", objection=objection)
             return HelloRefused(
                 "objection",
                 f"node {self.settings.node_id} refuses to form an empty cluster; its log says why, "

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,6 +17,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from uring.core.diagnosis.procfs import Machine, Process
+from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.directory import Archive, ArchiveError
 from uring.raft_node.members.cluster_version import VERSION, require_support
 from uring.raft_node.peers.address import advertised, listener, listening
@@ -142,8 +143,12 @@ def backup_problem(settings: Settings) -> str | None:
     path = Path(settings.backup_dir)
     reserve = settings.disk_reserve_mb << 20
     try:
-        with reachable(path) as place, as_owner(_existing(Path(settings.data_dir).absolute())):
-            Archive(place, "check", settings.node_id, 1, reserve).begin().discard()
+        with ExitStack() as stack:
+            place = hung_disk.briefly(lambda: stack.enter_context(reachable(path)))
+            # This changes the whole process's user, so a thread that may hang must not do it.
+            stack.enter_context(as_owner(_existing(Path(settings.data_dir).absolute())))
+            archive = Archive(place, "check", settings.node_id, 1, reserve)
+            hung_disk.briefly(lambda: archive.begin().discard())
     except ArchiveError as problem:
         return str(problem)
     except OSError as problem:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.progress import warn
 from uring.client.local_choice import assignment, places
 from uring.client.local_cluster import cluster_in, current_directory, folders_of, recorded_data
 from uring.utils.inputs.environment import getenv
@@ -55,16 +56,26 @@ def check_backups(folder: NodeFolder) -> None:
     if backups is None or not folder.is_new:
         return
     from uring.raft_node.backup.contents import list_backups
+    from uring.raft_node.backup.hung_disk import search_patiently
 
     path = Path(expand(backups)).absolute()
-    with suppress(OSError):  # the node reports a folder that it cannot use
-        if list_backups(path):
-            raise ValueError(
-                f"{folder.path} has no data, but {path} has backups, whose keys, jobs and rings a "
-                "new node would lack.  Check the folder's name, and that its disk is mounted.  If "
-                f"the data is lost, run:\n    {assignment(folder.path)} uring restore "
-                f"{shlex.quote(str(path))}\nTo start an empty node, choose a new URING_BACKUP_DIR."
-            )
+    start_empty = "To start an empty node, choose a new URING_BACKUP_DIR."
+    try:
+        found = search_patiently(path, lambda: list_backups(path), warn)
+    except TimeoutError:
+        raise ValueError(
+            f"{folder.path} has no data, and {path}, which may have backups, is not responding.  "
+            f"Repair that disk or share.  {start_empty}"
+        ) from None
+    except OSError:  # the node reports a folder that it cannot use
+        return
+    if found:
+        raise ValueError(
+            f"{folder.path} has no data, but {path} has backups, whose keys, jobs and rings a "
+            "new node would lack.  Check the folder's name, and that its disk is mounted.  If "
+            f"the data is lost, run:\n    {assignment(folder.path)} uring restore "
+            f"{shlex.quote(str(path))}\n{start_empty}"
+        )
 
 
 def _refusal(fact: str, others: list[Path], folder: NodeFolder, arguments: Sequence[str]) -> str:

@@ -7,6 +7,7 @@ backups are deleted after the rename, so a crash never reduces the number of com
 from __future__ import annotations
 
 import calendar
+import errno
 import glob
 import os
 import re
@@ -25,6 +26,10 @@ from uring.utils.system.durable_files import sync, sync_directory
 
 _STAMP = "%Y%m%dT%H%M%SZ"
 _NAME = re.compile(r"uring-(\w+)-node(\d+)-(\d{8}T\d{6}Z)-(\d+)\.backup")
+_REMEDIES = {
+    errno.EROFS: "mount it for writing",
+    **dict.fromkeys((errno.EACCES, errno.EPERM), "let the node's user read and write it"),
+}
 ABANDONED_SECONDS = 3600.0
 """A temporary file that is unmodified for this many seconds is assumed to be left by a crash."""
 
@@ -93,9 +98,9 @@ class Archive:
         """
         kept = self.kept()
         path = self.path / f".{self._prefix}partial"
-        path.unlink(missing_ok=True)
-        self.check_room(kept[-1].bytes if kept else 0)
         try:
+            path.unlink(missing_ok=True)
+            self.check_room(kept[-1].bytes if kept else 0)
             descriptor = os.open(path, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600)
             return Draft(path, os.fdopen(descriptor, "w+b"))
         except OSError as problem:
@@ -144,6 +149,11 @@ class Archive:
     def _explain(self, problem: OSError) -> str:
         if isinstance(problem, FileNotFoundError | NotADirectoryError):
             return f"{self.path}: there is no such directory; make it, or mount it (--backup-dir)"
+        if problem.errno in _REMEDIES:
+            return (
+                f"{self.path}: {problem.strerror}; {_REMEDIES[problem.errno]}; under systemd, "
+                "follow docs/operations/backups.md"
+            )
         return f"{problem.filename or self.path}: {problem.strerror}"
 
 

@@ -107,8 +107,8 @@ class Bootstrap:
     """The command-line option that listed the peers, for use in error messages."""
     first_revision: Callable[[], int] = lambda: 0
     """Returns the revision that the new cluster skips to, or 0."""
-    objection: str = ""
-    """If set, the node exits with this message instead of founding a cluster."""
+    objection: Callable[[], str] = lambda: ""
+    """If this returns a message, the node exits with it instead of founding a cluster."""
     log: Logger = field(factory=lambda: Logger(namespace="uring.bootstrap"))
     _free: set[str] = field(factory=set, init=False)
     """The addresses of the peers whose last response allows this node to found a cluster."""
@@ -169,8 +169,8 @@ class Bootstrap:
         if self._missing() or not self.is_waiting:
             return
         self.stop()
-        if self.objection:
-            self.node.fail_stop(self.objection)
+        if objection := self.objection():
+            self.node.fail_stop(objection)
             return
         address = self.node.settings.address
         found_cluster(self.node.directory, address, os.urandom(16), self.first_revision())

@@ -1,0 +1,58 @@
+"""Limits how long a start waits for the backup directory, which may be on a share that hangs."""
+
+from __future__ import annotations
+
+import errno
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from pathlib import Path
+from typing import TypeVar
+
+BRIEF_SECONDS = 2.0
+"""How long to wait for an answer that the start can do without."""
+PATIENT_SECONDS = 30.0
+"""How much longer to wait for an answer that it needs.  The disk may have to spin up."""
+NOT_RESPONDING = "its disk is not responding"
+
+T = TypeVar("T")
+
+
+def begin(work: Callable[[], T]) -> Future[T]:
+    """Start ``work`` in a thread, and wait briefly for it."""
+    answer: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            answer.set_result(work())
+        except BaseException as problem:
+            answer.set_exception(problem)
+
+    # An executor's thread would keep the process from exiting.
+    thread = threading.Thread(target=run, name="uring-backup-dir", daemon=True)
+    thread.start()
+    thread.join(BRIEF_SECONDS)
+    return answer
+
+
+def briefly(work: Callable[[], T]) -> T:
+    """Return ``work()``, or raise TimeoutError if it does not finish soon."""
+    return _result(begin(work))
+
+
+def search_patiently(folder: Path, search: Callable[[], T], say: Callable[[str], object]) -> T:
+    """Return ``search()``, or raise TimeoutError.  If it takes long, ``say`` tells the user why."""
+    answer = begin(search)
+    if not answer.done():
+        say(
+            f"waiting up to {PATIENT_SECONDS:.0f} s for {folder} to respond, because a node "
+            "without data must first look for backups"
+        )
+        wait([answer], PATIENT_SECONDS)
+    return _result(answer)
+
+
+def _result(answer: Future[T]) -> T:
+    if not answer.done():
+        raise TimeoutError(errno.ETIMEDOUT, NOT_RESPONDING)
+    return answer.result()
