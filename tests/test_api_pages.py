@@ -13,7 +13,7 @@ from docs.generate.api.contents import PAGES
 from docs.generate.api.docstrings import to_markdown
 from docs.generate.api.entries import all_entries, resolve
 from tests.selection import slow
-from tests.support.anchors import anchor_of
+from uring.cli.manual import anchor_of
 
 
 class PageTests(SynchronousTestCase):

@@ -18,7 +18,7 @@ from urllib.parse import unquote
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from tests.support.anchors import anchor_of
+from uring.cli.manual import anchor_of, read
 
 ROOT = Path(__file__).parents[1]
 
@@ -81,17 +81,21 @@ def broken_links(page):
             yield target
 
 
-def broken_pointers(root, file):
-    """Yield the pointers in a file that lead nowhere, from the root or from its own folder."""
+def pointers(file):
     content = file.read_text("utf-8", errors="replace")
     if ".md" not in content or "\0" in content:
-        return
+        return []
     text = _NEXT_LINE.sub(" ", _NEXT_LITERAL.sub("", content)).replace('\\"', '"')
+    return _POINTER.finditer(text)
+
+
+def broken_pointers(root, file):
+    """Yield the pointers in a file that lead nowhere, from the root or from its own folder."""
     # In pages and their generator, other names are links.  Tests put paths together.
     needs_folder = file.suffix == ".md" or any(
         file.is_relative_to(root / each) for each in ("docs/generate", "tests")
     )
-    for found in _POINTER.finditer(text):
+    for found in pointers(file):
         path = found["path"]
         if not path.startswith("docs/") and (needs_folder or _is_foreign(root, path)):
             continue
@@ -124,6 +128,13 @@ class ProjectTests(SynchronousTestCase):
         """This includes the templates of the files that ``uring init`` writes."""
         if found := problems(ROOT):
             self.fail("\n".join(["these lead nowhere:", *found]))
+
+    def test_uring_docs_shows_everything_that_the_source_cites(self):
+        found = (each for file in files_below(ROOT / "src") for each in pointers(file))
+        citations = {each[0] for each in found if each["path"].startswith("docs/")}
+        self.assertTrue(citations)
+        for citation in citations:
+            self.assertRegex(read(citation), "^#+ ")
 
     def test_table_of_contents(self):
         """The README leads to docs/index.md, which lists every page with its title."""

@@ -22,7 +22,7 @@ from tests.support.package_index import NO_INDEX
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKED = ("src", "pyproject.toml", "hatch_build.py", "README.md", "CHANGELOG.md", "LICENSE")
+PACKED = ("src", "docs", "pyproject.toml", "hatch_build.py", "README.md", "CHANGELOG.md", "LICENSE")
 
 
 @slow
@@ -103,6 +103,8 @@ class InstallTests(TestCase):
         self.assertIn("uring/py.typed", names)
         self.assertIn("uring/testbed/node.py", names)  # where type checkers look for an alias
         self.assertIn("uring/server/deployment/systemd/uring.service", names)
+        pages = {f"uring/{page.relative_to(ROOT)}" for page in ROOT.glob("docs/**/*.md")}
+        self.assertEqual({name for name in names if name.startswith("uring/docs/")}, pages)
         self.assertEqual(self.relative_links(wheel), [])
         self.assertEqual([name for name in names if "dropin" in name], [])
         self.assertEqual(
@@ -123,6 +125,8 @@ class InstallTests(TestCase):
         self.pip(python, "install", "--quiet", "--no-compile", f"git+{repository.as_uri()}")
         shutil.rmtree(repository)
         self.assert_serves(python.with_name("uring"))
+        command = [python.with_name("uring"), "docs", "index"]
+        self.assertIn(b"# uring", subprocess.check_output(command, env=self.environment))
 
     def assert_serves(self, uring: Path) -> None:
         port = free_ports(3)[0]

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from uring.cli.manual import reading_hint
 from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed, Unavailable, UringError
 from uring.utils.inputs.escaping import printable
 from uring.utils.inputs.files import InputError
@@ -79,6 +80,8 @@ class Stop(click.ClickException):
         """Print the text, if there is one."""
         if self.message:
             click.echo(f"uring: {printable(self.message)}", file=file, err=True)
+        if hint := reading_hint(self.message):
+            click.echo(hint, file=file, err=True)
 
 
 @contextmanager

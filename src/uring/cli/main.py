@@ -64,6 +64,7 @@ COMMANDS: dict[str, dict[str, str]] = {
     },
     "Installation": {
         "init": "Generate a secure cluster's files, or renew certificates.",
+        "docs": "Show a page of the manual (docs/...), or list them.",
         "files": "Locate the systemd units and examples.",
         "completion": "Print a shell completion script.",
     },

@@ -10,6 +10,7 @@ import click
 from attrs import evolve
 from click.core import ParameterSource
 
+from uring.cli.manual import reading_hint
 from uring.cli.output import fields, one_line, show_json, show_table
 from uring.cli.settings import Settings
 from uring.core.diagnosis.cluster_view import NEVER, Cluster, ClusterView, MemberView, plain
@@ -126,6 +127,8 @@ def _show_text(view: ClusterView, findings: list[Finding], notices: list[Finding
             click.echo(f"    {one_line(line)}")
         for line in finding.next:
             click.echo(f"  next: {one_line(line)}")
+            if hint := reading_hint(line):
+                click.echo(f"        {hint}")
         click.echo()
     count = len(findings)
     click.echo(f"{count} finding{'s' * (count != 1)}" if findings else "healthy")
