@@ -178,6 +178,7 @@ class InstallTests(TestCase):
         place = Path(self.mktemp())
         (place / "twisted" / "plugins").mkdir(parents=True)
         (place / "twisted" / "plugins" / "loggy_plugin.py").write_text(PLUGIN)
+        (place / "twisted" / "plugins" / "dropin.cache").mkdir()  # unwritable even for root
         (place / "loggy_service.py").write_text(SERVICE)
         path = os.pathsep.join([str(place.absolute()), str(SOURCE)])
         done = subprocess.run(
@@ -192,6 +193,10 @@ class InstallTests(TestCase):
         )
         log = place / "to.log"
         return log.read_text() if log.exists() else done.stdout
+
+    def test_an_unwritable_plugin_cache_is_not_logged(self) -> None:
+        for runner in RUNNERS:
+            self.assertNotIn("plugin cache", self.run_service(runner))
 
     def test_json_with_both(self) -> None:
         """In a pipe every line is one JSON object, and each event is there once."""

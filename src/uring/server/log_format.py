@@ -133,7 +133,13 @@ def _set_format(observer: Any, json: bool | None) -> None:
     """Set the format of ``observer`` if it writes to a file."""
     if (writer := file_observer(observer)) is not None:
         is_json = not is_terminal(writer) if json is None else json
-        writer.formatEvent = json_line if is_json else text_line
+        line = json_line if is_json else text_line
+        writer.formatEvent = lambda event: None if _is_about_plugin_cache(event) else line(event)
+
+
+def _is_about_plugin_cache(event: LogEvent) -> bool:
+    """Twisted works without its cache, and a node should be unable to change its installation."""
+    return str(event.get("format")).startswith("Unable to write to plugin cache")
 
 
 def disable_contexts() -> None:
