@@ -21,6 +21,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from contrib.certificates import Authority
+from tests.platforms.features import needs_witness
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 from uring.client import Client
@@ -54,6 +55,7 @@ class Lease(Resource):
         return b"{}"
 
 
+@needs_witness
 class ServeTests(TestCase):
     def test_witness_waits_for_further_leases_if_the_worker_has_a_default_timeout(self) -> None:
         self.addCleanup(socket.setdefaulttimeout, socket.getdefaulttimeout())
@@ -66,6 +68,7 @@ class ServeTests(TestCase):
             self.assertEqual(control.recv(1), b"")
 
 
+@needs_witness
 class WatcherTests(TestCase):
     timeout = WAIT_SECONDS  # well below the long TTLs, whose expiry must not pass a test
 
@@ -271,6 +274,7 @@ class WorkerTests(TestCase):
             self.assertGreater(lease.seconds_left, 0)
             self.assertIn("not renewed", await lost)
 
+    @needs_witness
     async def test_a_forbidden_system_call_leaks_no_file_descriptor(self) -> None:
         opened = {}
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.fake_engine import at_once
 from uring.errors import Unavailable
+from uring.raft_node.monitoring import disk_probe
 from uring.raft_node.monitoring.disk_probe import KEPT_SECONDS, NAME, WRITES, DiskProbe, measure
 
 
@@ -24,7 +24,7 @@ class MeasureTests(SynchronousTestCase):
     def test_each_is_synced(self) -> None:
         """Each write is synced, and nothing stays behind."""
         synced: list[int] = []
-        self.patch(os, "fdatasync", synced.append)
+        self.patch(disk_probe, "sync_data", synced.append)
         steps = itertools.count()
         found = measure(self.directory, lambda: next(steps) / 1000)
         self.assertEqual(len(synced), WRITES)
@@ -42,7 +42,7 @@ class MeasureTests(SynchronousTestCase):
         def full(handle: int) -> None:
             raise OSError(28, "No space left on device")
 
-        self.patch(os, "fdatasync", full)
+        self.patch(disk_probe, "sync_data", full)
         self.assertRaises(OSError, measure, self.directory, lambda: 0.0)
         self.assertFalse((self.directory / NAME).exists())
 

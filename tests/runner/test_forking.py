@@ -4,15 +4,14 @@ import json
 import os
 import signal
 import subprocess
-import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from unittest import skipUnless
 from unittest.mock import patch
 
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import TestCase
 
+from tests.platforms.features import needs_procfs
 from tests.runner.forking import forked_starts
 from tests.runner.preloads import PRELOADS
 from tests.selection import real_starts, slow
@@ -39,7 +38,7 @@ VARIABLES = {"LANG": "C.UTF-8", "COLOR": "grün"}
 
 
 @real_starts
-@skipUnless(sys.platform == "linux", "only Linux can adopt a process")
+@needs_procfs
 class ForkTests(TestCase):
     def setUp(self):
         self.folder = self.enterContext(TemporaryDirectory())

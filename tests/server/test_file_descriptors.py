@@ -2,14 +2,18 @@
 
 import os
 import socket
+from unittest.mock import Mock
 
 from twisted.internet import reactor
+from twisted.internet.pollreactor import PollReactor
 from twisted.internet.protocol import Factory
+from twisted.internet.selectreactor import SelectReactor
 from twisted.internet.task import Clock, deferLater
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from uring.raft_node.peers.framing import PeerLimits
+from uring.server import file_descriptors
 from uring.server.file_descriptors import NEVER_ACCEPTED, PORTS, RESERVED, Reserve, fit_limits
 from uring.server.limit_options import AllLimits
 from uring.server.shared_port import PeerOrHttpFactory
@@ -27,6 +31,11 @@ class DescriptorTests(SynchronousTestCase):
             self.assertEqual(used, descriptors - reserved)
         limits = fit_limits(AllLimits(), 1)
         self.assertEqual((limits.clients.connections, limits.peers.undecided), (1, 1))
+
+    def test_only_select_limits_the_descriptors_further(self) -> None:
+        self.patch(file_descriptors, "present_limit", lambda: 10240)
+        self.assertEqual(file_descriptors.usable_descriptors(Mock(SelectReactor)), 1024)
+        self.assertEqual(file_descriptors.usable_descriptors(Mock(PollReactor)), 10240)
 
 
 class ReserveTests(TestCase):

@@ -3,18 +3,17 @@
 import os
 import signal
 import subprocess
-import sys
 from pathlib import Path
 from threading import Event, Thread
-from unittest import skipUnless
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.platforms.features import needs_procfs
 from tests.support.leftovers import Baseline, LeftBehind, marker, share
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
-@skipUnless(sys.platform == "linux", "needs /proc")
+@needs_procfs
 class LeftoverTests(SynchronousTestCase):
     def setUp(self):
         self.baseline = Baseline()

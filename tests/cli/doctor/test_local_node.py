@@ -14,6 +14,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.diagnosis.results import answer, dead, gone, line, silent
+from tests.platforms.features import needs_procfs
 from uring.cli.commands.doctor import doctor
 from uring.cli.doctor import local_node as module
 from uring.cli.doctor.local_node import LocalNode, endpoints, parse_command
@@ -28,6 +29,7 @@ class ProcessTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.machine = Machine()
 
+    @needs_procfs
     def test_listener(self) -> None:
         """The process that listens at a port is found, also if it listens at all addresses."""
         for host in ("127.0.0.1", "0.0.0.0"):
@@ -42,6 +44,7 @@ class ProcessTests(SynchronousTestCase):
                 self.assertIn("process", found.name)
             self.assertIsNone(self.machine.listener("127.0.0.1", port))
 
+    @needs_procfs
     def test_lock(self) -> None:
         """The process that holds a lock is found."""
         path = Path(self.mktemp())
@@ -125,6 +128,7 @@ class LocalTests(SynchronousTestCase):
         down = Finding(Kind.MEMBER_DOWN, "node 3", "down")
         self.assertEqual(self.found(before=(down,)), [Kind.MEMBER_DOWN])
 
+    @needs_procfs
     def test_running(self) -> None:
         """The node has its directory and its port: all is well."""
         host, _, port = self.address.partition(":")

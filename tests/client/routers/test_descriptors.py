@@ -8,6 +8,7 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.platforms.features import needs_procfs
 from uring.client.routers import descriptors
 from uring.client.routers.descriptors import PLENTY, DescriptorCounter
 from uring.client.routers.options import check_key_options
@@ -22,6 +23,7 @@ class CounterTests(SynchronousTestCase):
         self.assertGreater(usage.used, 50)
         self.assertEqual(usage.limit, min(resource.getrlimit(resource.RLIMIT_NOFILE)[0], 1 << 20))
 
+    @needs_procfs
     def test_a_kernel_that_knows_the_number_spares_the_listing(self):
         with (
             patch("os.stat", return_value=SimpleNamespace(st_size=6000)),

@@ -13,6 +13,7 @@ from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.journal import SECTOR
+from tests.platforms.features import needs
 from tests.support.properties import examples
 from uring.raft_node.raft.types import HardState
 from uring.raft_node.store.failures import StoreDamaged
@@ -123,6 +124,7 @@ class JournalTests(SynchronousTestCase):
             self.path.write_bytes(flipped)
             self.assertRaises(StoreDamaged, self.recovered, Position())
 
+    @needs(os, "fdatasync")
     def test_cache_is_not_trusted(self) -> None:
         """An opened file is synced first, and is then read from the disk."""
         calls = []
@@ -133,6 +135,7 @@ class JournalTests(SynchronousTestCase):
             calls, ["sync", (0, 0, os.POSIX_FADV_DONTNEED), (0, 0, os.POSIX_FADV_RANDOM)]
         )
 
+    @needs(os, "fdatasync")
     def test_failed_sync(self) -> None:
         """A failed sync is not tried again: the kernel does not write the same pages again."""
         journal, calls = self.open(Position()), []

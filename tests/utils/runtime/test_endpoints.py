@@ -9,6 +9,7 @@ from twisted.internet.address import IPv4Address
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from tests.client.transport.refusing_server import Refusing
+from tests.platforms.features import needs_loopback_range
 from uring.client import Client
 from uring.errors import Unauthorized
 from uring.utils.runtime.endpoints import endpoint
@@ -44,6 +45,7 @@ class Names:
         return self
 
 
+@needs_loopback_range
 class SeveralAddressesTests(TestCase):
     """A name that stands for several nodes."""
 

@@ -90,7 +90,8 @@ class _Stream:
             return
         with suppress(OSError, AttributeError):  # it is closed, or the system lacks an option
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, seconds)
+            idle = "TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE"
+            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, idle), seconds)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, max(1, seconds // 3))
 
     def unanswered_seconds(self) -> float:

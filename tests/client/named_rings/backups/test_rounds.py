@@ -13,6 +13,7 @@ from tests.client.named_rings.backups.support import (
     BackupTestCase,
 )
 from tests.client.named_rings.folders.support import fill
+from tests.platforms.features import needs_procfs
 from uring.client.named_rings.backups import folder, rounds
 from uring.client.named_rings.backups.draft import Draft
 from uring.client.named_rings.backups.messages import Open, Stage, StoreProgress
@@ -182,6 +183,7 @@ class RoundTests(BackupTestCase):
         kinds = [type(each) for each in self.child.requests]
         self.assertEqual(kinds, [Open, Stage, StoreProgress, Stage, StoreProgress])
 
+    @needs_procfs
     def test_an_incomplete_pass_does_not_advance_the_time_and_names_the_file(self):
         began = self.run_round()
         with (self.a.folder / "x").open("r+b") as file, mmap.mmap(file.fileno(), 0):

@@ -1,0 +1,1 @@
+"""uring on other systems, and with other builds of Python."""
