@@ -88,6 +88,7 @@ class EmptyStartTests(TestCase):
                 recovered.wait()
             return original(path, **options)
 
+        self.patch(hung_disk, "responsive", lambda folder: folder)
         self.patch(owner, name, call)
         self.patch(hung_disk, "BRIEF_SECONDS", 0.01)
         self.patch(hung_disk, "PATIENT_SECONDS", 0.01)
@@ -100,7 +101,7 @@ class EmptyStartTests(TestCase):
         return options
 
     def test_a_hung_share_is_only_a_warning_for_the_options(self):
-        self.hang(os.path, "realpath")
+        self.hang(hung_disk, "responsive")
         self.assertIn("not responding", "".join(self.options().warnings))
 
     def test_the_configuration_check_reports_a_hung_share(self):

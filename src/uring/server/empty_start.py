@@ -78,7 +78,7 @@ def _find_objection(settings: Settings) -> str:
         return ""
     folder = shlex.quote(os.path.abspath(settings.backup_dir))
     try:
-        if not list_backups(Path(settings.backup_dir)):
+        if not list_backups(hung_disk.responsive(Path(settings.backup_dir))):
             return ""
         evidence = f"{folder} has backups"
         start_empty = "move the backups away"

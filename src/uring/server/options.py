@@ -433,7 +433,7 @@ class Options(usage.Options):
 
     def _check_backup_dir(self, given: str) -> None:
         try:
-            real = hung_disk.briefly(lambda: os.path.realpath(given))
+            real = hung_disk.briefly(lambda: os.path.realpath(hung_disk.responsive(Path(given))))
         except TimeoutError as problem:
             self.warnings.append(
                 f"--backup-dir={given}: {problem.strerror}; no backups can be made until it does"

@@ -21,6 +21,7 @@ from uring.core.mring.takeover import CHECK_SECONDS, TakeOver
 from uring.core.named_rings import problem_log
 from uring.core.partitions.keeper import Keeper
 from uring.raft_node.backup.directory import Archive
+from uring.raft_node.backup.hung_disk import responsive
 from uring.raft_node.backup.schedule import PeriodicBackups
 from uring.raft_node.context import Context
 from uring.raft_node.members.bootstrap import Bootstrap, found_cluster
@@ -295,6 +296,7 @@ class NodeService(ApiService):
             archive,
             thread,
             float(settings.backup_interval_s),
+            partial(responsive, path),
         )
 
     # -- stopping --------------------------------------------------------------------------------

@@ -143,6 +143,7 @@ def backup_problem(settings: Settings) -> str | None:
     path = Path(settings.backup_dir)
     reserve = settings.disk_reserve_mb << 20
     try:
+        hung_disk.briefly(partial(hung_disk.responsive, path))
         with ExitStack() as stack:
             place = hung_disk.briefly(lambda: stack.enter_context(reachable(path)))
             # This changes the whole process's user, so a thread that may hang must not do it.

@@ -56,12 +56,12 @@ def check_backups(folder: NodeFolder) -> None:
     if backups is None or not folder.is_new:
         return
     from uring.raft_node.backup.contents import list_backups
-    from uring.raft_node.backup.hung_disk import search_patiently
+    from uring.raft_node.backup.hung_disk import responsive, search_patiently
 
     path = Path(expand(backups)).absolute()
     start_empty = "To start an empty node, choose a new URING_BACKUP_DIR."
     try:
-        found = search_patiently(path, lambda: list_backups(path), warn)
+        found = search_patiently(path, lambda: list_backups(responsive(path)), warn)
     except TimeoutError:
         raise ValueError(
             f"{folder.path} has no data, and {path}, which may have backups, is not responding.  "

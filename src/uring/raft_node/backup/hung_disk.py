@@ -1,11 +1,14 @@
-"""Limits how long a start waits for the backup directory, which may be on a share that hangs."""
+"""Keeps a backup directory on a hung share from blocking the start or the exit of a process."""
 
 from __future__ import annotations
 
 import errno
+import subprocess
+import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, wait
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -15,7 +18,36 @@ PATIENT_SECONDS = 30.0
 """How much longer to wait for an answer that it needs.  The disk may have to spin up."""
 NOT_RESPONDING = "its disk is not responding"
 
+# It exits when the folder has responded, or when its parent has gone.
+_PROBE = """
+import _thread, os, sys
+def touch():
+    try:
+        os.statvfs(sys.argv[1])
+    finally:
+        os._exit(0)
+_thread.start_new_thread(touch, ())
+os.read(0, 1)
+os._exit(0)
+"""
+
 T = TypeVar("T")
+
+
+def responsive(folder: Path) -> Path:
+    """Block until ``folder`` responds, even with an error, and return it.
+
+    A child process does the waiting.  On Linux, a thread that queues behind another process's hung
+    lookup cannot be killed, so our own process would be unable to exit.
+    """
+    command = [sys.executable, "-I", "-S", "-c", _PROBE, str(folder)]
+    null = subprocess.DEVNULL
+    with (
+        suppress(OSError),  # Being unable to start a process must not prevent backups.
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=null, stderr=null) as probe,
+    ):
+        probe.wait()
+    return folder
 
 
 def begin(work: Callable[[], T]) -> Future[T]:

@@ -62,6 +62,8 @@ class PeriodicBackups:
     """A dedicated thread for the backup directory, whose disk may be slow."""
     interval: float
     """Seconds between two backups."""
+    wait_for_disk: Callable[[], object] = lambda: None
+    """Blocks while the backup directory hangs.  It is called in ``thread``."""
     last: Kept | None = field(default=None, init=False)
     _seconds: float = field(default=0.0, init=False)
     _failure: str | None = field(default=None, init=False)
@@ -172,7 +174,12 @@ class PeriodicBackups:
         # a new job would only queue behind it.
         if self._jobs:
             raise ArchiveError(_HANGS)
-        kept, others = await self._in_thread(lambda: (archive.kept(), archive.other_clusters()))
+
+        def scan() -> tuple[list[Kept], dict[str, Kept]]:
+            self.wait_for_disk()
+            return archive.kept(), archive.other_clusters()
+
+        kept, others = await self._in_thread(scan)
         self._note_others(others)
         if self.last is None:
             # Ignore backups that are dated in the future, since the clock must have been wrong.
