@@ -107,6 +107,13 @@ class ProcessTree:
 
 def children(pid: int) -> list[int]:
     found: list[int] = []
+    if sys.platform != "linux":
+        with suppress(OSError):
+            listing = subprocess.run(
+                ["/usr/bin/pgrep", "-P", str(pid)], capture_output=True, check=False
+            )
+            found += map(int, listing.stdout.split())
+        return found
     with suppress(OSError):  # the process has exited
         for file in Path(f"/proc/{pid}/task").glob("*/children"):
             with suppress(OSError):  # the thread has exited

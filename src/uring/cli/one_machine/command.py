@@ -50,6 +50,8 @@ class Command:
         """Return the main process or, once that has exited, the orphans that it has left."""
         if self.process.returncode is None:
             return [self.process.pid]
+        if sys.platform != "linux":
+            return []  # the orphans were not adopted
         return [it for it in children(os.getpid()) if not self._is_unrelated(it) and _is_child(it)]
 
     @property
