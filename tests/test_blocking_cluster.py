@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.blocking_cluster import BlockingCluster, _reactor
 from contrib.cluster import free_ports
+from tests.platforms.features import needs
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
@@ -33,6 +34,7 @@ def launcher_paused():
 
 
 class LauncherTests(SynchronousTestCase):
+    @needs(os, "waitid")
     def test_exit_of_a_node_is_handled_only_in_the_launchers_thread(self):
         (node,) = BlockingCluster(Path(self.mktemp()), free_ports(1)).nodes
         threads = []

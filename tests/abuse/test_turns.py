@@ -96,6 +96,7 @@ class TurnTests(SiteTestCase):
         texts = (await socket.receive(count + 1))[1:]
         rids = [text["rid"] for text in texts if text["code"] == 201]
         self.assertEqual(rids, list(range(300)))
+        await socket.raw.until(lambda _: socket.frames.count((0x8A, b"p299")) == 2)
         pongs = [payload for first, payload in socket.frames if first == 0x8A and payload]
         self.assertEqual(pongs, [b"p%d" % n for n in range(300) for _ in range(n % 3)])
         self.assertGreater(self.hasty.calls, 10)

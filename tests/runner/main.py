@@ -23,6 +23,7 @@ from tests.runner.supervision import supervise_tests
 from tests.selection import FEW_EXAMPLES_VARIABLE, all_tests, belongs_to
 from tests.support import shared_folders
 from tests.support.properties import cache_characters, configure_hypothesis
+from uring.utils.system.open_files import raise_limit
 
 PARTS = ("quick", "slow", "all")
 SETTINGS = "CA CERT CONFIG DATA_DIR ENDPOINTS KEY OUTPUT SETTINGS TOKEN TOKEN_FILE"
@@ -33,6 +34,7 @@ EXIT_SECONDS = 60
 
 
 def main():
+    raise_limit()  # a terminal on macOS allows only 256 open files
     # Some tests run this program, too, and must not overwrite the file.
     path = os.environ.pop(results.VARIABLE, None) or os.devnull
     with TemporaryDirectory(prefix="uring-tests-") as scratch:

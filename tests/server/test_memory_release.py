@@ -11,6 +11,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.platforms.features import needs_procfs
 from tests.selection import slow
 from uring.server.memory_release import (
     CACHE_SECONDS,
@@ -136,6 +137,7 @@ libc.fflush(out)
 class ReleaseTests(SynchronousTestCase):
     """The memory that is returned to the system."""
 
+    @needs_procfs
     def test_memory_between_what_is_used(self) -> None:
         """Freed memory with some in use above it goes back to the system."""
         if "glibc" not in _libc():

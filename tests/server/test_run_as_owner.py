@@ -8,6 +8,7 @@ from pathlib import Path
 from click.testing import CliRunner
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from tests.platforms.features import needs_procfs
 from tests.server.survivor import fill
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover
@@ -39,6 +40,7 @@ class OwnerTests(SynchronousTestCase):
         self.assertEqual((os.geteuid(), os.getgroups()), (0, groups))
 
 
+@needs_procfs
 class DynamicUserTests(SynchronousTestCase):
     """A data directory as systemd makes it for DynamicUser=yes.
 

@@ -13,6 +13,7 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
+from tests.platforms.features import needs_procfs
 from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.python_process import run
@@ -58,6 +59,7 @@ class ProblemsTests(SynchronousTestCase):
         open_directory(self.data, 1, journal_bytes=JOURNAL_BYTES).close()
         self.assertEqual(self.problems(), [])
 
+    @needs_procfs
     def test_data_directory(self) -> None:
         """Data of another node, data in use, half-recovered data, and a file are refused."""
         directory = open_directory(self.data, 1, journal_bytes=JOURNAL_BYTES)
@@ -116,6 +118,7 @@ class ProblemsTests(SynchronousTestCase):
             with mock.patch.object(Path, "unlink", side_effect=OSError(code, os.strerror(code))):
                 self.assertIn("docs/operations/backups.md", str(backup_problem(options.settings)))
 
+    @needs_procfs
     def test_running_node(self) -> None:
         """The node that runs with the same settings stands in its own way only."""
         directory = open_directory(self.data, 1, journal_bytes=JOURNAL_BYTES)

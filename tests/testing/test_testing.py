@@ -10,6 +10,7 @@ from pathlib import Path
 import treq
 from twisted.trial.unittest import TestCase
 
+from tests.platforms.features import HAS_PROCFS
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client import Client
@@ -54,7 +55,7 @@ class NodeTests(TestCase):
                 self.assertRaises(OSError, other.bind, ("127.0.0.1", int(address.split(":")[1])))
         await node.resume()
 
-    if sys.platform != "linux":
+    if not HAS_PROCFS:
         test_ports_stay_reserved.skip = "only Linux can reserve a port"
 
     @slow

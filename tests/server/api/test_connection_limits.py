@@ -4,6 +4,7 @@ from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.support.http import SiteTestCase, complete, parse
+from tests.support.waiting import until
 from uring.raft_node.peers.framing import PeerLimits
 from uring.request_handlers.client_limits import Limits
 from uring.server.api.http.refused_connections import CONNECTIONS_MAX
@@ -44,7 +45,7 @@ class LimitTests(SiteTestCase):
         hanging = [await self.connect() for _ in range(CONNECTIONS_MAX + 1)]
         for each in hanging:
             each.write(b"GET /")
-        await hanging[0].until_closed()
+        await until(lambda: any(each.closed for each in hanging))  # select reads in any order
         client, response = await self.ask(b"/livez")
         self.assertEqual(response.code, 200)
         await client.until_closed()

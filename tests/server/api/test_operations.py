@@ -6,6 +6,7 @@ import re
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.platforms.features import needs_procfs
 from tests.selection import slow
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
@@ -32,6 +33,7 @@ class MetricsTests(SiteTestCase):
             for sample in family.samples
         }
 
+    @needs_procfs
     async def test_every_series_from_the_start(self) -> None:
         """Before anything happened each series is there, so that a rate has a beginning."""
         found = await self.scraped()
