@@ -52,8 +52,10 @@ def run_command(
         processes.add(child.pid)
 
         def report(wait: Callable[[], object], event: int) -> None:
-            wait()
-            events.put(event)
+            try:
+                wait()
+            finally:  # a lock that cannot be watched counts as lost
+                events.put(event)
 
         Thread(target=report, args=(child.wait, _EXITED), daemon=True).start()
         Thread(target=report, args=(lock.wait_lost, _LOST), daemon=True).start()

@@ -8,7 +8,7 @@ signal handlers run only in the main thread.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from queue import Empty, SimpleQueue
 from threading import Thread
 
@@ -65,9 +65,13 @@ class Ticker:
         self._thread.join(STOP_SECONDS)
 
     def _work(self, tick: Callable[[], float], context: AbstractContextManager[None]) -> None:
-        with context:
+        with ExitStack() as stack:
+            has_entered = False
             while self._requests.get():
                 try:
+                    if not has_entered:  # here, so that the caller gets its error too
+                        stack.enter_context(context)
+                        has_entered = True
                     self._results.put(tick())
                 except BaseException as error:
                     self._results.put(error)

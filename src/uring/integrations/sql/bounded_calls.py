@@ -120,7 +120,7 @@ class _QueryThread(threading.Thread):
             function, answer = request
             try:
                 answer.set_result(function())
-            except Exception as error:
+            except BaseException as error:
                 answer.set_exception(error)
         self._release_connection(close=True)
 

@@ -23,6 +23,7 @@ import selectors
 import socket
 import sys
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -31,7 +32,11 @@ from selectors import EVENT_READ, EVENT_WRITE
 from typing import Any, TypeVar
 
 from uring.utils.runtime.base import Log, monotonic
-from uring.utils.runtime.monkey_patching import has_gevent_without_threads, new_selector
+from uring.utils.runtime.monkey_patching import (
+    for_threads,
+    has_gevent_without_threads,
+    new_selector,
+)
 from uring.utils.runtime.network import READ_BYTES, Receiver
 
 T = TypeVar("T")
@@ -41,6 +46,8 @@ IDLE_SECONDS = 1.0
 EXIT_SECONDS = 3.0
 """The total time that finalizers may wait for the client during interpreter shutdown."""
 _POLL_SECONDS = 0.002
+_RECOVERY_SECONDS = 0.02
+_LOG_SECONDS = 60.0
 _SIGNAL_SECONDS = 1.0
 _CANCELLED_MAX = 1000
 
@@ -295,6 +302,25 @@ class SelectorLoop:
             self._alarm.recv(4096)
 
     def _run(self) -> None:
+        """Survive every error, because all timeouts and lease renewals depend on this thread."""
+        logged_at = -math.inf
+        while True:
+            try:
+                self._run_until_idle()
+            except BaseException as error:
+                # Whoever kills a greenlet waits for its end.  The next call starts a successor.
+                if type(error).__name__ == "GreenletExit":
+                    self._is_running = False
+                    raise
+                if monotonic() >= logged_at + _LOG_SECONDS:
+                    logged_at = monotonic()
+                    with suppress(Exception):  # a log handler may be the cause
+                        self._log.failure("the client's event loop failed, and continues")
+                for_threads(time, "sleep")(_RECOVERY_SECONDS)
+            else:
+                return
+
+    def _run_until_idle(self) -> None:
         events: list[tuple[selectors.SelectorKey, int]] = []
         was_idle = False
         while not self.is_abandoned:
@@ -322,6 +348,7 @@ class SelectorLoop:
         try:
             return self._selector.select(seconds)
         except (OSError, ValueError):  # a socket was closed concurrently
+            for_threads(time, "sleep")(_POLL_SECONDS)  # a lasting error must not occupy a CPU
             return []
 
     def _dispatch(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:

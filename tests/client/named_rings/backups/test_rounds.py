@@ -95,6 +95,17 @@ class RoundTests(BackupTestCase):
     def assert_time(self, expected):
         self.assertEqual(self.rounds.status()[:2], (expected, True))
 
+    def test_an_unexpected_error_is_logged_and_the_next_round_backs_up(self):
+        for step in ("start", "on_stage"):
+            self.start_worker(self.a)
+            (self.a.folder / "x").write_text(step)
+            broken = self.patch(self.child, step, lambda *_: 1 / 0)
+            self.run_round()
+            self.assertIn("unexpected ZeroDivisionError", self.logged.pop()["text"])
+            broken.restore()
+            self.run_round()
+            self.assert_restores({"x": step.encode()})
+
     def check_nothing_is_published(self, during_the_pass):
         began = self.run_round()
         (self.a.folder / "x").unlink()

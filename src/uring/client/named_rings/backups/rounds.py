@@ -131,10 +131,10 @@ class Rounds:
                     store_at = self._seconds() + self._options.interval
             self._store_progress()
             self._results.last_round = Coverage(0, began)
-        except BackupError as error:
-            self._results.failure = str(error)
+        except Exception as error:
+            self._results.failure = self._recover_from(error)
             self._unstored.clear()
-            self._log(str(error))
+            self._log(self._results.failure)
             while self.inbox.next_arrival() is not None:  # the next round has them all
                 pass
         self.on_round()
@@ -179,10 +179,18 @@ class Rounds:
             self._open()
         try:
             self._run_pass(vnode)
-        except (BackupError, OSError) as error:
+        except Exception as error:
+            reason = self._recover_from(error)
             if self._ownership(vnode) is not None:  # or its move has interrupted the pass
-                self._results.failures[vnode] = str(error)
-                self._log(f"vnode {vnode}: {error}")
+                self._results.failures[vnode] = reason
+                self._log(f"vnode {vnode}: {reason}")
+
+    def _recover_from(self, error: Exception) -> str:
+        """Prepare for the next attempt, and return the reason to report."""
+        if isinstance(error, BackupError | OSError):
+            return str(error)
+        self._child.kill()  # its next reply could belong to the interrupted request
+        return f"unexpected {type(error).__name__}: {error}"
 
     def _run_pass(self, vnode: int) -> None:
         resources = self._resources

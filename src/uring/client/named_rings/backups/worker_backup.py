@@ -101,15 +101,21 @@ class WorkerBackup:
 
         self._describe_ring(session)
         if not self._has_started:
+            resources.runtime.start_thread(self._rounds.run, ended)
             self._has_started = True
             self._is_running = True
-            resources.runtime.start_thread(self._rounds.run, ended)
 
     async def _review_until_left(self) -> None:
         resources = self._resources
         while not self._membership.has_left:
             if (session := self._membership.session) is not None:
-                await self._review(session)
+                try:
+                    await self._review(session)
+                except resources.runtime.Cancelled:
+                    raise
+                except Exception as error:  # for example, the thread cannot be started yet
+                    resources.runtime.log_error("a ring's backup has failed, and will retry", error)
+                    await resources.runtime.sleep(REVIEW_SECONDS)
             await resources.changes.wait(REVIEW_SECONDS)
         self._rounds.stop()
         self._problem.withdraw()

@@ -156,6 +156,12 @@ class Candidate:
         self._stall.resolve()
 
     def _campaign(self) -> None:
+        try:
+            self._campaign_until_stopped()
+        except BaseException as error:
+            self._fatal = error
+
+    def _campaign_until_stopped(self) -> None:
         reported = None
         while not self._stopped.is_set():
             try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from contextlib import suppress
 from threading import Event, Lock, Thread
 from typing import Any
 
@@ -50,7 +51,8 @@ class Installer:
         while self._waiting and not self._stopped.wait(RETRY_SECONDS):
             with self._lock:
                 self._install_waiting()
-            db.connections.close_all()
+            with suppress(Exception):  # a broken connection must not end the retries
+                db.connections.close_all()
         with self._lock:
             self._problems.keep_only(() if self._stopped.is_set() else self._waiting)
 
