@@ -28,6 +28,7 @@ from uring.client.named_rings.folders import dumping, snapshot
 from uring.client.named_rings.folders.pieces import BLOCK_BYTES, PIECE_BYTES
 from uring.client.sync import FolderStorage
 from uring.client.workers.channel import REASON_LENGTH
+from uring.utils.system import descriptors
 
 
 class ChangeTests(FolderTestCase):
@@ -162,7 +163,7 @@ class OpenFileTests(FolderTestCase):
 
     def test_descriptors_and_pythons_mappings_are_found_without_proc(self):
         fill(self.base, {"fd/0": b"", "fd/1": b"", "fd/2": b""})
-        self.patch(snapshot, "DESCRIPTOR_FOLDERS", [self.base / "missing", self.base / "fd"])
+        self.patch(descriptors, "DESCRIPTOR_FOLDERS", [self.base / "missing", self.base / "fd"])
         self.patch(snapshot, "MAPS", self.base / "missing")
         self.move({"a b": b"x"})
         with self.path.open("r+b") as file:
@@ -170,14 +171,14 @@ class OpenFileTests(FolderTestCase):
         self.check_refused()
 
     def test_a_listed_descriptor_is_found_however_high_it_is(self):
-        self.patch(snapshot, "PROBED_MAX", 0)
+        self.patch(descriptors, "PROBED_MAX", 0)
         with self.path.open("ab"):
             self.check_refused()
 
     def test_a_mapping_without_a_descriptor_counts_if_it_is_shared_and_writable(self):
         if not os.path.exists(snapshot.MAPS):
             raise SkipTest("this system does not list mappings")
-        self.patch(snapshot, "_descriptors", list)
+        self.patch(snapshot, "possibly_open", list)
         self.path.write_bytes(b"x")
         file = self.enterContext(self.path.open("r+b"))
         for access in (mmap.ACCESS_READ, mmap.ACCESS_COPY):

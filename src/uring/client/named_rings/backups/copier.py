@@ -49,6 +49,7 @@ from uring.client.named_rings.backups.pruning import Pruner
 from uring.client.named_rings.backups.records import Manifest, Owner, Pass, Progress
 from uring.client.named_rings.backups.scratch import HEARTBEAT_SECONDS, Heartbeat, Scratch
 from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.utils.system.descriptors import close_inherited
 from uring.utils.system.durable_files import sync_directory
 
 SCRATCH_NAME = "backup-scratch"
@@ -273,7 +274,7 @@ def _exit_with(parent: int) -> None:
 
 
 def main(parent: str, root: str, directory: str, backup: str, keep: str) -> None:
-    os.closerange(3, max(os.sysconf("SC_OPEN_MAX"), 3))  # such as the server's listening sockets
+    close_inherited()  # such as the server's listening sockets
     threading.Thread(target=_exit_with, args=[int(parent)], daemon=True).start()
     decoder: msgspec.json.Decoder[Request] = msgspec.json.Decoder(Request)
     with suppress(ConnectionError), socket.socket(fileno=os.dup(0)) as worker:

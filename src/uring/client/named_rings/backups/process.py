@@ -32,7 +32,9 @@ class Process:
             [python, "-S", "-P", "-m", module, *map(str, arguments)],
             {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, paths))},
             file_actions=[(os.POSIX_SPAWN_DUP2, standard_input, 0)],
-            setsid=True,  # so that Ctrl-C does not reach it
+            # Ctrl-C must not reach it.  Builds for an old glibc, such as conda's, lack ``setsid``.
+            setpgroup=0,
+            setsigmask=[signal.SIGTTOU],  # or writing to the terminal could suspend it
         )
         self._has_exited = False
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import re
 import stat
@@ -14,15 +13,12 @@ from pathlib import Path
 
 from uring.client.named_rings.errors import FilesInUse
 from uring.client.named_rings.folders.tree import shown, walk
+from uring.utils.system.descriptors import is_writable, possibly_open
 
 TICK_SECONDS = 0.02
 """Two changes within this time can get the same timestamp."""
 _SECOND_NS = 10**9
-DESCRIPTOR_FOLDERS = ("/proc/self/fd", "/dev/fd")
 MAPS = "/proc/self/maps"
-PROBED_MAX = 1 << 16
-"""How many descriptors are tried on a system that does not list them."""
-_STANDARD_STREAMS = 3
 _SHARED_WRITABLE = re.compile(rb"w[-x]s \w+ \w+:\w+ \d+ +(.*)")
 
 
@@ -117,22 +113,12 @@ def find_open_file(files: Mapping[str, os.stat_result]) -> str | None:
 
 def _opened(files: Mapping[str, os.stat_result]) -> Iterator[str]:
     paths = {(status.st_dev, status.st_ino): path for path, status in files.items()}
-    for descriptor in _descriptors():
+    for descriptor in possibly_open():
         with suppress(OSError):  # it is not open
             status = os.fstat(descriptor)
             path = paths.get((status.st_dev, status.st_ino))
-            if path and fcntl.fcntl(descriptor, fcntl.F_GETFL) & (os.O_WRONLY | os.O_RDWR):
+            if path and is_writable(descriptor):
                 yield path
-
-
-def _descriptors() -> Iterable[int]:
-    for folder in DESCRIPTOR_FOLDERS:
-        with suppress(OSError):
-            names = os.listdir(folder)
-            if len(names) > _STANDARD_STREAMS:  # by default, FreeBSD lists only those
-                return map(int, names)
-    limit = os.sysconf("SC_OPEN_MAX")
-    return range(limit if 0 < limit < PROBED_MAX else PROBED_MAX)
 
 
 def _mapped(files: Mapping[str, os.stat_result]) -> Iterator[str]:
