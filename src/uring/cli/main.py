@@ -19,6 +19,7 @@ from uring.cli.settings import Settings
 from uring.utils.inputs.environment import clean
 from uring.utils.inputs.files import InputError
 from uring.utils.inputs.misspellings import PREFIX, unknown_variables
+from uring.utils.system.windows import refuse_windows
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -76,6 +77,8 @@ _ALL = {name: text for section in COMMANDS.values() for name, text in section.it
 
 @cache
 def _load(name: str) -> click.Command:
+    if name == "up":
+        refuse_windows("a node", lambda text: exit_codes.Stop(exit_codes.FAILED, text))
     module = f"{name}_" if name in ("del", "import", "list") else name
     command: click.Command = getattr(import_module(f"uring.cli.commands.{module}"), module)
     accept_everywhere(command)

@@ -269,7 +269,6 @@ class Settings:
         from uring.client.configuration import configure, patient_limits
         from uring.client.context import Context
         from uring.client.internal import client_with
-        from uring.client.local_search import LocalSearch
         from uring.client.sync import Client
         from uring.client.sync.facade import present
         from uring.client.transport.token_source import TokenSource
@@ -284,6 +283,8 @@ class Settings:
             nodes, seconds, None, retry, False, self.authority, token, cert=cert, key=key
         )
         if follows_node:  # it can restart on another port while "uring cron" keeps running
+            from uring.client.local_search import LocalSearch
+
             found = found._replace(locator=LocalSearch(found.ca, TokenSource(token)))
         if retry and timeout == inf:
             if self.patience is not None:

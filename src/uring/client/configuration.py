@@ -21,6 +21,7 @@ from uring.utils.inputs.token_files import bare_token
 from uring.utils.inputs.token_files import read_token as read_token
 from uring.utils.inputs.units import parse_duration
 from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
+from uring.utils.system.windows import has_posix
 
 TIMEOUT_SECONDS = 10.0
 """The default call timeout.  It is long enough to outlast a leader election, or the timeout that a
@@ -202,7 +203,7 @@ def _split(given: Any) -> list[Any]:
 
 def _locator(ca: str | None, token: TokenSource | None) -> Locator | None:
     """Start the search for a cluster that ``uring up`` runs on this machine."""
-    if os.name != "posix":
+    if not has_posix():
         return None
     from uring.client.local_search import LocalSearch
 
@@ -211,7 +212,7 @@ def _locator(ca: str | None, token: TokenSource | None) -> Locator | None:
 
 def _access_to(nodes: tuple[str, ...]) -> tuple[str | None, str | None]:
     """Return the CA file and token file if ``uring up`` started these nodes."""
-    if os.name != "posix":
+    if not has_posix():
         return None, None
     from uring.client import local_cluster
 

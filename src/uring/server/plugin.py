@@ -12,8 +12,13 @@ from attrs import asdict
 from twisted.application.service import IService
 from twisted.python.usage import UsageError
 
-from uring.server import options as of_a_node
 from uring.utils.inputs.escaping import one_line
+from uring.utils.system.windows import refuse_windows
+
+# This must precede the import of the node's modules, which need POSIX.
+refuse_windows("uring: a node", SystemExit)
+
+from uring.server import options as of_a_node  # noqa: E402
 
 __all__ = ["Options", "makeService"]
 

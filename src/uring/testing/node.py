@@ -27,6 +27,7 @@ from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.utils.runtime.base import monotonic
 from uring.utils.runtime.threaded import run
+from uring.utils.system.windows import refuse_windows
 
 POLL_SECONDS = 0.005
 QUIET_ROUNDS = 2
@@ -75,6 +76,7 @@ _idle_hosts: list[Host] = []
 @contextmanager
 def fresh_node() -> Iterator[UringNode]:
     """Run an empty node for the duration of the block.  Clients without endpoints connect to it."""
+    refuse_windows("a test node")
     _idle_hosts[:] = [each for each in _idle_hosts if each.is_usable]
     host = _idle_hosts.pop() if _idle_hosts else Host()
     endpoint, etcd = host.ask("create")

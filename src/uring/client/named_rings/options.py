@@ -13,6 +13,7 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.client.workers.port_options import PortOptions, Terms, check_port_options
 from uring.core.recipes.partitions import WEIGHT_MAX
 from uring.core.recipes.rings import NAME_BYTES_MAX, VALUE_BYTES_MAX
+from uring.utils.system.windows import refuse_windows
 
 PARALLEL_MAX = 64
 _TERMS = Terms("handoffs", "vnodes", "key", "docs/guides/ring.md#containers-and-tls")
@@ -76,6 +77,7 @@ def check_worker_options(
     weight: Any,
     parallel: Any,
 ) -> JoinOptions:
+    refuse_windows("a ring's worker")
     if len(check_text("value", value).encode(errors="replace")) > VALUE_BYTES_MAX:
         raise InvalidValue(f"value can have at most {VALUE_BYTES_MAX} bytes")
     return JoinOptions(

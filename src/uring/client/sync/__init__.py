@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from uring.client.shared_names import *  # noqa: F403
 
 if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
-    # FolderStorage is left out, because `import *` would fail on Windows.
+    # FolderStorage is left out, so that `import *` does not load the code for files.
     __all__ = sorted({*uring.client.__all__} - {"Subscription", "WebSocketSession"})
 
     def __getattr__(name: str) -> object:

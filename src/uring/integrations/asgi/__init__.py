@@ -15,10 +15,23 @@ See docs/guides/router.md.  Start with ``router.py``, ``ring_router.py`` or ``se
 :mod:`uring.client.routers` decides each key's owner, and how the key ends.
 """
 
-from uring.integrations.asgi.folder_storage import FolderStorage
+from typing import TYPE_CHECKING
+
 from uring.integrations.asgi.owned import Owned
 from uring.integrations.asgi.ring_router import RingRouter
 from uring.integrations.asgi.router import Router
 from uring.integrations.asgi.session_router import SessionRouter
 
 __all__ = ["FolderStorage", "Owned", "RingRouter", "Router", "SessionRouter"]
+
+if TYPE_CHECKING:
+    from uring.integrations.asgi.folder_storage import FolderStorage
+else:
+
+    def __getattr__(name: str) -> object:
+        """Import the code for files and backups only in programs that use it."""
+        if name != "FolderStorage":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from uring.integrations.asgi.folder_storage import FolderStorage
+
+        return FolderStorage

@@ -171,7 +171,12 @@ class AsyncioRuntime(Runtime):
 
     def add_reader(self, descriptor: int, read: Callable[[], None]) -> Callable[[], object]:
         loop = asyncio.get_running_loop()
-        loop.add_reader(descriptor, read)
+        try:
+            loop.add_reader(descriptor, read)
+        except NotImplementedError:
+            from uring.utils.runtime.proactor_reader import ProactorReader
+
+            return ProactorReader(loop, descriptor, read).stop
         return partial(loop.remove_reader, descriptor)
 
     def network(self, ca: str | None, certificate: tuple[str, str] | None = None) -> SocketNetwork:

@@ -22,6 +22,7 @@ from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
 from uring.client.named_rings.storage.storage import Binding
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.windows import refuse_windows
 
 
 class FolderStorage:
@@ -56,6 +57,7 @@ class FolderStorage:
         backup_exclude: Iterable[str] = (),
         backup_independent: Iterable[str] = (),
     ) -> None:
+        refuse_windows("a ring's worker")
         if not isinstance(root, str | os.PathLike):
             raise InvalidType(f"root must be a string or a path, not {root!r}")
         if not os.fspath(root):
