@@ -71,6 +71,13 @@ class ChildTests(BackupTestCase):
     def stage(self):
         return self.child.call(Stage(1, self.a.owner, 1.0, False, []), Staged)
 
+    def test_it_gets_its_own_process_group_without_setsid_which_some_builds_lack(self):
+        with patch("os.posix_spawn", wraps=os.posix_spawn) as spawn:
+            self.child.start()
+        self.assertNotIn("setsid", spawn.call_args.kwargs)
+        pid = self.child._process.pid
+        self.assertEqual(os.getpgid(pid), pid)
+
     def check_is_replaced(self):
         self.assertFalse(self.child.is_running)
         self.child.start()
