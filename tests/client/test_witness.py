@@ -252,6 +252,7 @@ class WorkerTests(TestCase):
         self.addCleanup(lease.stop)
         return lease, lost
 
+    @needs_witness
     async def test_late_timers(self) -> None:
         """The worker is told in time that its lease ends, even if its timers are late."""
         from twisted.internet import reactor
