@@ -1,33 +1,22 @@
 """Every example in the README, the tutorial, the daemon's page and the guides does what it says."""
 
 import json
-import os
 import re
-import shlex
 import shutil
-import sys
-import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from contrib import SOURCE
-from contrib.cluster import free_ports
-from tests.manual import websocat
+from tests.manual.base import WEB_PORT, ReaderTestCase
 from tests.manual.pages import ROOT, Block, WrongPage, blocks, guide
 from tests.manual.reader import Reader
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.cli.commands.watch import watch
 from uring.request_handlers.encoding.watch_events import CHANNELS
-from uring.testing.node import fresh_node
 
-NODE_PORTS = (8081, 8082, 8083)
-WEB_PORT = 8000
-PORTS = (*NODE_PORTS, 8084, WEB_PORT, 8002, 8003, 8004)
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
 
 
@@ -35,44 +24,6 @@ def one_node_section(title):
     page = (ROOT / "docs/operations/one-node.md").read_text("utf-8")
     (section,) = (each for each in page.split("\n### ") if each.startswith(title))
     return section
-
-
-class ReaderTestCase(SynchronousTestCase):
-    def reader(self, has_node=True):
-        """Return a reader in a folder that stands for a checkout, with free ports."""
-        folder = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="page-")))
-        ports = dict(zip(PORTS, free_ports(len(PORTS)), strict=True))
-        websocat.install(folder / "tools")
-        environment = {
-            "HOME": str(folder),
-            "PATH": f"{Path(sys.executable).parent}:{folder / 'tools'}:{os.environ['PATH']}",
-            "PYTHONPATH": str(SOURCE),
-            "LANG": "C.UTF-8",
-            "URING_UP_DIR": str(folder / "running"),
-            "URING_TIMEOUT": str(WAIT_SECONDS),
-            "UVICORN_TIMEOUT_WORKER_HEALTHCHECK": str(int(WAIT_SECONDS)),
-            "PIP_NO_INDEX": "1",
-            "CELERY_BROKER_URL": "memory://",
-            "UVICORN_PORT": str(ports[WEB_PORT]),
-        }
-        if has_node:
-            environment["URING_ENDPOINTS"] = endpoint = self.enterContext(fresh_node()).endpoint
-            ports |= dict.fromkeys(NODE_PORTS, int(endpoint.rpartition(":")[2]))
-        # The real bin/start would install packages; "tox -e tutorial" runs that one.
-        scripts = {
-            "start": ["uring", "up", f"--port={ports[8081]}", "--data-dir=data"],
-            "mring-node": [sys.executable, str(ROOT / "bin/mring-node")],
-        }
-        (folder / "bin").mkdir()
-        for name, words in scripts.items():
-            (folder / "bin" / name).write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
-            (folder / "bin" / name).chmod(0o755)
-        return self.enterContext(closing(Reader(folder, environment, ports)))
-
-    def follow(self, reader, page):
-        for block in blocks(page):
-            reader.follow(block)
-        reader.finish()
 
 
 @slow

@@ -10,8 +10,8 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from contrib import ROOT
+from tests.manual.base import ReaderTestCase
 from tests.manual.pages import Block, blocks
-from tests.manual.test_examples import ReaderTestCase
 from tests.selection import slow
 from tests.support.asgi_servers import require_modules
 from tests.support.programs import find, python

@@ -55,7 +55,7 @@ async def ring():
     with expect.assertRaisesRegex(RuntimeError, "use WSL"):
         FolderStorage("vnodes")
     with expect.assertRaisesRegex(RuntimeError, "use WSL"):
-        RingRouter(answer(b""), "a", key="/{key}", storage=Storage(), worker="a", directory=None)
+        RingRouter(answer(b""), "a", key="/{key}", storage=Storage(), worker="a", directory="a")
 
 
 async def routers():

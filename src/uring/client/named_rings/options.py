@@ -77,7 +77,8 @@ def check_worker_options(
     weight: Any,
     parallel: Any,
 ) -> JoinOptions:
-    refuse_windows("a ring's worker")
+    if directory is not None:  # a worker without one needs nothing that Windows lacks
+        refuse_windows("a ring's worker")
     if len(check_text("value", value).encode(errors="replace")) > VALUE_BYTES_MAX:
         raise InvalidValue(f"value can have at most {VALUE_BYTES_MAX} bytes")
     return JoinOptions(
