@@ -242,6 +242,8 @@ def describe_vnodes(numbers: Iterable[int]) -> str:
 def _outcome(vnode: DoubtfulVnode) -> str:
     if vnode["outcome"] == "copy":
         return f"--force would choose the copy on {vnode['choice']}"
+    if vnode["outcome"] == "backup":
+        return "--force would load it from the backup, as was ordered earlier"
     if vnode["outcome"] == "empty":
         return "no worker has a copy, so --force would resume without data"
     return "undecided until the workers report their copies; all of them should be running"

@@ -64,6 +64,13 @@ def ring_state_of(ring: Any) -> RingState:
     return state
 
 
+def change_ring(ring: Any, operation: str, **fields: Any) -> Any:
+    """Send a request for a blocking client's named ring."""
+    from uring.utils.runtime.threaded import run
+
+    return run(core_of(ring)._calls.change(operation, **fields))
+
+
 def tries_of(calls: KeyCalls, subject: str) -> Iterator[KeyCalls]:
     """Yield the calls for each attempt of a compare-and-swap loop, within one timeout."""
     return calls._tries(subject)

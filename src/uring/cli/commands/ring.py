@@ -11,7 +11,7 @@ import click
 import msgspec
 
 from uring.cli import exit_codes
-from uring.cli.commands import ring_recovery, ring_restore
+from uring.cli.commands import ring_recovery, ring_restore, ring_rollback
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show
@@ -180,7 +180,7 @@ def owner(client: Client, settings: Settings, name: str, key: str) -> None:
     show(settings, {**result, "worker": found.name, "value": found.value}, text)
 
 
-for _command in (*ring_recovery.COMMANDS, ring_restore.restore):
+for _command in (*ring_recovery.COMMANDS, ring_restore.restore, ring_rollback.rollback):
     ring.add_command(_command)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from collections.abc import Mapping
@@ -14,23 +15,54 @@ from uring.cli import exit_codes
 from uring.cli.confirmation import confirm, yes_option
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_text
-from uring.cli.parameter_types import Parsed
+from uring.cli.parameter_types import Parsed, UserPath
 from uring.cli.progress import warn
 from uring.cli.ring_forcing import review_forcing, started_empty
 from uring.cli.ring_output import describe_vnodes, show_recovery_plan
 from uring.cli.ring_status import named_problems, read_summary
 from uring.cli.settings import Settings
 from uring.cli.with_ring import with_named_ring, with_ring
+from uring.client.internal import change_ring, ring_state_of
 from uring.client.sync import Client
-from uring.core.recipes.rings import FORMAT, ID_BYTES, RESERVED_NAME, ring_command
+from uring.core.recipes.rings import (
+    FORMAT,
+    ID_BYTES,
+    REPLACED_NAME,
+    RESERVED_NAME,
+    load_command,
+    ring_command,
+)
 from uring.errors import NotFound
 
 
 @click.command()
 @click.option(
+    "--from",
+    "backup",
+    type=UserPath(),
+    metavar="BACKUP",
+    help="Have the workers load the lost vnodes from this backup, which must be their backup=.",
+)
+@click.option(
+    "--lost",
+    multiple=True,
+    metavar="WORKER",
+    help="With --from, remove this worker for good, and load its vnodes.  Can be repeated.",
+)
+@click.option(
+    "--everything", is_flag=True, help="With --from, load all vnodes, because every disk is lost."
+)
+@click.option("--skip-damaged", is_flag=True, help="With --from, leave out the damaged files.")
+@click.option(
+    "--start-empty",
+    is_flag=True,
+    help="Serve the vnodes that cannot be loaded without their files.",
+)
+@click.option(
     "--force",
     is_flag=True,
-    help="Also resume vnodes whose newest copy is uncertain or lost.  This can give up writes.",
+    help="Also resume vnodes whose newest copy is uncertain or lost, which can give up writes, and "
+    "cancel rollbacks.  With --everything, set the ring's current files aside.",
 )
 @click.option(
     "--prefer",
@@ -40,11 +72,58 @@ from uring.errors import NotFound
 @click.option(
     "--dry-run",
     is_flag=True,
-    help="Show each doubtful vnode's copies and what --force would choose, but change nothing.",
+    help="Show what --from would load, or what --force would choose, but change nothing.",
 )
 @yes_option
 @with_named_ring
 def recover(
+    client: Client,
+    settings: Settings,
+    name: str,
+    backup: str | None,
+    lost: tuple[str, ...],
+    everything: bool,
+    skip_damaged: bool,
+    start_empty: bool,
+    force: bool,
+    prefer: str | None,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    """Recover a named ring after the loss of a worker, the cluster, or both.
+
+    With --from, the command shows the backup's age, asks, and waits while the workers load it.
+
+    Without it, the command resumes suspended vnodes, as after the cluster was restored.  Start all
+    of the ring's workers first.  The command waits for the previous cluster's leases to end, and
+    gives each vnode to the worker that has its data.
+
+    If some vnodes are still not served, it says why, and the exit code is 3.  It is safe to run it
+    again.
+
+    On a terminal, --force asks before it replaces a copy that is being served, or lets a restored
+    copy lose.
+    """
+    if start_empty and any((lost, everything, skip_damaged, force, prefer, dry_run)):
+        raise click.UsageError("--start-empty applies to the vnodes that wait; pass it alone")
+    if backup is None and (lost or everything or skip_damaged):
+        raise click.UsageError("also name the ring's backup, with --from BACKUP")
+    if backup is not None and (prefer is not None or (force and not everything)):
+        raise click.UsageError("--from takes no --prefer, and --force only with --everything")
+    if start_empty:
+        from uring.cli.ring_orders import recovering
+
+        recovering.start_empty(client, settings, name, yes)
+    elif backup is not None:
+        from uring.cli.ring_orders.recovering import Loss, recover_from
+
+        loss = Loss(lost, everything, force, skip_damaged)
+        recover_from(client, settings, name, os.path.abspath(backup), loss, dry_run, yes)
+    else:
+        _resume(client, settings, name, force, prefer, dry_run, yes)
+
+
+def _resume(
     client: Client,
     settings: Settings,
     name: str,
@@ -53,15 +132,6 @@ def recover(
     dry_run: bool,
     yes: bool,
 ) -> None:
-    """Resume a named ring's suspended vnodes, as after the cluster was restored or replaced.
-
-    Start all of the ring's workers first.  The command waits for the previous cluster's leases to
-    end, and gives each vnode to the worker that has its data.  If some vnodes are still not served,
-    it says why, and the exit code is 3.  It is safe to run it again.
-
-    On a terminal, --force asks before it replaces a copy that is being served, or lets a restored
-    copy lose.
-    """
     if dry_run or force:
         _warn_of_absent_workers(client, name)
     if dry_run:
@@ -136,18 +206,29 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
     A copy stays if no other worker serves its vnode, or if it has changed since it was shown.  The
     exit code is then 3.  A worker that is down deletes its copies when it returns, once their
     vnodes are served.
+
+    On a running worker, that includes the files that a rollback or a recovery has set aside.
     """
     ring = client.ring(name)
-    copies = ring.kept_copies(worker)
+    kept = ring.kept_copies(worker)
+    process = ring_state_of(ring).processes.get(worker)
+    replaced = process.replaced if process else ()
+    copies = {*kept, *(number for number, _ in replaced)}
     refused: list[int] = []
     if copies:
         if not yes:
             action = f"delete the copies of {describe_vnodes(copies)} on {worker}"
+            if replaced:
+                action += f", including the files in {REPLACED_NAME}/"
             confirm(action, "nothing was deleted")
-        refused = sorted(ring.discard(worker, copies))
+        refused = ring.discard(worker, kept)
+        if folders := [folder for _, folder in replaced]:
+            reply = change_ring(ring, "DiscardCopies", worker=worker, replaced=folders)
+            refused += reply["refused"]
+        refused = sorted(set(refused))
     elif (summary := read_summary(client, name))["hold"] and summary.get("format") != FORMAT:
         warn(f"this ring lists kept copies only after: {ring_command('upgrade', name)}")
-    discarded = sorted(copies.keys() - refused)
+    discarded = sorted(copies.difference(refused))
     text = None if copies else f"the ring lists no kept copies on {worker}"
     if discarded:
         text = f"{worker} will delete its copies of {describe_vnodes(discarded)}"
@@ -205,8 +286,8 @@ def delete(client: Client, settings: Settings, name: str, yes: bool) -> None:
 def abandon(client: Client, settings: Settings, node: str, name: str, yes: bool) -> None:
     """Remove a dead node and reassign its vnodes without their data.
 
-    If the data has a backup, restore that instead.  On a terminal, the command asks before it
-    abandons the worker of a named ring.
+    If the data has a backup, use `uring ring recover --from` instead.  On a terminal, the command
+    asks before it abandons the worker of a named ring.
     """
     if name == RESERVED_NAME:
         taken = _abandon_in_default_ring(client, node)
@@ -229,13 +310,18 @@ def _abandon_in_named_ring(
     dead = {each["name"]: each["vnodes"] for each in before["workers"] if not each["alive"]}
     # Scripts for earlier releases do not pass --yes.
     if worker in dead and sys.stdin.isatty() and not yes:
-        warn(f"if {worker} has a backup, restore that, and start it again instead")
+        command = load_command(name, worker)
+        warn(f"if {worker} has a backup, restore that instead.  With backup=, run: {command}")
         action = f"abandon {worker} for good, and give up {_loss(before, dead[worker])}"
         confirm(action, "nothing was changed")
     taken = ring.abandon(worker)
     if taken and any(each.get("backup") for each in before["workers"]):
         check = ring_command("restore", name, "BACKUP", "--check")
-        warn(f"the backup keeps the files of {worker} for 30 days; to find them, run: {check}")
+        warn(
+            f"unlike uring ring recover --from, this has not loaded the files of {worker}.  The "
+            "backup keeps them for 30 days, and uring ring rollback brings them back; to find "
+            f"them, run: {check}"
+        )
     result: dict[str, object] = {"node": worker, "vnodes": taken}
     text = f"{worker} is removed, and {_loss(before, taken)} is given up"
     if suspended := read_summary(client, name)["suspended"]:

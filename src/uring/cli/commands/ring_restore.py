@@ -27,7 +27,7 @@ def _parse_vnodes(text: str) -> list[int]:
     return vnodes
 
 
-def _parse_before(text: str) -> float:
+def parse_before(text: str) -> float:
     if _UNIX_TIME.fullmatch(text):
         return float(text)
     try:
@@ -53,7 +53,7 @@ def _parse_before(text: str) -> float:
 )
 @click.option(
     "--before",
-    type=Parsed("time", _parse_before),
+    type=Parsed("time", parse_before),
     help="Use the last state that is kept from before this time, such as 2030-01-31T08:00+01:00, "
     "or a Unix time.  Without an offset, it is local time.",
 )

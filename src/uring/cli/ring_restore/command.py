@@ -33,7 +33,7 @@ from uring.errors import NotFound
 
 
 @contextmanager
-def _explained() -> Iterator[None]:
+def explained() -> Iterator[None]:
     try:
         yield
     except BadTarget as error:
@@ -53,13 +53,13 @@ def _naming(target: Path) -> Iterator[None]:
 def restore_backup(
     settings: Settings, selection: Selection, target: Path, skips_damaged: bool
 ) -> None:
-    with _explained():
+    with explained():
         reader = Reader(selection.backup, selection.ring, selection.before)
         if overlap(os.path.realpath(selection.backup), str(target)):
             raise BadTarget("the target and the backup must not contain each other")
         vnodes = _select(settings, selection, reader)
         with _naming(target), filling(target) as root:
-            choices, faults = _choose_all(reader, vnodes)
+            choices, faults = choose_all(reader, vnodes)
             if not faults:
                 with _showing_progress("restoring", reader, choices):
                     for vnode in vnodes:
@@ -75,9 +75,9 @@ def restore_backup(
 
 
 def check_backup(settings: Settings, selection: Selection, max_age: float | None) -> None:
-    with _explained():
+    with explained():
         reader = Reader(selection.backup, selection.ring, selection.before)
-        choices, faults = _choose_all(reader, _select(settings, selection, reader))
+        choices, faults = choose_all(reader, _select(settings, selection, reader))
     # Measure the age first, because reading a large backup can take longer than the limit.
     too_old = "" if max_age is None else describe_excess_age(choices, max_age, time.time())
     with _showing_progress("checking", reader, choices):
@@ -102,7 +102,7 @@ def check_backup(settings: Settings, selection: Selection, max_age: float | None
 def list_backup(settings: Settings, selection: Selection) -> None:
     before = selection.before
     states: list[tuple[int, Choice]] = []
-    with _explained():
+    with explained():
         reader = Reader(selection.backup, selection.ring, before)
         for vnode in _select(settings, selection, reader):
             found, damage = reader.list_states(vnode)
@@ -120,9 +120,7 @@ def _find_lasting_gaps(choice: Choice) -> list[str]:
     return list(describe_gaps(choice))
 
 
-def _choose_all(
-    reader: Reader, vnodes: list[int]
-) -> tuple[dict[int, Choice], dict[int, list[str]]]:
+def choose_all(reader: Reader, vnodes: list[int]) -> tuple[dict[int, Choice], dict[int, list[str]]]:
     """Read the manifests first, so that a hopeless restore fails early, and names every vnode."""
     choices = {}
     faults = {}

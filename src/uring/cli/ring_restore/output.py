@@ -87,7 +87,7 @@ def show_outcome(
         f"checked {what}, and found no damage"
         if target is None
         else f"restored {what} to {target}",
-        _describe_time(complete_at),
+        describe_time(complete_at),
         *([f"there were no files in {describe_vnodes(empty)}"] if empty and steps else []),
         *steps,
     ]
@@ -146,7 +146,7 @@ def describe_damaged_databases(selection: Selection, vnode: int, choice: Choice)
     return describe_damage(choice.damaged_databases, selection.ring, selection.backup, vnode)
 
 
-def _describe_time(complete_at: float | None) -> str:
+def describe_time(complete_at: float | None) -> str:
     if complete_at is None:
         return "some vnodes have never been backed up completely, so any write may be missing"
     age = max(0.0, time.time() - complete_at)

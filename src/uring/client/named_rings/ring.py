@@ -250,7 +250,7 @@ class Ring:
         call it again.
 
         :param force: Also resume the vnodes whose newest copy is uncertain or lost.  This can give
-            up acknowledged writes, but the losing copies are kept.
+            up acknowledged writes, but the losing copies are kept.  It cancels open rollbacks.
         :param prefer: With ``force``, the worker whose copies win, even if they have lost before.
         """
         fields: dict[str, object] = {"force": check_flag("force", force)}
@@ -279,7 +279,8 @@ class Ring:
                 await self._calls.change("RecoverRing", **fields)
                 if await follower.read() is not state:
                     continue
-            is_final = is_ready and state.members and not state.absent
+            is_cancelling = any(each.is_cancelled for each in state.orders.values())
+            is_final = is_ready and state.members and not (state.absent or is_cancelling)
             if state.is_served or is_final or seconds() >= deadline:
                 return state.is_served
             await follower.until_changed(state, min(1.0, deadline - seconds()))
@@ -288,8 +289,8 @@ class Ring:
         """Return what ``recover(force=True)`` would do with each doubtful vnode.  Changes nothing.
 
         Each dictionary has the ``vnode``, its ``copies``, and the ``outcome``.  That is "copy" if
-        the worker ``choice`` wins, "empty" if nobody has a copy, or "unknown" if a worker that
-        may have one is down.
+        the worker ``choice`` wins, "empty" if nobody has a copy, "backup" if it is loaded as
+        ordered earlier, or "unknown" if a worker that may have one is down.
         """
         fields = {} if prefer is None else {"prefer": check_worker_name(prefer)}
         state = await self._require_format()

@@ -5,7 +5,9 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import NamedTuple
 
-from uring.core.recipes.rings import CopyStatus, Mark, Vnode, is_first, lineage
+from msgspec.structs import replace
+
+from uring.core.recipes.rings import ORDER_STEP, CopyStatus, Mark, Vnode, is_first, lineage
 
 
 class Action(Enum):
@@ -14,6 +16,8 @@ class Action(Enum):
     """Do nothing yet, because a lease that ends can change the decision."""
     BEGIN = auto()
     """Start to hold a vnode that has no data."""
+    LOAD = auto()
+    """Carry out the vnode's order."""
     SERVE = auto()
     MISSING = auto()
     """Refuse to serve a vnode, because its data is not here."""
@@ -72,6 +76,8 @@ def may_delete(situation: Situation) -> bool:
     mark = situation.mark
     if situation.vnode.phase == "suspended" or situation.is_usable:
         return False
+    if situation.is_owner and situation.vnode.order and not situation.vnode.is_only_in_backup:
+        return False
     if not (situation.hold and mark.has_data):
         return True
     is_listed = situation.lists_copies and situation.status is not None
@@ -85,6 +91,8 @@ def may_delete(situation: Situation) -> bool:
 def decide(situation: Situation) -> Action:
     if situation.vnode.phase == "suspended":
         return Action.NOTHING
+    if situation.is_owner and situation.vnode.order is not None:
+        return _as_loader(situation)
     if _is_contradicted(situation):
         return Action.DISPUTE
     return _as_owner(situation) if situation.is_owner else _as_other(situation)
@@ -154,3 +162,62 @@ def held_mark(situation: Situation) -> Mark:
     if situation.is_usable and mark.kind != "sent" and mark.transfer:
         return Mark("held", generation, mark.counterpart, mark.transfer)
     return Mark("held", generation)
+
+
+# -- orders ----------------------------------------------------------------------------------------
+
+
+def _as_loader(situation: Situation) -> Action:
+    """A cluster that has gone back in time can revive an order, which would undo later writes."""
+    vnode = situation.vnode
+    if vnode.is_only_in_backup:
+        is_ahead = situation.is_related and situation.mark.generation > vnode.generation
+        is_wrong = _is_contradicted(situation) or (is_ahead and situation.status is None)
+    else:
+        is_wrong = not (_has_loaded(situation) or _before_order(situation).is_usable)
+    if is_wrong:
+        return Action.DISPUTE
+    return Action.WAIT if situation.is_waiting else Action.LOAD
+
+
+def _before_order(situation: Situation) -> Situation:
+    vnode = situation.vnode
+    return situation._replace(
+        vnode=replace(vnode, generation=vnode.generation - ORDER_STEP, order=None)
+    )
+
+
+def _has_loaded(situation: Situation) -> bool:
+    mark = situation.mark
+    if situation.vnode.is_only_in_backup:
+        return mark == loaded_mark(situation)
+    return mark.was_served and mark.generation == situation.vnode.generation
+
+
+def must_swap(situation: Situation) -> bool:
+    """Return False if an order needs only its commit."""
+    order = situation.vnode.order
+    return order is not None and not order.is_cancelled and not _has_loaded(situation)
+
+
+def has_remains(situation: Situation) -> bool:
+    """Return whether the storage has only what a transfer, a load or a drop has left unfinished."""
+    mark = situation.mark
+    is_from_backup = mark.kind == "received" and not mark.counterpart
+    return (mark.kind in ("arriving", "dropping") or is_from_backup) and may_delete(situation)
+
+
+def loaded_mark(situation: Situation) -> Mark:
+    """Return the mark with which the commit of an order lets the owner serve."""
+    generation = situation.vnode.generation
+    if situation.vnode.is_only_in_backup:
+        return Mark("received", generation, is_kept_by_sender=True)
+    if _has_loaded(situation):
+        return situation.mark
+    return replace(held_mark(_before_order(situation)), generation=generation)
+
+
+def may_drain(before: Vnode, vnode: Vnode) -> bool:
+    """Return whether only a rollback of some files has come, so that open blocks may still end."""
+    is_next = (vnode.owner, vnode.generation) == (before.owner, before.generation + ORDER_STEP)
+    return is_next and vnode.order is not None and bool(vnode.order.files)

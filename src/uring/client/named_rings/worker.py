@@ -411,5 +411,7 @@ class RingWorker:
         )
         if self._membership is not None:
             self._membership.withdraw_problems()
+        if (source := resources.storage.link.source) is not None:
+            await resources.storage.in_thread(source.close)
         resources.storage.link.close()
         resources.directory.close()

@@ -96,6 +96,16 @@ def announce(
         )
 
 
+def announce_loader(
+    draft: Draft, name: str, lease: int, replaced: Sequence[tuple[int, str]]
+) -> None:
+    if draft.is_running(name, lease):
+        process = draft.processes[name]
+        draft.processes[name] = replace(process, can_load=True, replaced=tuple(replaced))
+        if not process.can_load:
+            draft.choose_loaders()
+
+
 def leave(draft: Draft, name: str, instance: str, lease: int) -> bool:
     """Move a worker's vnodes to others.  Once it has none, remove it, and return True.
 
@@ -111,6 +121,7 @@ def leave(draft: Draft, name: str, instance: str, lease: int) -> bool:
         draft.place()
     else:
         draft.avoid_absent_targets()
+        draft.choose_loaders()
     if not draft.is_running(name, lease) or draft.owned_by(member):
         return False
     has_leftovers = any(each.status != "kept" for each in draft.copies_of(member).values())
@@ -129,7 +140,8 @@ def abandon(draft: Draft, name: str) -> int:
     del draft.members[name]
     for number in draft.copies_of(member):
         draft.unlist_copy(number, member.slot)
-    owned = draft.owned_by(member)
+    # Another worker takes over what it had only been ordered to load.
+    owned = [it for it in draft.owned_by(member) if not draft.vnodes[it].is_only_in_backup]
     if draft.hold and not draft.processes:  # the others may be about to return from their backups
         draft.dispute(owned, f"the worker {name!r} was abandoned while no worker was running")
     else:

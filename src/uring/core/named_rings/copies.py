@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from uring.core.named_rings.draft import Draft
 from uring.core.recipes.rings import Copy
+from uring.errors import Conflict
 
 
 def confirm(draft: Draft, slot: int, held: Iterable[tuple[int, int, str]]) -> None:
@@ -55,6 +56,11 @@ def dispute(draft: Draft, name: str, vnodes: Iterable[tuple[int, int]]) -> None:
         for number, token in vnodes
         if draft.vnodes[number].token == token and draft.vnodes[number].phase != "suspended"
     ]
+    if not draft.processes[name].can_load:
+        own = draft.members[name].slot
+        # A worker of 0.13.0 takes its own files for a rival, and a swap may have left half of them.
+        if any(draft.vnodes[it].owner == own and draft.vnodes[it].order for it in numbers):
+            raise Conflict("it must load a vnode from the backup, with uring 0.14.0 and backup=")
     if numbers:
         draft.dispute(numbers, f"the worker {name!r} has copies that the cluster does not know of")
         draft.wait_for_unknown_leases()  # the cluster may have forgotten other workers, too
@@ -73,7 +79,8 @@ def discard(draft: Draft, name: str, copies: Iterable[tuple[int, str]]) -> list[
         if listed is None or listed.id != copy_id or listed.status == "pending":
             refused.append(number)
         elif listed.status == "kept":
-            if vnode.owner in serving and number not in serving[vnode.owner]:
+            has_data = vnode.owner in serving and number not in serving[vnode.owner]
+            if has_data and vnode.order is None:
                 draft.list_copy(number, replace(listed, status="discarded"))
             else:
                 refused.append(number)

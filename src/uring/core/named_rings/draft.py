@@ -6,7 +6,7 @@ import heapq
 from array import array
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import count
+from itertools import count, cycle
 
 from msgspec.structs import replace
 
@@ -16,8 +16,10 @@ from uring.core.placement.shares import NodeShare
 from uring.core.recipes.rings import (
     FORMAT,
     NOBODY,
+    ORDER_STEP,
     Copy,
     Member,
+    Order,
     Record,
     RingState,
     compress,
@@ -48,6 +50,8 @@ class Draft:
         self.cause = record.cause
         self.is_surveyed = record.is_surveyed
         self.keeps_found = record.keeps_found
+        self.lost = record.lost
+        self.superseded = record.superseded
         self.deleted = deleted
         """The creations of deleted rings of this name, whose directories must not join."""
         self.is_deleted = False
@@ -73,6 +77,8 @@ class Draft:
             self.cause if self.cause and self.suspended() else "",
             self.is_surveyed,
             self.keeps_found,
+            self.lost,
+            self.superseded,
         )
 
     @property
@@ -142,6 +148,7 @@ class Draft:
             is_disputed=False,
             last_owner=NOBODY,
             chosen=chosen,
+            order=None,
             # Every earlier token is at most the revision that was read, and this one is at most the
             # revision of the commit.
             token=self.state.read_at + 1,
@@ -150,13 +157,16 @@ class Draft:
     def release(self, numbers: Iterable[int]) -> None:
         """Give up the data of these vnodes.  :meth:`place` finds new owners for them."""
         for number in numbers:
-            self.vnodes[number] = replace(self.vnodes[number], phase="new", owner=NOBODY)
+            self.vnodes[number] = replace(
+                self.vnodes[number], phase="new", owner=NOBODY, order=None
+            )
 
     def place(self) -> None:
         """Balance the targets among the workers, and give each unowned vnode to its target."""
         targets = array("H", [vnode.target for vnode in self.vnodes])
         shares = [NodeShare(it.slot, it.weight) for it in self.members.values() if it.weight]
         rearrange(targets, Counter(targets), shares, replicas=1)
+        self._move_loads_first(targets)
         for number, (vnode, target) in enumerate(zip(self.vnodes, targets, strict=True)):
             if vnode.target != target:
                 self.vnodes[number] = replace(vnode, target=target)
@@ -164,6 +174,7 @@ class Draft:
         for number, vnode in enumerate(self.vnodes):
             if vnode.phase == "new" and vnode.owner == NOBODY != vnode.target:
                 self.give(number, vnode.target, vnode.generation, has_data=False)
+        self.choose_loaders()
 
     def avoid_absent_targets(self) -> None:
         """Send the vnodes that cannot stay where they are only to workers that are running."""
@@ -179,6 +190,46 @@ class Draft:
                 load, slot = loads[0]
                 heapq.heapreplace(loads, (load + 1 / staying[slot], slot))
                 self.vnodes[number] = replace(vnode, target=slot)
+
+    # -- orders ------------------------------------------------------------------------------------
+
+    def order(self, number: int, slot: int, order: Order) -> None:
+        vnode = self.vnodes[number]
+        for copy in vnode.copies if order.kind == "load" else ():  # it may be newer than the backup
+            self.list_copy(number, replace(copy, status="kept", has_lost=True))
+        self.give(number, slot, vnode.generation + ORDER_STEP - 1, has_data=True)
+        self.vnodes[number] = replace(self.vnodes[number], order=order)
+
+    def cancel(self, number: int) -> None:
+        vnode = self.vnodes[number]
+        assert vnode.order is not None
+        self.vnodes[number] = replace(vnode, order=replace(vnode.order, is_cancelled=True))
+
+    def choose_loaders(self) -> None:
+        """Let each vnode's target load it, or else a worker that can, and that hands it over."""
+        able = (self.members[name] for name, each in self.processes.items() if each.can_load)
+        loaders = sorted(each.slot for each in able if each.weight)
+        substitutes = cycle(loaders)
+        for number, vnode in enumerate(self.vnodes):
+            if vnode.order is None or not vnode.is_only_in_backup:
+                continue
+            slot = vnode.target
+            if loaders and slot not in loaders:
+                slot = vnode.owner if vnode.owner in loaders else next(substitutes)
+            if slot != vnode.owner:
+                self.order(number, slot, vnode.order)
+
+    def _move_loads_first(self, targets: array[int]) -> None:
+        """Spare a worker its loads before its served vnodes, because its disk may be full."""
+        loads: dict[int, list[int]] = {}
+        for number, vnode in enumerate(self.vnodes):
+            if vnode.order is not None and vnode.is_only_in_backup:
+                loads.setdefault(targets[number], []).append(number)
+        for number, vnode in enumerate(self.vnodes if loads else ()):
+            is_leaving = vnode.owner not in (NOBODY, targets[number]) and vnode.order is None
+            if is_leaving and loads.get(vnode.owner):
+                targets[loads[vnode.owner].pop()] = targets[number]
+                targets[number] = vnode.owner
 
     # -- copies ------------------------------------------------------------------------------------
 
@@ -209,8 +260,10 @@ class Draft:
         affected = [number for number in numbers if self.vnodes[number].phase != "suspended"]
         for number in affected:
             vnode = self.vnodes[number]
+            # Workers may have carried the order out, and served since.
+            order = vnode.order if vnode.order and vnode.order.kind != "rollback" else None
             self.vnodes[number] = replace(
-                vnode, phase="suspended", owner=NOBODY, last_owner=vnode.owner
+                vnode, phase="suspended", owner=NOBODY, last_owner=vnode.owner, order=order
             )
         if affected:
             self.cause = cause

@@ -20,7 +20,8 @@ from uring.core.recipes.rings import (
     Process,
     creation,
     has_had_owner,
-    restore_command,
+    lineage,
+    load_command,
     ring_command,
 )
 from uring.errors import BadRequest, Conflict
@@ -98,8 +99,8 @@ def _check_directory(draft: Draft, request: JoinRequest) -> None:
     afresh = "to start afresh, delete both its data and its directory"
     if request.instance in draft.abandoned:
         raise Refused(
-            f"the worker {request.name!r} was abandoned, so its data is never served again.  "
-            f"Save what you need of it; {afresh}"
+            f"the worker {request.name!r} was abandoned or declared lost, so its data is never "
+            f"served again.  Save what you need of it; {afresh}"
         )
     if memory is None:
         if request.marks:
@@ -109,6 +110,12 @@ def _check_directory(draft: Draft, request: JoinRequest) -> None:
         raise Refused(
             f"the directory of {request.name!r} belongs to a deleted ring.  To keep its data, "
             f"let the first worker of a new ring adopt it with a new directory; {afresh}"
+        )
+    rings = {creation(memory.origin), *(str(lineage(it.generation)) for it in set(request.marks))}
+    if not rings.isdisjoint(map(str, draft.superseded)):
+        raise Refused(
+            f"the directory of {request.name!r} belongs to the lost ring whose backup this one has "
+            f"loaded, so its data is never served again.  Save what you need of it; {afresh}"
         )
     check_definition(draft, memory.size, memory.hold, "this directory belongs to another ring")
     draft.check_numbers(request.held)
@@ -295,9 +302,9 @@ def _advice_after_loss(draft: Draft, previous: Member, request: JoinRequest) -> 
             f"{step}, start the worker again, and force a recovery.  To accept it, run: "
             f"{ring_command('accept', ring, request.name, attempt.directory_id)}"
         )
-    restore = restore_command(ring, request.name)
+    load = load_command(ring, request.name)
     return (
-        f"restore a backup.  For a FolderStorage with backup=, that is: {restore}.  If there is "
+        f"restore a backup.  For a FolderStorage with backup=, that is: {load}.  If there is "
         "none, or it has no files for this worker, give the data up, and start the worker again: "
         f"{ring_command('abandon', ring, request.name)}"
     )

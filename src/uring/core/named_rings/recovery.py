@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 
 import msgspec
 from msgspec.structs import replace
@@ -18,6 +18,7 @@ from uring.core.recipes.rings import (
     DoubtfulVnode,
     Mark,
     Member,
+    Order,
     ReportedCopy,
     Vnode,
     base_generation,
@@ -35,13 +36,19 @@ _FRESHNESS = {"received": 0, "sent": 1, "held": 2}
 
 
 def report(
-    draft: Draft, name: str, lease: int, epoch: int, marks: Sequence[tuple[int, Mark]]
+    draft: Draft,
+    name: str,
+    lease: int,
+    epoch: int,
+    marks: Sequence[tuple[int, Mark]],
+    is_empty: bool = False,
 ) -> None:
     """Store a worker's marks, unless the ring was suspended again after it had read them."""
     if sum(length for length, _ in marks) != len(draft.vnodes):
         raise BadRequest(f"a report must have a mark for each of the {len(draft.vnodes)} vnodes")
     if epoch == draft.epoch and draft.is_running(name, lease):
         draft.reports[name] = msgspec.msgpack.encode(marks)
+        draft.processes[name] = replace(draft.processes[name], is_empty=is_empty)
         kept = [(number, it) for number, it in _found_ids(expand(marks)) if it != PROVISIONAL]
         keep_found(draft, draft.members[name].slot, kept)
 
@@ -68,6 +75,9 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
     """
     if force:
         _reopen_doubts(draft, prefer)
+        for number, vnode in enumerate(draft.vnodes):
+            if vnode.order is not None and vnode.order.kind == "rollback":
+                draft.cancel(number)
     suspended = draft.suspended()
     has_all_reports = draft.processes.keys() <= draft.reports.keys()
     if not suspended or draft.state.is_waiting or not has_all_reports:
@@ -89,6 +99,35 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
     if not draft.suspended():
         end_survey(draft)
         draft.forget_departed()
+
+
+def set_aside_unheld(draft: Draft) -> list[int]:
+    """Return the suspended vnodes that no worker holds, and keep their other copies."""
+    reports = _decode_reports(draft)
+    unheld = []
+    for number in draft.suspended():
+        vnode = draft.vnodes[number]
+        marks = {member: each[number] for member, each in reports.items()}
+        if not any(_may_be_current(vnode, *each) for each in marks.items()):
+            _set_aside_all(draft, number, marks)
+            unheld.append(number)
+    return unheld
+
+
+def _may_be_current(vnode: Vnode, member: Member, mark: Mark) -> bool:
+    if _is_set_aside(vnode, member, mark) or _predates_order(vnode, mark):
+        return False
+    return mark.kind == "held" or bool(mark.found)
+
+
+def _predates_order(vnode: Vnode, mark: Mark) -> bool:
+    return vnode.order is not None and mark.is_copy and mark.is_covered_by(vnode.generation - 1)
+
+
+def _set_aside_all(draft: Draft, number: int, marks: Marks) -> None:
+    _keep_all(draft, number, marks, None)
+    generation = _last_generation(draft, number, marks)
+    draft.vnodes[number] = replace(draft.vnodes[number], generation=generation)
 
 
 def start_survey(draft: Draft, keeps_found: bool) -> None:
@@ -128,11 +167,12 @@ def preview(draft: Draft, prefer: str | None) -> list[DoubtfulVnode]:
             continue
         can_force = _can_force(draft, marks)
         winner = likely_owner(vnode, marks, draft.id, prefer) if can_force else None
+        without_copy: Literal["backup", "empty"] = "backup" if vnode.order else "empty"
         doubtful.append(
             {
                 "vnode": number,
                 "copies": _describe_copies(draft, vnode, marks),
-                "outcome": "copy" if winner else "empty" if can_force else "unknown",
+                "outcome": "copy" if winner else without_copy if can_force else "unknown",
                 "choice": None if winner is None else winner.name,
             }
         )
@@ -179,7 +219,8 @@ def _decode_reports(draft: Draft) -> dict[Member, list[Mark]]:
 def _reopen_doubts(draft: Draft, prefer: str | None) -> None:
     """Suspend the vnodes that have an owner, but that a forced recovery must decide again."""
     for name in draft.processes:
-        draft.dispute(draft.state.missing(name), f"the worker {name!r} lacks their data")
+        missing = [it for it in draft.state.missing(name) if draft.vnodes[it].order is None]
+        draft.dispute(missing, f"the worker {name!r} lacks their data")
     if prefer is None:
         return
     copies = draft.copies_of(draft.member(prefer))
@@ -197,6 +238,7 @@ def certain_owner(vnode: Vnode, marks: Marks, lists_copies: bool) -> Member | No
     if vnode.is_disputed:
         return None
     eligible = [each for each, mark in marks.items() if not _is_set_aside(vnode, each, mark)]
+    eligible = [each for each in eligible if not _predates_order(vnode, marks[each])]
     found = [each for each in eligible if marks[each].kind == "held"]
     found = found or [each for each in eligible if _is_confirmed(each, marks)]
     if len(found) != 1:
@@ -263,7 +305,14 @@ def likely_owner(vnode: Vnode, marks: Marks, ring_id: int, prefer: str | None) -
             *(_rank_found(vnode, member, mark) if mark.found else _rank_marked(mark, ring_id)),
         )
 
-    return max((each for each, mark in marks.items() if mark.has_data), key=rank, default=None)
+    def is_candidate(member: Member) -> bool:
+        mark = marks[member]
+        is_overruled = vnode.order is not None and (
+            _predates_order(vnode, mark) or _is_set_aside(vnode, member, mark)
+        )
+        return mark.has_data and (member.name == prefer or not is_overruled)
+
+    return max(filter(is_candidate, marks), key=rank, default=None)
 
 
 def _rank_marked(mark: Mark, ring_id: int) -> tuple[int, ...]:
@@ -287,6 +336,10 @@ def _rank_found(vnode: Vnode, member: Member, mark: Mark) -> tuple[int, ...]:
 
 def _force(draft: Draft, number: int, marks: Marks, prefer: str | None) -> None:
     winner = likely_owner(draft.vnodes[number], marks, draft.id, prefer)
+    if winner is None and (order := draft.vnodes[number].order) is not None:
+        _set_aside_all(draft, number, marks)
+        draft.order(number, NOBODY, Order(order.backup, skips_damaged=order.skips_damaged))
+        return
     _keep_all(draft, number, marks, winner)
     if winner is None:
         draft.give(number, NOBODY, _last_generation(draft, number, marks), has_data=False)

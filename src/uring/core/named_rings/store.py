@@ -39,6 +39,7 @@ from uring.core.recipes.rings import (
     FORMAT,
     FORMAT_VERSION,
     ID_END,
+    ORDERS_VERSION,
     RESERVED_NAME,
     UPGRADE_NEEDED,
     Process,
@@ -115,8 +116,15 @@ class NamedRing:
         stored = _load(self.name, found.revision, found.items, self.engine.position())
         if stored is None:
             raise self._not_found()
-        state = stored.current(self.cluster)
-        return replace(state, format_supported=self.format_supported, knows_found=True)
+        return self._with_support(stored.current(self.cluster))
+
+    def _with_support(self, state: RingState) -> RingState:
+        return replace(
+            state,
+            format_supported=self.format_supported,
+            knows_found=True,
+            knows_orders=self.engine.has_cluster_version(ORDERS_VERSION),
+        )
 
     async def secret(self) -> str:
         (found,) = await read(self.engine, Range(self._secret_key))
@@ -155,9 +163,11 @@ class NamedRing:
                 return result
         raise Overloaded("the ring is changing too often; try again later")
 
-    async def preview(self, work: Callable[[Draft], T]) -> T:
+    async def preview(
+        self, work: Callable[[Draft], T], create: tuple[int, bool] | None = None
+    ) -> T:
         """Pass a draft of the ring to ``work``, and return the result without a commit."""
-        stored, _ = await self._read_for_change(None)
+        stored, _ = await self._read_for_change(create)
         draft = stored.draft(self.cluster)
         return await compute(self.engine, partial(work, draft), is_large(draft.state), is_plan=True)
 
@@ -176,7 +186,7 @@ class NamedRing:
             stored = _Stored(state, {})
         tombstones = (each for each in found.items if each.name == self._key("deleted"))
         deleted = next((_DELETED.decode(each.value) for each in tombstones), ())
-        state = replace(stored.state, format_supported=self.format_supported)
+        state = self._with_support(stored.state)
         return _Stored(state, stored.reports, deleted), bool(secret.items)
 
     def _edit(

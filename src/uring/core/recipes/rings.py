@@ -28,6 +28,15 @@ FORMAT = 2
 FORMAT_VERSION = 6
 """The first cluster version in which all nodes know that format."""
 FORMAT_NEEDED = "this needs uring 0.11.0 on all nodes; upgrade them first"
+ORDERS_VERSION = 7
+"""The first cluster version in which no node would erase an order."""
+ORDERS_NEEDED = "this needs uring 0.14.0 on all nodes; upgrade them first"
+ORDER_STEP = 2
+"""An order skips a generation, because an owner may serve a copy from the previous one."""
+REPLACED_NAME = ".replaced"
+"""The folder in a storage's root with the files that loads have set aside."""
+REPLACED_MAX = 1024
+"""How many of its subfolders a worker lists at a time."""
 ID_BYTES = 8
 """The size of the IDs of transfers, copies and joins."""
 PROVISIONAL = "?"
@@ -42,6 +51,9 @@ Generation: TypeAlias = Annotated[int, Meta(ge=0, lt=ID_END << _COUNTER_BITS)]
 Instance: TypeAlias = Annotated[str, Meta(max_length=64)]
 ShortId: TypeAlias = Annotated[str, Meta(max_length=2 * ID_BYTES)]
 WorkerName: TypeAlias = Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
+FilePatterns: TypeAlias = Annotated[
+    tuple[Annotated[str, Meta(min_length=1, max_length=1000)], ...], Meta(max_length=100)
+]
 Seconds: TypeAlias = Annotated[float, Meta(ge=1, le=30 * 24 * 3600)]
 
 
@@ -63,6 +75,10 @@ def ring_command(action: str, ring: str, *arguments: str) -> str:
 
 def restore_command(ring: str, worker: str) -> str:
     return ring_command("restore", ring, "BACKUP", "ROOT", "--worker", worker)
+
+
+def load_command(ring: str, worker: str) -> str:
+    return ring_command("recover", ring, "--from", "BACKUP", "--lost", worker)
 
 
 def base_generation(ring_id: int) -> int:
@@ -182,6 +198,24 @@ class Copy(Struct, frozen=True, array_like=True, gc=False):
         return self.status in ("pending", "discarded", "unconfirmed")
 
 
+class Order(Struct, frozen=True, array_like=True, gc=False):
+    """An operator's order to load a vnode from the backup with the ID ``backup``."""
+
+    backup: str
+    kind: Literal["load", "replace", "rollback"] = "load"
+    """Any worker can "load".  The others stay with the owner, which has the vnode's files.
+
+    "replace" is for a ring that has started empty, so a forced recovery does not cancel it.
+    """
+    manifest: int = 0
+    """0 for the newest."""
+    files: tuple[str, ...] = ()
+    """The patterns of the only files to replace, if any."""
+    skips_damaged: bool = False
+    is_cancelled: bool = False
+    """Only the owner knows whether its swap has begun, so it also ends a cancelled order."""
+
+
 class Vnode(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """The cluster's record of one vnode.  Workers are identified by their slots."""
 
@@ -198,6 +232,15 @@ class Vnode(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """The worker from which the vnode was taken when it was suspended."""
     chosen: str = ""
     """The ID of the found copy that a forced recovery has told the owner to serve."""
+    order: Order | None = None
+    """In a suspended vnode, it only keeps a forced recovery from starting empty."""
+
+    @property
+    def is_only_in_backup(self) -> bool:
+        return self.phase == "begun" and self.order is not None and self.order.kind == "load"
+
+    def has_order_of(self, other: Vnode) -> bool:
+        return (self.order, self.owner, self.token) == (other.order, other.owner, other.token)
 
     @property
     def is_pending(self) -> bool:
@@ -214,7 +257,7 @@ class Vnode(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
 
     def is_usable(self, slot: int, mark: Mark) -> bool:
         """Return whether a worker owns the vnode, and has the copy that it must serve."""
-        if self.owner != slot:
+        if self.owner != slot or self.order is not None:
             return False
         if mark.found:
             return mark.found == self.chosen
@@ -300,6 +343,14 @@ class Process(Struct, frozen=True):
     rivals: tuple[tuple[int, str], ...] | None = None
     """Before the ring's upgrade, the number and ID of each copy that the worker keeps.  It is None
     for a worker that is too old for the upgrade."""
+    can_load: bool = False
+    """Whether the worker knows orders, and has a backup."""
+    replaced: tuple[tuple[int, str], ...] = ()
+    """The vnode and the name of each folder with files that a load has set aside."""
+    discarded: tuple[str, ...] = ()
+    """Those of the folders that an operator has told it to delete."""
+    is_empty: bool = False
+    """Whether it had no files when it last reported its marks."""
 
 
 class Record(Struct, frozen=True):
@@ -324,6 +375,10 @@ class Record(Struct, frozen=True):
     """Whether the workers must report their marks although nothing is suspended."""
     keeps_found: bool = False
     """Whether the reports are for a forced recovery, so workers must keep the data they find."""
+    lost: tuple[str, ...] = ()
+    """The workers that orders have removed, so that the command can be repeated."""
+    superseded: tuple[int, ...] = ()
+    """The lost rings whose backup this one has taken over.  Their directories must not join."""
 
 
 class RingState(Struct, frozen=True, dict=True):
@@ -344,6 +399,8 @@ class RingState(Struct, frozen=True, dict=True):
     """The newest format that all nodes know.  Older nodes reject the arguments that it needs."""
     knows_found: bool = False
     """Whether the node that has answered knows found copies.  Those before 0.12.0 ignore them."""
+    knows_orders: bool = False
+    """Whether all nodes know orders."""
 
     @property
     def lists_copies(self) -> bool:
@@ -352,7 +409,7 @@ class RingState(Struct, frozen=True, dict=True):
     @property
     def version(self) -> Hashable:
         """A value that differs whenever anything but ``read_at`` differs."""
-        of_nodes = self.term, self.format_supported, self.knows_found
+        of_nodes = self.term, self.format_supported, self.knows_found, self.knows_orders
         return self.origin, self.revision, of_nodes, self.is_waiting, tuple(self.processes)
 
     @property
@@ -387,6 +444,28 @@ class RingState(Struct, frozen=True, dict=True):
     @cached_property
     def disputed(self) -> int:
         return sum(length for length, vnode in self.record.runs if vnode.is_disputed)
+
+    @cached_property
+    def is_unused(self) -> bool:
+        return all(vnode.phase == "new" for _, vnode in self.record.runs)
+
+    @cached_property
+    def orders(self) -> dict[int, Order]:
+        """The open orders, by vnode."""
+        found: dict[int, Order] = {}
+        start = 0
+        for length, vnode in self.record.runs:
+            if vnode.order is not None and vnode.phase == "begun":
+                found |= dict.fromkeys(range(start, start + length), vnode.order)
+            start += length
+        return found
+
+    @cached_property
+    def waiting(self) -> list[int]:
+        """The vnodes whose load has failed, or that have no running worker to load them."""
+        failed = {number for name in self.processes for number in self.missing(name)}
+        loaders = {self.members[name].slot for name, it in self.processes.items() if it.can_load}
+        return [it for it in self.orders if it in failed or self.vnodes[it].owner not in loaders]
 
     @cached_property
     def leftovers(self) -> int:
@@ -438,7 +517,7 @@ class RingState(Struct, frozen=True, dict=True):
     def is_served(self) -> bool:
         """Whether each vnode has a running owner that has its data."""
         has_owners = all(self.names.get(it.owner) in self.processes for _, it in self.record.runs)
-        return has_owners and not any(map(self.missing, self.processes))
+        return has_owners and not self.orders and not any(map(self.missing, self.processes))
 
     @property
     def is_settled(self) -> bool:
@@ -550,6 +629,6 @@ class DoubtfulVnode(TypedDict):
 
     vnode: int
     copies: list[ReportedCopy]
-    outcome: Literal["copy", "empty", "unknown"]
+    outcome: Literal["copy", "empty", "backup", "unknown"]
     """It is "unknown" until enough workers have reported."""
     choice: str | None

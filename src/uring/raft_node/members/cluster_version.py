@@ -27,7 +27,7 @@ from uring.raft_node.peers.hello import Hello, HelloRefused
 from uring.raft_node.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ProposalDropped
 from uring.raft_node.store.transaction import StateTransaction
 
-VERSION = 6
+VERSION = 7
 """The highest cluster version that this release supports.
 
 Increase it when you add the first command or record that the previous release cannot read.

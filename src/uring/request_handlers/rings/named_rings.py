@@ -9,7 +9,7 @@ from msgspec import Meta
 from uring.core.auth.permissions import ADMIN, Permission
 from uring.core.engine.interface import Engine
 from uring.core.mring.plans import WEIGHT_MAX
-from uring.core.named_rings import changes, copies, joins, recovery
+from uring.core.named_rings import changes, copies, joins, orders, recovery
 from uring.core.named_rings.draft import Draft
 from uring.core.named_rings.store import PREFIX, NamedRing
 from uring.core.named_rings.summary import read_summaries
@@ -18,6 +18,8 @@ from uring.core.recipes.rings import (
     FORMAT,
     FORMAT_NEEDED,
     ID_BYTES,
+    ORDERS_NEEDED,
+    REPLACED_MAX,
     SIZE_MAX,
     VALUE_BYTES_MAX,
     Generation,
@@ -50,6 +52,7 @@ Vnodes: TypeAlias = Annotated[list[tuple[Number, Generation]], Meta(max_length=S
 Marks: TypeAlias = Annotated[list[tuple[RunLength, Mark]], Meta(max_length=SIZE_MAX)]
 Copies: TypeAlias = Annotated[list[tuple[Number, ShortId]], Meta(max_length=SIZE_MAX)]
 """The vnode and the ID of each copy."""
+FolderName: TypeAlias = Annotated[str, Meta(max_length=64)]
 CHANGE = Permission("write", ((PREFIX, b""),))
 
 
@@ -64,6 +67,11 @@ def open_ring(engine: Engine, name: str) -> NamedRing:
 def _require_format_support(draft: Draft) -> None:
     if draft.state.format_supported < FORMAT:
         raise PreconditionFailed(FORMAT_NEEDED)
+
+
+def require_orders(draft: Draft) -> None:
+    if not draft.state.knows_orders:
+        raise PreconditionFailed(ORDERS_NEEDED)
 
 
 def _require_upgraded_ring(draft: Draft) -> None:
@@ -191,11 +199,14 @@ class DiscardCopies(AdminChange, frozen=True):
 
     worker: WorkerName
     copies: Copies = []
+    replaced: Annotated[list[FolderName], Meta(max_length=REPLACED_MAX)] = []
 
     def apply(self, draft: Draft) -> dict[str, Any]:
         _require_upgraded_ring(draft)
         draft.check_numbers(number for number, _ in self.copies)
         refused = copies.discard(draft, self.worker, self.copies)
+        if self.replaced:
+            refused += orders.discard_replaced(draft, self.worker, self.replaced)
         listed = draft.copies_of(draft.member(self.worker)).items()
         kept = [(number, each.id) for number, each in listed if each.status == "kept"]
         return {"refused": refused, "kept": kept}
@@ -283,6 +294,15 @@ class BeginVnodes(NamedRingChange, frozen=True):
         changes.begin(draft, self.worker, self.lease, self.vnodes)
 
 
+class CommitLoads(NamedRingChange, frozen=True):
+    worker: WorkerName
+    lease: Id
+    vnodes: Annotated[list[tuple[Number, Revision]], Meta(max_length=SIZE_MAX)]
+
+    def apply(self, draft: Draft) -> None:
+        orders.commit(draft, self.worker, self.lease, self.vnodes)
+
+
 class CommitHandoffs(NamedRingChange, frozen=True):
     parties: Parties
     vnodes: Vnodes
@@ -298,9 +318,14 @@ class AnnounceProgress(NamedRingChange, frozen=True):
     missing: Vnodes
     settled: Revision
     rivals: Copies | None = None
+    can_load: bool = False
+    replaced: Annotated[list[tuple[Number, FolderName]], Meta(max_length=REPLACED_MAX)] = []
 
     def apply(self, draft: Draft) -> None:
+        draft.check_numbers(number for number, _ in self.replaced)
         changes.announce(draft, self.worker, self.lease, self.missing, self.settled, self.rivals)
+        if self.can_load:
+            changes.announce_loader(draft, self.worker, self.lease, self.replaced)
 
     async def run(self, engine: Engine) -> Outcome:
         engine.require(CHANGE)
@@ -334,9 +359,10 @@ class ReportMarks(NamedRingChange, frozen=True):
     lease: Id
     epoch: Revision
     marks: Marks
+    is_empty: bool = False
 
     def apply(self, draft: Draft) -> None:
-        recovery.report(draft, self.worker, self.lease, self.epoch, self.marks)
+        recovery.report(draft, self.worker, self.lease, self.epoch, self.marks, self.is_empty)
 
 
 COMMANDS = (GetRings, GetRing, RecoverRing)
@@ -356,6 +382,7 @@ WORKER_REQUESTS: dict[str, type[ChangingTask]] = {
     "leave": LeaveRing,
     "begin": BeginVnodes,
     "commit": CommitHandoffs,
+    "loaded": CommitLoads,
     "copies": UpdateCopies,
     "announce": AnnounceProgress,
     "report": ReportMarks,

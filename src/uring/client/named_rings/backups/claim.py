@@ -28,6 +28,12 @@ def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
     return hashlib.sha256(b"".join(parts)).hexdigest()
 
 
+def silence_needed(progress: Collection[Progress], usual_interval: float) -> float:
+    """Return the seconds without activity after which nobody uses the backup."""
+    interval = max((each.interval or usual_interval for each in progress), default=0)
+    return max(SILENT_SECONDS, SILENT_INTERVALS * interval)
+
+
 class Claim:
     def __init__(self, root: str) -> None:
         self._root = root
@@ -48,16 +54,15 @@ class Claim:
         if not (is_remembered or has_last_state):
             raise _refusal(
                 backup,
-                "if that cluster is gone for good, start a worker that still has its disk, or one "
-                "with files from uring ring restore",
+                "if that cluster is gone for good, run uring ring recover --from, or start a "
+                "worker that still has its disk, or one with files from uring ring restore",
             )
         if is_used_by_peers:  # those of 0.13.0 ignore the claim, and would never be silent
             progress = [each for each in progress if not each.is_of_0_13]
         if (activity := activity_of(backup, progress)) != self._activity:
             self._activity = activity
             self._silent_since = time.monotonic()
-        interval = max((each.interval or request.interval for each in progress), default=0)
-        needed = max(SILENT_SECONDS, SILENT_INTERVALS * interval)
+        needed = silence_needed(progress, request.interval)
         if time.monotonic() < self._silent_since + needed:
             advice = f"this worker takes it over once nobody has written to it for {needed:,.0f} s"
             raise _refusal(backup, advice)

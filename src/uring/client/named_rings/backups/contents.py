@@ -8,11 +8,12 @@ from contextlib import contextmanager
 from functools import cache
 
 from uring.client.named_rings.backups.draft import Draft
-from uring.client.named_rings.backups.listing import Listing, database_of, status_text
+from uring.client.named_rings.backups.listing import Listing, status_text
 from uring.client.named_rings.backups.patterns import Group, Patterns, parents_of
 from uring.client.named_rings.backups.records import Entry, decode_name
 from uring.client.named_rings.backups.scratch import Changed, Copy, Scratch
 from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.folders.tree import database_of
 
 SETTLED_SECONDS = 1.1
 """Two changes within this time can get the same timestamp."""

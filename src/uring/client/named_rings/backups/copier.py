@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from uring.client.named_rings.backups.backup_clock import BackupClock
 from uring.client.named_rings.backups.capture import Capture
 from uring.client.named_rings.backups.databases import LastResort
+from uring.client.named_rings.backups.downloader import Downloader
 from uring.client.named_rings.backups.draft import Draft
 from uring.client.named_rings.backups.folder import (
     BackupFolder,
@@ -33,7 +34,9 @@ from uring.client.named_rings.backups.history import describe_damage
 from uring.client.named_rings.backups.identity import Identity
 from uring.client.named_rings.backups.messages import (
     Done,
+    Download,
     Failed,
+    Identify,
     Locking,
     Open,
     Opened,
@@ -68,7 +71,7 @@ class _Vnode(NamedTuple):
 
 
 class Copier:
-    # These are set by the first request, which is always :class:`Open`.
+    # These are set by :class:`Open`, which begins each round.
     _opening: Open
     _backup: BackupFolder
     _clock: BackupClock
@@ -87,6 +90,7 @@ class Copier:
         self._send_heartbeat = heartbeat
         self._on_last_resort = on_last_resort
         self._identity = Identity(backup, root, directory)
+        self._downloader = Downloader(backup, root, self._identity, heartbeat)
         self._scratch = Scratch(os.path.join(directory, SCRATCH_NAME), self._heartbeat)
         self._id = ""
         self._has_links = False
@@ -110,6 +114,10 @@ class Copier:
                     return self._publish(staged)
                 case StoreProgress():
                     return self._store_progress(request)
+                case Identify():
+                    return self._downloader.identify()
+                case Download():
+                    return self._downloader.download(request)
         except (BackupError, OSError) as error:
             return Failed(str(error))
         finally:

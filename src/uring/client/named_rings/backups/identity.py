@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import secrets
+import stat
 import tempfile
 from collections.abc import Callable, Collection
 from contextlib import suppress
@@ -61,14 +62,15 @@ class Identity:
         if header.size != request.size or not header.lineages & request.lineages:
             raise BackupError(
                 f"{shown(self._backup)} is the backup of an earlier ring named {header.ring!r}; "
-                "keep it for restores, and give this ring a new, empty folder"
+                "load it with uring ring recover --everything, or keep it for restores, and give "
+                "this ring a new, empty folder"
             )
         if header.cluster != request.cluster:
             is_remembered = memory is not None and memory.id == header.id
             self._claim.check(BackupFolder(self._backup, header), request, is_remembered)
             # If two clusters do this together, the first one's next check fails.
             header = msgspec.structs.replace(header, cluster=request.cluster)
-            self._write_header(header, os.replace)
+            write_header(self._backup, header, os.replace)
         current = _Memory(**msgspec.structs.asdict(header), folder=os.fsencode(self._backup))
         if memory != current:
             replace_file(self._memory_path, msgspec.json.encode(current))
@@ -81,6 +83,12 @@ class Identity:
             raise self._lost()
         if header != backup.header:
             raise BackupError(f"another cluster has taken {shown(self._backup)} over")
+
+    def forget_other(self, header: Header) -> None:
+        """A worker that has started before its backup was mounted has begun another one."""
+        memory = self._read_memory()
+        if memory is not None and memory.id != header.id:
+            os.unlink(self._memory_path)
 
     def check_links(self) -> None:
         """Raise BackupError unless the folder has hard links, before a pass stores anything."""
@@ -127,7 +135,7 @@ class Identity:
             header = Header(
                 FORMAT, new_id, request.ring, request.size, request.lineages, request.cluster
             )
-            self._write_header(header, self._link)
+            write_header(self._backup, header, self._link)
         found = read_header(self._backup)  # another worker may have been faster
         if found is None:
             raise BackupError(
@@ -135,19 +143,6 @@ class Identity:
                 "empty folder"
             )
         return found
-
-    def _write_header(self, header: Header, publish: Callable[[str, str], None]) -> None:
-        with writing_to(self._backup):
-            descriptor, staged = tempfile.mkstemp(STAGED_SUFFIX, ".", self._backup)
-            try:
-                with open(descriptor, "wb") as file:
-                    file.write(msgspec.json.encode(header))
-                    file.flush()
-                    sync(descriptor)
-                publish(staged, os.path.join(self._backup, HEADER_NAME))
-            finally:
-                Path(staged).unlink(missing_ok=True)
-            sync_directory(self._backup)
 
     def _link(self, source: str, target: str) -> None:
         try:
@@ -161,3 +156,21 @@ class Identity:
                 f"{shown(self._backup)} has no hard links ({error.strerror}); use a file system "
                 "that has them, such as NFS or ext4"
             ) from error
+
+
+def write_header(backup: str, header: Header, publish: Callable[[str, str], None]) -> None:
+    with writing_to(backup):
+        descriptor, staged = tempfile.mkstemp(STAGED_SUFFIX, ".", backup)
+        try:
+            with open(descriptor, "wb") as file:
+                with suppress(OSError):  # a command may run as root, unlike the workers
+                    previous = os.stat(os.path.join(backup, HEADER_NAME))
+                    os.fchmod(descriptor, stat.S_IMODE(previous.st_mode))
+                    os.fchown(descriptor, previous.st_uid, previous.st_gid)
+                file.write(msgspec.json.encode(header))
+                file.flush()
+                sync(descriptor)
+            publish(staged, os.path.join(backup, HEADER_NAME))
+        finally:
+            Path(staged).unlink(missing_ok=True)
+        sync_directory(backup)

@@ -13,7 +13,7 @@ from uring.client.named_rings.backups.patterns import Group
 from uring.client.named_rings.backups.records import Entry, encode_name
 from uring.client.named_rings.backups.scratch import Heartbeat, open_live
 from uring.client.named_rings.folders.snapshot import find_change, version_of
-from uring.client.named_rings.folders.tree import SQLITE_HEADER, SQLITE_SUFFIXES
+from uring.client.named_rings.folders.tree import SQLITE_HEADER, database_of
 
 _WAL_INDEX_HEADER = (3_007_000).to_bytes(4, sys.byteorder)
 _GONE = (FileNotFoundError, NotADirectoryError)
@@ -22,11 +22,6 @@ _GONE = (FileNotFoundError, NotADirectoryError)
 def status_text(status: os.stat_result) -> str:
     # 0.13.0 uses spaces.  Its copies are unchecked, and can lack their log, so none may be reused.
     return ":".join(map(str, version_of(status)))
-
-
-def database_of(name: str) -> str | None:
-    """Return the database of which ``name`` would be a sidecar file."""
-    return name.rpartition("-")[0] if name.endswith(SQLITE_SUFFIXES) else None
 
 
 class Listing:

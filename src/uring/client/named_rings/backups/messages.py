@@ -7,7 +7,8 @@ from typing import TypeAlias
 import msgspec
 
 from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.records import Owner, Pass
+from uring.client.named_rings.backups.records import Header, Owner, Pass
+from uring.core.recipes.rings import Order
 
 
 class Message(msgspec.Struct, frozen=True, tag=True):
@@ -72,6 +73,23 @@ class StoreProgress(Message, frozen=True):
     passes: dict[int, Pass]
 
 
+class Identify(Message, frozen=True):
+    """Only reads the backup, and needs no :class:`Open`.  The reply is :class:`Identified`."""
+
+
+class Identified(Message, frozen=True):
+    header: Header | None
+
+
+class Download(Message, frozen=True):
+    """Fills a prepared swap, and needs no :class:`Open`.  The reply is :class:`Done`."""
+
+    ring: str
+    lineages: frozenset[int]
+    vnode: int
+    order: Order
+
+
 class Done(Message, frozen=True):
     warning: str = ""
 
@@ -92,5 +110,5 @@ class Locking(Message, frozen=True):
     path: str
 
 
-Request: TypeAlias = Open | Stage | Publish | StoreProgress
-Reply: TypeAlias = Opened | Staged | Done | Failed | Working | Locking
+Request: TypeAlias = Open | Stage | Publish | StoreProgress | Identify | Download
+Reply: TypeAlias = Identified | Opened | Staged | Done | Failed | Working | Locking

@@ -6,6 +6,8 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from uring.client.named_rings.backups.claim import activity_of
 from uring.client.named_rings.backups.folder import (
     HEADER_NAME,
@@ -22,12 +24,21 @@ from uring.client.named_rings.backups.history import (
     list_states,
     overtaken,
 )
-from uring.client.named_rings.backups.records import Chunk, Entry, Manifest, decode_name
+from uring.client.named_rings.backups.patterns import parents_of, select_files
+from uring.client.named_rings.backups.records import (
+    CHUNK_BYTES,
+    Chunk,
+    Entry,
+    Manifest,
+    decode_name,
+)
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.pieces import path_within
 from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
+from uring.client.named_rings.folders.space import Reservation
 from uring.client.named_rings.folders.tree import remove_folder, shown
 from uring.client.named_rings.folders.writing import create_subfolder, set_attributes
+from uring.core.recipes.rings import Order
 from uring.utils.system.durable_files import replace_file, sync, sync_directory
 
 
@@ -74,6 +85,36 @@ class Reader:
             else:
                 return _without(choice, manifest, damaged)
         raise overtaken()
+
+    def download(self, vnode: int, order: Order, target: str) -> None:
+        """Write the files of an order into an empty folder, within the disk's reserve."""
+        folder = self.backup.vnode(vnode)
+        manifest = self._ordered(vnode, order)
+        entries = manifest.entries.values()
+        size = sum(min(each.size, len(each.chunks) * CHUNK_BYTES) for each in entries)
+        Reservation(target, is_exact=True).require(size, len(entries))
+        damaged = self._write(folder, manifest, target, order.skips_damaged)
+        if damaged and _was_pruned(folder, manifest):
+            raise overtaken()
+        if damaged and not order.skips_damaged:
+            raise DamagedBackup(": ".join(damaged.popitem()))
+
+    def check_order(self, vnode: int, order: Order) -> list[str]:
+        """Return the damage that :meth:`download` would find."""
+        return list(self._find_damage(self.backup.vnode(vnode), self._ordered(vnode, order), {}))
+
+    def _ordered(self, vnode: int, order: Order) -> Manifest:
+        if not order.manifest:
+            return self.choose(vnode)[0]
+        try:
+            manifest = self.backup.vnode(vnode).read_manifest(order.manifest)
+        except FileNotFoundError:
+            raise BackupError("the chosen state is no longer kept; choose another one") from None
+        paths = paths_in(manifest)
+        names = {paths[each] for each in select_files(paths.keys(), order.files)}
+        names.update([parent for name in names for parent in parents_of(name)])
+        entries = {name: entry for name, entry in manifest.entries.items() if name in names}
+        return replace(manifest, entries=entries)
 
     def check(self, vnode: int) -> tuple[Choice, list[str]]:
         """Verify what a restore would use.  Without ``before``, also verify the earlier states.
@@ -159,9 +200,15 @@ class Reader:
                 file.truncate(entry.size)
                 set_attributes(file.fileno(), entry.mode, entry.modified_ns)
                 sync(file.fileno())
+            self.on_progress(0)
         for path, _, _ in os.walk(target):
             sync_directory(path)
         return damaged
+
+
+def paths_in(manifest: Manifest) -> dict[str, str]:
+    """Return the name of each entry, by its path in the vnode's folder."""
+    return {os.fsdecode(decode_name(name)): name for name in manifest.entries}
 
 
 def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, str]) -> Choice:

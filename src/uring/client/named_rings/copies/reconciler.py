@@ -13,6 +13,7 @@ from uring.client.named_rings.copies.data_search import DataSearch
 from uring.client.named_rings.copies.listing import Listing
 from uring.client.named_rings.copies.unusable_copies import UnusableCopies
 from uring.client.named_rings.membership.session import Session
+from uring.client.named_rings.orders.loads import Loads
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.rules import Action, Situation
 from uring.client.named_rings.tasks.claims import WorkerTasks
@@ -36,6 +37,7 @@ class Reconciler:
 
     def __init__(self, resources: Resources) -> None:
         self.unusable = UnusableCopies(resources)
+        self.loads = Loads(resources)
         self.waiting: set[int] = set()
         """The vnodes that need an action which cannot start yet."""
         self._resources = resources
@@ -58,7 +60,9 @@ class Reconciler:
         resources.directory.remember(state)
         changed = state.changed_since(before)
         for number in changed:
-            if not state.is_owner(resources.name, number, before.vnodes[number].generation):
+            previous = before.vnodes[number]
+            is_kept = state.is_owner(resources.name, number, previous.generation)
+            if not (is_kept or rules.may_drain(previous, state.vnodes[number])):
                 resources.gates.revoke(number)
         session.update(state)
         is_upgraded = (
@@ -82,14 +86,17 @@ class Reconciler:
             self._opening += action is not Action.DROP
             resources.claims.start(group, partial(self._act, session, action, group))
         self._handoffs.start(session)
+        self.loads.start(session)
         listing_at = self._start_listing(session, now)  # first, because other workers wait for it
         self._start_worker_tasks(session)
         resources.changes.wake()
-        return min(self._retries.next_retry(now), self._handoffs.next_retry(now), listing_at)
+        retries = (each.next_retry(now) for each in (self._retries, self._handoffs, self.loads))
+        return min(listing_at, *retries)
 
     def withdraw_problems(self) -> None:
         self._retries.clear()
         self._handoffs.clear()
+        self.loads.close()
         self.unusable.withdraw_problems()
 
     # -- decisions ---------------------------------------------------------------------------------
@@ -105,7 +112,8 @@ class Reconciler:
         self._listing.consider(session.state, number, situation, action, is_served)
         is_due_to_move = action is Action.SERVE and vnode.target != session.slot
         self._handoffs.consider(number, is_due_to_move and rules.may_hand_over(vnode))
-        if is_served or action in (Action.NOTHING, Action.MISSING, Action.DISPUTE):
+        self.loads.consider(number, vnode, action)
+        if is_served or action in (Action.NOTHING, Action.LOAD, Action.MISSING, Action.DISPUTE):
             self._retries.forget(number)
             return None
         if self._can_start(number, action) and self._retries.is_due(number):
@@ -124,6 +132,8 @@ class Reconciler:
     async def _act(self, session: Session, action: Action, numbers: Sequence[int]) -> None:
         steps = {Action.SERVE: self._serve, Action.BEGIN: self._begin, Action.DROP: self._drop}
         try:
+            if action is Action.BEGIN:
+                await self.loads.new_ring.check(session)
             await session.read()
             situations = {it: self._resources.situation(session, it) for it in numbers}
             confirmed = {
@@ -202,6 +212,7 @@ class Reconciler:
         if not (is_unreported and self._may_change_suspended_marks(state)):
             report = partial(self._report_marks, session, state.record.epoch)
             worker_tasks.start_if_due("its report", is_unreported, report)
+        self.loads.replaced.review(state.processes[resources.name], len(state.vnodes), worker_tasks)
         progress = self._new_progress(session)
         worker_tasks.start_if_due(
             "its progress", bool(progress), partial(self._announce, session, progress)
@@ -232,10 +243,11 @@ class Reconciler:
         state = session.state
         process = state.processes[self._resources.name]
         # Announce only the end of all moves, because each announcement rewrites the ring.
-        is_settled = not state.movable and self._is_idle(session)
+        is_settled = not state.movable and self._is_idle(session) and self.loads.replaced.is_current
         progress: dict[str, object] = {
-            "missing": tuple(sorted(self.unusable.missing.items())),
+            "missing": tuple(sorted((self.unusable.missing | self.loads.missing).items())),
             "settled": state.newest_token if is_settled else process.settled,
+            **self.loads.progress(state),
         }
         if state.record.hold and not state.lists_copies and state.format_supported >= FORMAT:
             progress["rivals"] = tuple(sorted(self.unusable.rivals.items()))
@@ -245,9 +257,15 @@ class Reconciler:
     async def _report_marks(self, session: Session, epoch: int) -> None:
         resources = self._resources
         marks = compress(await self._search.marks_to_report(session))
+        fields = {"is_empty": True} if await self.loads.is_empty(session.state) else {}
         await resources.directory.sync()
         await resources.calls.step(
-            "ReportMarks", worker=resources.name, lease=session.lease.id, epoch=epoch, marks=marks
+            "ReportMarks",
+            worker=resources.name,
+            lease=session.lease.id,
+            epoch=epoch,
+            marks=marks,
+            **fields,
         )
         await session.read()
 

@@ -28,18 +28,18 @@ from uring.client.named_rings.folders.writing import PieceWriter, create_subfold
 from uring.utils.system.durable_files import sync_directory
 
 INCOMPLETE = "some of the vnode's pieces are missing; load all pieces of one dump, in their order"
-_PREFIX = ".incoming-"
+INCOMING_PREFIX = ".incoming-"
 
 
 def remove_leftovers(root: str) -> None:
     for name in os.listdir(root):
-        if name.startswith(_PREFIX):
+        if name.startswith(INCOMING_PREFIX):
             remove_folder(os.path.join(root, name))
 
 
 class Staging:
     def __init__(self, root: str, vnode: int) -> None:
-        self._folder = os.path.join(root, f"{_PREFIX}{vnode}")
+        self._folder = os.path.join(root, f"{INCOMING_PREFIX}{vnode}")
         self._index = os.path.join(self._folder, "index")
         """The mode and the real name of each complete entry, followed by a zero byte."""
         self._manifest = os.path.join(self._folder, "manifest")

@@ -19,6 +19,7 @@ from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.staging import remove_leftovers
+from uring.client.named_rings.folders.swapping import finish_swaps
 from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
 from uring.client.named_rings.storage.storage import Binding
 from uring.utils.system.durable_files import sync_directory
@@ -122,4 +123,10 @@ class FolderStorage:
 
     def _bind_to_ring_worker(self, binding: Binding) -> None:
         self.__root.bind(binding)
+        finish_swaps(self.__root.path)
         remove_leftovers(self.__root.path)
+        if (options := self._uring_backup) is not None and binding.directory is not None:
+            from uring.client.named_rings.backups.folder_source import FolderSource
+
+            source = FolderSource(binding.ring, self.__root, options, binding.directory)
+            binding.link.source = source

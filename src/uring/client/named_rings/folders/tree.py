@@ -29,6 +29,11 @@ def shown(path: str) -> str:
     return text if len(text) <= _SHOWN_LENGTH else f"...{text[-_SHOWN_LENGTH:]}"
 
 
+def database_of(name: str) -> str | None:
+    """Return the database of which ``name`` would be a sidecar file."""
+    return name.rpartition("-")[0] if name.endswith(SQLITE_SUFFIXES) else None
+
+
 def has_folder(folder: str) -> bool:
     """Return whether ``folder`` exists.  Raises UnsupportedFile if something else is there."""
     try:

@@ -97,6 +97,8 @@ class Admission:
                 == state.vnodes[vnode].generation
             ):
                 return Unavailable(f"the data of vnode {vnode} is missing; see uring doctor")
+            if reason := self._membership.reconciler.loads.why_closed(state, vnode):
+                return Unavailable(f"vnode {vnode} is not served: {reason}")
             return None
         if (owner := owners[vnode]) is not None:
             return NotOwner(owner)
@@ -122,6 +124,9 @@ class Admission:
             return f"{self._resources.subject} has lost its lease, and has not joined again yet"
         if self.gates.is_draining(vnode):
             return "it is about to move, and its open blocks have not ended"
+        state = self._resources.follower.state
+        if state is not None and vnode in state.orders:
+            return "it is being loaded from the backup"
         return "it is still moving; uring doctor shows whether its handoff is stuck"
 
 

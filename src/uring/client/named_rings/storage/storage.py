@@ -173,6 +173,13 @@ class Storage:
     def _start(
         self, name: str, vnode: int, call: Callable[[], Any], on_end: Callable[[], None]
     ) -> Task[Any]:
+        return self.occupy(name, vnode, partial(self._call, name, vnode, call), on_end)
+
+    def occupy(
+        self, name: str, vnode: int, work: Callable[[], Awaitable[T]], on_end: Callable[[], None]
+    ) -> Task[T]:
+        """Keep the vnode busy while ``work`` runs."""
+
         def ended() -> None:
             del self.busy[vnode]
             self._on_return(vnode)
@@ -180,7 +187,7 @@ class Storage:
 
         self.before_call(vnode)
         self.busy[vnode] = name
-        return self._runtime.start(self._call(name, vnode, call), ended)
+        return self._runtime.start(work(), ended)
 
     async def _call(self, name: str, vnode: int, call: Callable[[], Any]) -> Any:
         runtime = self._runtime

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from weakref import WeakValueDictionary
 
+from uring.client.named_rings.orders.source import BackupSource
+
 _links: WeakValueDictionary[int, StorageLink] = WeakValueDictionary()
 
 
@@ -33,6 +35,7 @@ class StorageLink:
         """Called in any thread before the storage creates a vnode's folder."""
         self.root: str | None = None
         """The folder that has the storage's data, if that is known."""
+        self.source: BackupSource | None = None
 
     @property
     def is_open(self) -> bool:

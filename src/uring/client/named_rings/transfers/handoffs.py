@@ -38,7 +38,7 @@ SLOT_SECONDS = 1.0
 """How long a transfer that waits for open blocks or for quiet files counts towards ``parallel``."""
 
 
-def _create_drain_policy(resources: Resources) -> DrainPolicy:
+def create_drain_policy(resources: Resources) -> DrainPolicy:
     if resources.hooks is not None:
         return resources.hooks.create_drain_policy(resources)
     problems = resources.problems(STUCK_HANDOFF, "stuck")
@@ -56,7 +56,7 @@ class Handoffs:
         self._resources = resources
         self._problems = resources.problems(STUCK_HANDOFF, "stuck")
         self._retries = Retries(resources.runtime, self._problems)
-        self._drains = _create_drain_policy(resources)
+        self._drains = create_drain_policy(resources)
         self._restarts = Restarts()
         self._outgoing: dict[int, None] = {}
         self._transfers: dict[Transfer, str] = {}

@@ -10,7 +10,7 @@ from twisted.web.http import Request
 
 from uring.errors import BadRequest, NotFound
 from uring.request_handlers.encoding.decode import decode
-from uring.request_handlers.rings import named_rings
+from uring.request_handlers.rings import named_rings, ring_orders
 from uring.server.api.rest.base_routes import Routes
 from uring.server.api.rest.parameters import name_in, refuse_query
 
@@ -38,6 +38,18 @@ class NamedRingRoutes(Routes):
     @app.route("/rings/<name>/recover", methods=["POST"])
     async def recover_ring(self, request: Request, name: str) -> bytes:
         return await self._change_ring(request, named_rings.RecoverRing)
+
+    @app.route("/rings/<name>/load", methods=["POST"])
+    async def load_vnodes(self, request: Request, name: str) -> bytes:
+        return await self._change_ring(request, ring_orders.LoadVnodes)
+
+    @app.route("/rings/<name>/rollback", methods=["POST"])
+    async def roll_back_vnode(self, request: Request, name: str) -> bytes:
+        return await self._change_ring(request, ring_orders.RollBackVnode)
+
+    @app.route("/rings/<name>/start-empty", methods=["POST"])
+    async def start_empty(self, request: Request, name: str) -> bytes:
+        return await self._change_ring(request, ring_orders.StartEmpty)
 
     @app.route("/rings/<name>/accept", methods=["POST"])
     async def accept_directory(self, request: Request, name: str) -> bytes:

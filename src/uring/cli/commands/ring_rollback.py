@@ -1,0 +1,64 @@
+"""The command ``uring ring rollback``."""
+
+from __future__ import annotations
+
+import os
+
+import click
+
+from uring.cli.commands.ring_restore import parse_before
+from uring.cli.confirmation import yes_option
+from uring.cli.parameter_types import Parsed, UserPath
+from uring.cli.settings import Settings
+from uring.cli.with_ring import with_named_ring
+from uring.client.sync import Client
+
+
+@click.command()
+@click.option(
+    "--from", "backup", type=UserPath(), metavar="BACKUP", required=True, help="The ring's backup."
+)
+@click.option(
+    "--before",
+    type=Parsed("time", parse_before),
+    required=True,
+    help="Use the last state from before this time, as in `uring ring restore`.",
+)
+@click.option("--key", help="A key of the vnode.  This does not limit the rollback to that key.")
+@click.option("--vnode", type=click.IntRange(0), metavar="NUMBER", help="The vnode's number.")
+@click.option(
+    "--file",
+    "files",
+    multiple=True,
+    metavar="PATTERN",
+    help="Only the files or folders that match, with SQLite's sidecars.  Can be repeated.",
+)
+@click.option("--dry-run", is_flag=True, help="List the files, but change nothing.")
+@yes_option
+@with_named_ring
+def rollback(
+    client: Client,
+    settings: Settings,
+    name: str,
+    backup: str,
+    before: float,
+    key: str | None,
+    vnode: int | None,
+    files: tuple[str, ...],
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    """Return one vnode, or some of its files, to an earlier state from the ring's backup.
+
+    The vnode is closed while its worker loads the files.  The worker keeps the current ones until
+    `uring ring discard`.  If the vnode stays closed, the exit code is 3, and
+    `uring ring recover --force` cancels the rollback.
+    """
+    from uring.cli.ring_orders.rolling_back import Rollback, roll_back
+
+    if key is not None and vnode is None:
+        vnode = client.ring(name).number(key)
+    elif key is not None or vnode is None:
+        raise click.UsageError("pass either --key or --vnode")
+    chosen = Rollback(os.path.abspath(backup), before, vnode, files)
+    roll_back(client, settings, name, chosen, dry_run, yes)

@@ -1,0 +1,63 @@
+"""Checks that a ring can take orders for a backup, and sends them."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.client.internal import change_ring, ring_state_of
+from uring.client.named_rings.backups.records import Header
+from uring.client.sync import Ring
+from uring.core.recipes.rings import ORDERS_NEEDED, RingState
+from uring.errors import NotFound
+
+POLL_SECONDS = 0.1
+ANNOUNCEMENT_SECONDS = 3.0
+REPORT_SECONDS = 30.0
+
+
+def read_state(ring: Ring) -> RingState:
+    state = ring_state_of(ring)
+    if not state.knows_orders:
+        raise Stop(exit_codes.CONFLICT, ORDERS_NEEDED)
+    return state
+
+
+def read_state_if_any(ring: Ring) -> RingState | None:
+    with suppress(NotFound):
+        return read_state(ring)
+    return None
+
+
+def send(ring: Ring, operation: str, header: Header, **fields: Any) -> list[int]:
+    """Return the vnodes that then have an order."""
+    fields |= {"backup": header.id, "size": header.size, "lineages": sorted(header.lineages)}
+    try:
+        return list(change_ring(ring, operation, **fields)["ordered"])
+    except NotFound:
+        if fields.get("everything") and not fields.get("lost"):  # only the route can be missing
+            raise Stop(exit_codes.CONFLICT, ORDERS_NEEDED) from None
+        raise
+
+
+def poll(ring: Ring, is_reached: Callable[[RingState], object], seconds: float) -> RingState:
+    deadline = time.monotonic() + seconds
+    while not is_reached(state := read_state(ring)) and time.monotonic() < deadline:
+        time.sleep(POLL_SECONDS)
+    return state
+
+
+def wake_workers(ring: Ring, state: RingState) -> RingState:
+    """A worker that was upgraded before the nodes has yet to say that it can load."""
+
+    def have_answered(state: RingState) -> bool:
+        return all(each.can_load for each in state.processes.values())
+
+    if have_answered(state):
+        return state
+    change_ring(ring, "UpgradeRing", prepare=True)
+    return poll(ring, have_answered, ANNOUNCEMENT_SECONDS)

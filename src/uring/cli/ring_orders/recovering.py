@@ -1,0 +1,167 @@
+"""``uring ring recover`` with ``--from`` or ``--start-empty``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, NamedTuple
+
+import click
+
+from uring.cli import exit_codes
+from uring.cli.confirmation import confirm
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show
+from uring.cli.progress import warn
+from uring.cli.ring_orders import ordering
+from uring.cli.ring_orders.takeover import Takeover, belongs_to
+from uring.cli.ring_orders.waiting import follow
+from uring.cli.ring_output import describe_vnodes
+from uring.cli.ring_restore.command import choose_all, explained
+from uring.cli.ring_restore.output import describe_gaps, describe_time
+from uring.cli.ring_status import read_summary
+from uring.cli.settings import Settings
+from uring.client.internal import change_ring
+from uring.client.named_rings.backups.restoring import Reader
+from uring.client.sync import Client, Ring
+from uring.core.recipes.rings import RingState, ring_command
+from uring.utils.inputs.escaping import printable
+
+WARNINGS_MAX = 20
+
+
+class Loss(NamedTuple):
+    """The fields of the request that come from the command line."""
+
+    lost: Sequence[str]
+    everything: bool
+    force: bool
+    skip_damaged: bool
+
+
+@explained()
+def recover_from(
+    client: Client, settings: Settings, name: str, backup: str, loss: Loss, dry_run: bool, yes: bool
+) -> None:
+    ring = client.ring(name)
+    reader = Reader(backup, name, None)
+    header = reader.backup.header
+    state = ordering.read_state_if_any(ring)
+    loss = _complete(loss, state, reader)
+    takeover = None
+    if not (dry_run or belongs_to(header, state)):
+        takeover = Takeover(reader.backup, state is not None and _uses(client, name, header.id))
+    with _surveyed(ring, loss):
+        vnodes = ordering.send(ring, "LoadVnodes", header, dry_run=True, **loss._asdict())
+    result, manifests = _review(reader, vnodes)
+    action = _describe(loss, vnodes, result["complete_at"])
+    if dry_run:
+        show(settings, {"ring": name, **result}, f"this would {action}")
+        return
+    if yes or not (vnodes or loss.lost or takeover):
+        click.echo(printable(f"about to {action}"), err=settings.json)
+    else:
+        confirm(action, "nothing was changed")
+    if takeover is not None:
+        takeover.wait_for_silence(state)
+    with _surveyed(ring, loss):
+        pins = list(manifests.items()) if loss.everything else []
+        ordering.send(ring, "LoadVnodes", header, manifests=pins, **loss._asdict())
+    # This comes last, because it would let a new ring without orders start empty.
+    if takeover is not None:
+        takeover.finish(ordering.read_state(ring))
+    follow(client, settings, ring, range(header.size), result)
+
+
+def start_empty(client: Client, settings: Settings, name: str, yes: bool) -> None:
+    ring = client.ring(name)
+    state = ordering.read_state(ring)
+    vnodes = [number for number in state.waiting if state.orders[number].kind != "rollback"]
+    if not vnodes:
+        command = ring_command("recover", name, "--force")
+        text = f"no vnode waits for its backup.  To cancel a rollback, run: {command}"
+        raise Stop(exit_codes.CONFLICT, text)
+    if not yes:
+        confirm(
+            f"serve {describe_vnodes(vnodes)} without the backup's files", "nothing was changed"
+        )
+    empty = change_ring(ring, "StartEmpty", vnodes=vnodes)["empty"]
+    follow(client, settings, ring, vnodes, {"empty": empty})
+
+
+def _complete(loss: Loss, state: RingState | None, reader: Reader) -> Loss:
+    header = reader.backup.header
+    if state is None and (loss.lost or not loss.everything):
+        raise Stop(
+            exit_codes.NOT_FOUND,
+            f"the cluster has no ring {header.ring!r}.  Start the workers that still have their "
+            "disks.  If none has, recover with --everything, and without --lost",
+        )
+    if state is None or not (loss.everything and header.lineages & state.lineages):
+        return loss
+    if state.suspended == len(state.vnodes):  # the cluster was restored, but not the workers
+        return loss._replace(lost=sorted({*loss.lost, *state.absent}))
+    if state.record.superseded or state.record.lost:  # the command is being repeated
+        return loss
+    raise Stop(
+        exit_codes.CONFLICT,
+        "this ring already has that backup, so it is not lost; name its lost workers with --lost "
+        "instead of --everything",
+    )
+
+
+def _uses(client: Client, name: str, backup_id: str) -> bool:
+    backups = (each["backup"] for each in read_summary(client, name)["workers"])
+    return any(each and each["id"] == backup_id for each in backups)
+
+
+@contextmanager
+def _surveyed(ring: Ring, loss: Loss) -> Iterator[None]:
+    """Have the workers say what they hold, if the cluster does not know that."""
+    state = ordering.read_state_if_any(ring)
+    if state is not None:
+        state = ordering.wake_workers(ring, state)
+    if state is None or not (state.suspended or (loss.everything and not state.is_unused)):
+        yield
+        return
+    change_ring(ring, "RecoverRing", survey=True)
+    try:
+        ttl = max((each.ttl for each in state.members.values()), default=0)
+        seconds = ttl + ordering.REPORT_SECONDS
+        ordering.poll(ring, lambda it: not (it.is_waiting or it.unreported), seconds)
+        yield
+    finally:
+        change_ring(ring, "RecoverRing", survey=False)
+
+
+def _review(reader: Reader, vnodes: list[int]) -> tuple[dict[str, Any], dict[int, int]]:
+    """Warn of what the backup lacks.  Return the command's result, and each vnode's manifest."""
+    choices, faults = choose_all(reader, vnodes)
+    warnings = [f"vnode {number} will stay closed: {texts[0]}" for number, texts in faults.items()]
+    for number, choice in choices.items():
+        warnings += (f"{number}/{gap}" for gap in describe_gaps(choice))
+        warnings += (
+            f"{number}/{name} was already damaged; afterwards, see: uring ring rollback --help"
+            for name in choice.damaged_databases
+        )
+    for text in warnings[:WARNINGS_MAX]:
+        warn(text)
+    if len(warnings) > WARNINGS_MAX:
+        warn(f"there are {len(warnings):,} such faults; uring ring restore --check lists them")
+    times = [each.complete_at or 0.0 for each in choices.values()]
+    result = {
+        "vnodes": vnodes,
+        "files": sum(each.files for each in choices.values()),
+        "bytes": sum(each.size for each in choices.values()),
+        "complete_at": min(times, default=0.0) or None,
+    }
+    return result, {number: each.number for number, each in choices.items()}
+
+
+def _describe(loss: Loss, vnodes: list[int], complete_at: float | None) -> str:
+    removal = f"remove {', '.join(loss.lost)} for good, and " if loss.lost else ""
+    if not vnodes:
+        return f"{removal}load nothing, because no vnode needs the backup"
+    skipping = ", without any damaged files" if loss.skip_damaged else ""
+    loading = f"load the files of {describe_vnodes(vnodes)}{skipping}"
+    return f"{removal}{loading}; {describe_time(complete_at)}"

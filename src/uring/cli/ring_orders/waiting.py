@@ -1,0 +1,104 @@
+"""Follows orders until their vnodes are served, or cannot be."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show_json, show_text
+from uring.cli.progress import progress_bar, warn
+from uring.cli.ring_orders.ordering import POLL_SECONDS, poll
+from uring.cli.ring_output import describe_vnodes
+from uring.cli.ring_status import named_problems, read_summary
+from uring.cli.settings import Settings
+from uring.client.internal import ring_state_of
+from uring.client.sync import Client, Ring
+from uring.core.recipes.rings import RingState
+from uring.errors import Unavailable
+
+RETRY_SECONDS = 10.0
+"""How long every remaining load may fail, or lack a worker.  That covers a retry or a restart."""
+STALL_SECONDS = 60.0
+"""How long nothing may open while some loads fail, or the cluster does not respond."""
+SETTLE_SECONDS = 1.0
+
+
+def follow(
+    client: Client,
+    settings: Settings,
+    ring: Ring,
+    vnodes: Collection[int],
+    result: Mapping[str, Any],
+) -> None:
+    """Wait for ``vnodes``, and show the outcome.  Raises Stop unless they open."""
+    state = ring_state_of(ring)
+    lacks_workers = not state.members
+    closed = set(vnodes) if lacks_workers else _wait(ring, vnodes)
+    if not closed:  # the workers list their replaced files before they settle
+        poll(ring, lambda state: state.is_at_rest, SETTLE_SECONDS)
+    summary = read_summary(client, ring.name)
+    if settings.json:
+        outcome = {"ring": ring.name, "served": not closed, "closed": sorted(closed)}
+        show_json({**outcome, **result, "state": summary})
+    elif lacks_workers:
+        show_text("now start the workers, which load the vnodes before they serve them")
+    else:
+        if not closed:
+            is_all = len(vnodes) == len(state.vnodes)
+            show_text("all vnodes are served" if is_all else f"serving {describe_vnodes(vnodes)}")
+        for line in named_problems(summary):
+            show_text(line)
+    if closed and not lacks_workers:
+        raise Stop(
+            exit_codes.CONFLICT,
+            f"not serving {describe_vnodes(closed)}; the workers keep trying, and uring doctor "
+            "says what to do",
+        )
+
+
+def _wait(ring: Ring, vnodes: Collection[int]) -> set[int]:
+    """Return the vnodes that are still closed."""
+    state = ring_state_of(ring)
+    closed = _closed(state, vnodes)
+    opened_at = time.monotonic()
+    hopeful_at = opened_at
+    is_reported = False
+    with progress_bar("loading", len(closed), "vnodes") as advance:
+        while closed:
+            time.sleep(POLL_SECONDS)
+            now = time.monotonic()
+            is_stalled = now >= opened_at + STALL_SECONDS
+            try:
+                state = ring_state_of(ring)
+            except Unavailable:
+                if is_stalled:
+                    raise
+                continue
+            before = len(closed)
+            closed = _closed(state, vnodes)
+            advance(before - len(closed))
+            waiting = closed.intersection(state.waiting)
+            if closed.intersection(state.orders) - waiting:
+                hopeful_at = now
+            if len(closed) < before:
+                opened_at = now
+            elif now >= hopeful_at + RETRY_SECONDS or (waiting and is_stalled):
+                break
+            elif is_stalled and not is_reported:
+                is_reported = True
+                warn(f"still loading {describe_vnodes(closed)}; uring doctor shows any obstacle")
+    return closed
+
+
+def _closed(state: RingState, vnodes: Collection[int]) -> set[int]:
+    missing = {number for name in state.processes for number in state.missing(name)}
+
+    def is_served(number: int) -> bool:
+        vnode = state.vnodes[number]
+        has_owner = vnode.phase == "begun" and state.names.get(vnode.owner) in state.processes
+        return has_owner and vnode.order is None and number not in missing
+
+    return {number for number in vnodes if not is_served(number)}

@@ -1,0 +1,43 @@
+"""The interface between a worker and the files that it loads from a backup."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from uring.core.recipes.rings import Order
+
+
+class BackupSource(Protocol):
+    """All methods but :meth:`interrupt` block, and can raise BackupError or OSError."""
+
+    def is_of_earlier_ring(self, lineages: frozenset[int]) -> bool:
+        """Return whether the backup belongs to another ring of the same name."""
+
+    def download(self, vnode: int, order: Order, lineages: frozenset[int]) -> None:
+        """Store the verified files durably, but hidden.  A restart discards them."""
+
+    def discard_download(self, vnode: int) -> None: ...
+
+    def begin_swap(self, vnode: int, order: Order) -> None:
+        """Commit to the download.  If this raises an error, the vnode's files are unchanged."""
+
+    def finish_swap(self, vnode: int) -> None:
+        """Durably set the vnode's files aside, and put the downloaded ones in their place.
+
+        It can be repeated.  After a crash, a swap has either not begun, or is finished before the
+        worker joins.
+        """
+
+    def has_files(self) -> bool:
+        """Return whether any vnode has a file."""
+
+    def list_replaced(self) -> list[tuple[int, str]]:
+        """Return the vnode and the name of each folder with files that a swap has set aside."""
+
+    def delete_replaced(self, name: str) -> None: ...
+
+    def interrupt(self) -> None:
+        """Make a call that waits for the backup fail, and release the child process."""
+
+    def close(self) -> None:
+        """Release everything until the next call.  No other call may be using the backup."""

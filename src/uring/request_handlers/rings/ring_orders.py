@@ -1,0 +1,102 @@
+"""The requests with which an admin has a ring's workers load vnodes from their backup."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from msgspec import Meta
+
+from uring.core.auth.permissions import ADMIN
+from uring.core.engine.interface import Engine
+from uring.core.mring.model import NODES_MAX
+from uring.core.named_rings import changes, orders
+from uring.core.named_rings.draft import Draft
+from uring.core.recipes.rings import (
+    ID_END,
+    SIZE_MAX,
+    FilePatterns,
+    Instance,
+    Order,
+    RunLength,
+    WorkerName,
+)
+from uring.errors import Conflict
+from uring.request_handlers.arguments import ChangingTask, Outcome, Revision
+from uring.request_handlers.rings.named_rings import AdminChange, Number, OfRing, require_orders
+
+
+class FromBackup(OfRing, ChangingTask, frozen=True, kw_only=True):
+    """The ID, the size and the lineages are those of the backup's header."""
+
+    backup: Instance
+    size: RunLength
+    lineages: Annotated[list[Annotated[int, Meta(ge=0, lt=ID_END)]], Meta(max_length=100)]
+    dry_run: bool = False
+
+    @property
+    def is_for_successor(self) -> bool:
+        return False
+
+    def issue(self, draft: Draft) -> None:
+        raise NotImplementedError
+
+    def apply(self, draft: Draft) -> dict[str, Any]:
+        require_orders(draft)
+        advice = "the backup needs the latter, so check its folder, or delete this ring"
+        changes.check_definition(draft, self.size, True, advice)
+        if draft.state.lineages.isdisjoint(self.lineages) and not self.is_for_successor:
+            raise Conflict(
+                f"this is the backup of another ring named {self.ring!r}; check the folder and the "
+                "cluster.  Only if that ring is gone for good, recover with --everything"
+            )
+        self.issue(draft)
+        vnodes = enumerate(draft.vnodes)
+        return {"ordered": [it for it, vnode in vnodes if vnode.order and vnode.phase == "begun"]}
+
+    async def run(self, engine: Engine) -> Outcome:
+        engine.require(ADMIN)
+        ring = self.open(engine)
+        create = (self.size, True) if self.is_for_successor else None
+        return 200, await (ring.preview if self.dry_run else ring.change)(self.apply, create), None
+
+
+class LoadVnodes(FromBackup, frozen=True, kw_only=True):
+    lost: Annotated[list[WorkerName], Meta(max_length=NODES_MAX)] = []
+    everything: bool = False
+    manifests: Annotated[list[tuple[Number, Revision]], Meta(max_length=SIZE_MAX)] = []
+    force: bool = False
+    skip_damaged: bool = False
+
+    @property
+    def is_for_successor(self) -> bool:
+        return self.everything
+
+    def issue(self, draft: Draft) -> None:
+        order = Order(self.backup, skips_damaged=self.skip_damaged)
+        orders.load_lost(draft, order, self.lost)
+        # A repetition must not replace what the ring has loaded and served since.
+        is_known = not {*draft.state.lineages, *draft.superseded}.isdisjoint(self.lineages)
+        if self.everything and not is_known:
+            orders.load_everything(draft, order, dict(self.manifests), self.lineages, self.force)
+
+
+class RollBackVnode(FromBackup, frozen=True, kw_only=True):
+    vnode: Number
+    token: Revision
+    manifest: Annotated[int, Meta(ge=1, lt=1 << 62)]
+    files: FilePatterns = ()
+
+    def issue(self, draft: Draft) -> None:
+        order = Order(self.backup, "rollback", self.manifest, self.files)
+        orders.roll_back(draft, self.vnode, order, self.token)
+
+
+class StartEmpty(AdminChange, frozen=True):
+    vnodes: Annotated[list[Number], Meta(max_length=SIZE_MAX)]
+
+    def apply(self, draft: Draft) -> dict[str, Any]:
+        require_orders(draft)
+        return {"empty": orders.give_up(draft, self.vnodes)}
+
+
+ORDER_REQUESTS = (LoadVnodes, RollBackVnode, StartEmpty)
