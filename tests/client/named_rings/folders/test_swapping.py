@@ -1,0 +1,101 @@
+"""A swap deletes nothing, and a crash leaves either the old or the new files."""
+
+import contextlib
+import os
+import sqlite3
+from itertools import count
+from pathlib import Path
+from unittest.mock import patch
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.disk import directory_in_memory
+from uring.client.named_rings.errors import FilesInUse
+from uring.client.named_rings.folders.staging import remove_leftovers
+from uring.client.named_rings.folders.swapping import Swap, finish_swaps, list_replaced
+
+TENANT = {"7.db": "new", "7.db-wal": "new", "uploads/7/late": "new"}
+NEIGHBOR = {"8.db": "other", "8.db-wal": "other", "uploads/8/a": "other"}
+BACKUP = {"7.db": "old", "uploads/7/early": "old"}
+PATTERNS = ("7.db", "uploads/7/*")
+
+
+class Crash(BaseException):
+    pass
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+def read(folder):
+    return {str(it.relative_to(folder)): it.read_text() for it in folder.rglob("*") if it.is_file()}
+
+
+class SwapTests(SynchronousTestCase):
+    def prepare(self, live=TENANT | NEIGHBOR, backup=BACKUP):
+        self.root = Path(self.enterContext(directory_in_memory()))
+        write(self.root / "3", live)
+        swap = Swap(str(self.root), 3)
+        swap.prepare()
+        write(swap.new_files, backup)
+        return swap
+
+    def outcome(self):
+        replaced = [read(self.root / ".replaced" / name) for _, name in list_replaced(self.root)]
+        return read(self.root / "3"), replaced
+
+    def swap_until(self, step, swap, patterns):
+        """Return whether the swap has ended before that call of the system."""
+        calls = count()
+
+        def crashing(function):
+            def call(*arguments, **options):
+                if next(calls) == step:
+                    raise Crash
+                return function(*arguments, **options)
+
+            return call
+
+        with contextlib.suppress(Crash), contextlib.ExitStack() as patches:
+            for name in ("rename", "unlink", "mkdir", "rmdir", "fsync"):
+                patches.enter_context(patch.object(os, name, crashing(getattr(os, name))))
+            swap.begin(patterns)
+            swap.finish()
+            return True
+        return False
+
+    def test_a_restart_after_any_step_has_all_old_or_all_new_files(self):
+        both = TENANT | NEIGHBOR
+        for live, patterns, swapped in (
+            (both, PATTERNS, (BACKUP | NEIGHBOR, [TENANT])),
+            (both, (), (BACKUP, [both])),
+            ({}, (), (BACKUP, [])),
+        ):
+            steps = count()
+            while not self.swap_until(next(steps), self.prepare(live), patterns):
+                finish_swaps(self.root)
+                remove_leftovers(self.root)
+                self.assertIn(self.outcome(), [(live, []), swapped])
+                self.assertLessEqual(set(os.listdir(self.root)), {"3", ".replaced"})
+            self.assertEqual(self.outcome(), swapped)
+            self.assertGreater(next(steps), 2)
+
+    def test_a_pattern_never_takes_a_log_from_its_database(self):
+        self.swap_until(None, self.prepare(NEIGHBOR, {"7.xml": "old"}), ["*l"])
+        self.assertEqual(self.outcome(), (NEIGHBOR | {"7.xml": "old"}, []))
+
+    def test_a_file_in_the_place_of_a_folder_is_set_aside(self):
+        self.swap_until(None, self.prepare({"uploads": "file"}), PATTERNS)
+        self.assertEqual(self.outcome(), (BACKUP, [{"uploads": "file"}]))
+
+    def test_only_an_open_file_that_would_be_replaced_blocks_the_swap(self):
+        swap = self.prepare()
+        with contextlib.closing(sqlite3.connect(self.root / "3/7.db")):
+            self.assertRaises(FilesInUse, swap.begin, PATTERNS)
+        self.assertEqual(self.outcome(), (TENANT | NEIGHBOR, []))
+        with (self.root / "3/8.db").open("a"):
+            self.swap_until(None, swap, PATTERNS)
+        self.assertEqual(self.outcome(), (BACKUP | NEIGHBOR, [TENANT]))
