@@ -68,7 +68,7 @@ from bench.workloads import LARGE, WORKLOADS, Figures, Settings, fill, number_of
 from bench.zookeeper import ZooKeeper, class_path
 from contrib import disks, sandbox
 from tests.support.postgres import find_programs, running_postgres
-from uring.server import file_descriptors
+from uring.utils.system import open_files
 
 System = Uring | Etcd | ZooKeeper
 NODE_WORKLOADS = WORKLOADS | GO_WORKLOADS | FLEET_WORKLOADS
@@ -203,10 +203,10 @@ def prepare_growth(options: argparse.Namespace) -> None:
     """Raise the limit of open files, which the workers inherit, or exit with an explanation."""
     if not (find_spec("uvicorn") and find_spec("django")):
         parser().error("routing-growth needs uvicorn and Django (the extra bench)")
-    file_descriptors.raise_limit()
+    open_files.raise_limit()
     # An entry has two for each socket, and ends idle keys unless a third of its limit is free.
     needed = 3 * larger_size(options.keys) + 1000
-    if file_descriptors.present_limit() < needed:
+    if open_files.present_limit() < needed:
         parser().error(f"routing-growth needs {needed} open files (ulimit -Hn); or lower --keys")
 
 

@@ -16,7 +16,7 @@ from itertools import permutations
 from bench.clients.base import LOCK_TTL
 from uring.client.asyncio import Client
 from uring.client.lease_renewal import RENEWALS
-from uring.server.file_descriptors import raise_limit
+from uring.utils.system.open_files import raise_limit
 
 AT_ONCE = 32
 """The clients that start or end at the same time."""

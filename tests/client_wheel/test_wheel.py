@@ -47,6 +47,7 @@ class WheelTests(TestCase):
         small, whole = files(PROJECT), files(ROOT)
         self.assertEqual([name for name in small if small[name] != whole.get(name)], [])
         packages = ("client", "core/recipes", "integrations", "utils/inputs", "utils/runtime")
+        packages += ("utils/system",)
         packages = tuple(f"uring/{name}/" for name in packages)
         beside = {name for name in small if not name.startswith(packages)}
         shared = ("__init__.py", "database.py", "errors.py", "py.typed")
