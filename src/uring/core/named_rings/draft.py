@@ -217,7 +217,9 @@ class Draft:
             if loaders and slot not in loaders:
                 slot = vnode.owner if vnode.owner in loaders else next(substitutes)
             if slot != vnode.owner:
-                self.order(number, slot, vnode.order)
+                # The cluster may have forgotten the first loader's commit.  In a later generation,
+                # that worker's copy would seem to be older than the order.
+                self.vnodes[number] = replace(vnode, owner=slot, token=self.state.read_at + 1)
 
     def _move_loads_first(self, targets: array[int]) -> None:
         """Spare a worker its loads before its served vnodes, because its disk may be full."""
@@ -261,7 +263,9 @@ class Draft:
         for number in affected:
             vnode = self.vnodes[number]
             # Workers may have carried the order out, and served since.
-            order = vnode.order if vnode.order and vnode.order.kind != "rollback" else None
+            order = vnode.order
+            if order is not None and (order.kind == "rollback" or order.is_cancelled):
+                order = None
             self.vnodes[number] = replace(
                 vnode, phase="suspended", owner=NOBODY, last_owner=vnode.owner, order=order
             )

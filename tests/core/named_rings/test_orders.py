@@ -1,0 +1,134 @@
+"""Orders to load vnodes from a backup, on a state machine in memory."""
+
+from tests.core.named_rings.fixture import NONE
+from tests.core.named_rings.test_changes import FIRST_ATTEMPT, Refusals
+from tests.support.fake_engine import FakeEngine
+from uring.core.auth.permissions import ADMIN
+from uring.core.recipes.rings import ORDERS_VERSION, Mark
+from uring.errors import Conflict, Forbidden, PreconditionFailed
+from uring.request_handlers.rings import named_rings as requests
+from uring.request_handlers.rings.ring_orders import LoadVnodes, RollBackVnode, StartEmpty
+
+
+class OrderTests(Refusals):
+    def setUp(self):
+        super().setUp()
+        self.step(requests.BeginVnodes, "a", vnodes=[(0, self.state().vnodes[0].generation)])
+        self.announce()
+        self.send(requests.UpgradeRing)
+        self.announce_loader("a")
+
+    def step(self, request, name, **fields):
+        return self.send(request, worker=name, lease=self.leases[name], **fields)
+
+    def announce_loader(self, name, missing=()):
+        self.step(requests.AnnounceProgress, name, missing=missing, settled=0, can_load=True)
+
+    def add_loader(self, name):
+        self.join(name, attempt=FIRST_ATTEMPT)
+        self.announce_loader(name)
+
+    def order(self, request=LoadVnodes, **fields):
+        header = {"backup": "id", "size": 2, "lineages": [self.state().record.id]}
+        return self.send(request, **header | fields)["ordered"]
+
+    def lose(self, name):
+        self.stop(name)
+        return self.order(lost=[name])
+
+    def roll_back(self, vnode=0, **fields):
+        fields = {"token": self.state().vnodes[vnode].token, **fields}
+        return self.order(RollBackVnode, vnode=vnode, manifest=1, **fields)
+
+    def load_everything(self, **fields):
+        return self.order(everything=True, lineages=[self.state().record.id ^ 1], **fields)
+
+    def commit(self, name, vnode):
+        self.step(requests.CommitLoads, name, vnodes=[(vnode, self.state().vnodes[vnode].token)])
+
+    def dispute(self, name, vnode):
+        self.step(requests.UpdateCopies, name, disputed=[(vnode, self.state().vnodes[vnode].token)])
+        self.end_wait()
+        for each in self.state().processes:
+            self.report(each)
+
+    def assert_all_refused(self, kind, text):
+        self.stop("b")
+        self.assert_refused(kind, text, self.order, lost=["b"])
+        self.assert_refused(kind, text, self.roll_back)
+        self.assert_refused(kind, text, self.send, StartEmpty, vnodes=[1])
+
+    def test_orders_need_an_admin(self):
+        def require(engine, permission):
+            if permission == ADMIN:
+                raise Forbidden("not an admin")
+
+        self.patch(FakeEngine, "require", require)
+        self.assert_all_refused(Forbidden, "admin")
+
+    def test_orders_need_upgraded_nodes(self):
+        self.patch(FakeEngine, "has_cluster_version", lambda _, version: version < ORDERS_VERSION)
+        self.assert_all_refused(PreconditionFailed, "0.14.0")
+
+    def test_refusals_change_nothing(self):
+        self.assert_refused(Conflict, "cannot load", self.roll_back, 1)
+        self.assert_refused(Conflict, "--force", self.load_everything)
+        self.assert_refused(Conflict, "has 2 vnodes", self.load_everything, size=3, force=True)
+        self.stop("b")
+        self.assert_refused(Conflict, "not running", self.roll_back, 1)
+        self.assert_refused(Conflict, "still running", self.order, lost=["b", "a"])
+        self.assert_refused(Conflict, "another ring", self.order, lost=["b"], lineages=[])
+
+    def test_a_dry_run_changes_nothing(self):
+        self.stop("b")
+        before = self.state().record
+        self.assertEqual(self.order(lost=["b"], dry_run=True), [1])
+        self.assertEqual(self.state().record, before)
+
+    def test_repeated_commands_order_nothing_again(self):
+        token = self.state().vnodes[0].token
+        self.assertEqual(self.lose("b"), [1])
+        self.roll_back()
+        self.commit("a", 0)
+        self.commit("a", 1)
+        self.assertEqual(self.order(lost=["b"]), [])
+        self.assert_refused(Conflict, "been loaded", self.roll_back, token=token)
+
+    def assert_newcomer_loads(self, lost, expected):
+        self.announce_loader("b")
+        self.lose(lost)
+        self.add_loader("c")
+        state = self.state()
+        self.assertEqual([state.names[each.owner] for each in state.vnodes], expected)
+        self.assertEqual(state.pending, 0)
+
+    def test_a_joining_worker_gets_a_waiting_first_vnode(self):
+        self.assert_newcomer_loads("a", ["c", "b"])
+
+    def test_a_joining_worker_gets_a_waiting_last_vnode(self):
+        self.assert_newcomer_loads("b", ["a", "c"])
+
+    def test_force_does_not_empty_a_vnode_whose_load_fails(self):
+        self.lose("b")
+        self.announce_loader("a", [(1, self.state().vnodes[1].generation)])
+        self.recover(force=True)
+        self.assertEqual(self.state().waiting, [1])
+        self.assertEqual(self.send(StartEmpty, vnodes=[0, 1]), {"empty": [1]})
+
+    def test_a_loaded_copy_beats_a_revived_order_that_has_changed_its_loader(self):
+        self.lose("b")
+        self.marks["a"][1] = Mark("held", self.state().vnodes[1].generation + 1)
+        self.marks["c"] = [NONE, NONE]
+        self.add_loader("c")
+        self.dispute("a", 1)
+        self.assertEqual(self.recover(force=True), ["a", "a"])
+        self.assertEqual(self.state().orders, {})
+
+    def test_a_suspension_does_not_revive_an_order_that_was_given_up(self):
+        self.announce_loader("b")
+        self.load_everything(force=True)
+        self.announce_loader("a", [(0, self.state().vnodes[0].generation)])
+        self.send(StartEmpty, vnodes=[0])
+        self.dispute("a", 0)
+        self.recover(force=True)
+        self.assertNotIn(0, self.state().orders)
