@@ -88,8 +88,8 @@ _FINDINGS = {
     ),
     Kind.UNSERVED: (
         "Some partitions, vnodes, items or waiting timers have no running worker, or a ring is "
-        "suspended or lacks data.",
-        "Start the listed workers, or [recover the ring](named-rings.md#recovery).",
+        "suspended, lacks data, or cannot load it from its backup.",
+        "Start the listed workers, or [recover the ring](../guides/ring-recovery.md).",
     ),
     Kind.SET_ASIDE: (
         "A partition crashes every worker that runs it.",
@@ -144,13 +144,14 @@ _FINDINGS = {
         "Fix the cause that the finding names. The work continues by itself.",
     ),
     Kind.KEPT_COPIES: (
-        "A ring worker keeps copies of vnodes that it does not serve, as after a forced recovery.",
-        "Save what you need, and run `uring ring discard`. To serve them instead, run "
+        "A ring worker keeps copies of vnodes that it does not serve, as after a forced recovery, "
+        "or the files that a rollback has replaced.",
+        "Save what you need, and run `uring ring discard`. To serve kept copies instead, run "
         "`uring ring recover --force --prefer WORKER`.",
     ),
     Kind.NOTICE: (
-        "The cluster works, but a named ring with `hold` is not upgraded yet, or its files have no "
-        "backup on another file system, or a router's "
+        "The cluster works, but a named ring with `hold` is loading vnodes from its backup, or is "
+        "not upgraded yet, or its files have no backup on another file system, or a router's "
         "workers report a [probable mistake](router.md#notices), or their reports cannot be read.",
         "[Upgrade the ring](named-rings.md#upgrading-a-ring), "
         "[back it up](../guides/ring-files.md), or "

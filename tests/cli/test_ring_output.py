@@ -60,6 +60,15 @@ class ShowTests(Commands):
         self.answer(Client, "ring_handoffs", {"nodes": [], "waiting": 0})
         self.assertRegex(self.output("list"), "(?s)its keys are damaged.*mring +8 +1")
 
+    def test_loading_vnodes_are_shown_and_count_as_unserved(self):
+        order = {"worker": "a", "rollback": False, "state": "loading", "cause": ""}
+        self.summary["orders"] = [{**order, "vnodes": 3, "ranges": [[1, 3]]}]
+        self.assertRegex(self.named("show"), "(?s)a +loading.*loading 3 vnodes.*vnodes 1-3")
+        self.assertEqual(json.loads(self.output("list", "--json"))[0]["unserved"], 3)
+        self.assertIn(
+            "loading 3 vnodes", uring_ring("wait", "--ring=users", "--timeout=0.1").output
+        )
+
     def test_a_dead_workers_backup_is_advised_before_abandoning_it(self):
         self.worker["alive"] = False
         self.assertRegex(self.named("show"), "(?s)from a backup.*ring abandon")

@@ -30,7 +30,7 @@ class EmptyStorage:
 
 @slow
 class NamedRingTests(BrowserTestCase):
-    async def test_a_hanging_dump_and_a_dead_worker_are_shown(self):
+    async def test_a_hanging_dump_a_dead_worker_and_waiting_vnodes_are_shown(self):
         address = (await self.formed(1)).servers[0].address
         ring = self.client(address).ring("counters")
         await ring.create(8)
@@ -46,7 +46,10 @@ class NamedRingTests(BrowserTestCase):
                 await self.until_in(page, "#health", "Healthy")
             await self.until_in(page, "#named-rings", "down", "uring ring abandon --ring counters")
             await self.until_in(page, "#health", "1 problem")
-            await ring.abandon(EVIL)
+            calls = RingCalls(context_of(self.client(address)), ring.name)
+            lineages = sorted((await calls.read()).lineages)
+            await calls.change("LoadVnodes", backup="id", size=8, lineages=lineages, lost=[EVIL])
+            await self.until_in(page, "#named-rings", "4 vnodes waiting", "4 waiting", "upgrade it")
 
     async def test_each_workers_backup_has_its_age_and_a_failing_one_stands_out(self):
         address = (await self.formed(1)).servers[0].address

@@ -24,6 +24,7 @@ from uring.client.sync import Client
 from uring.client.wrappers import core_of
 from uring.core.diagnosis.named_rings import ring_notices
 from uring.core.diagnosis.partitions_and_rings import as_text
+from uring.core.diagnosis.ring_orders import loading_text, orders_in
 from uring.core.recipes.partitions import count_in, ranges
 from uring.core.recipes.rings import RESERVED_NAME, DoubtfulVnode, ReportedCopy, ring_command
 from uring.utils.runtime import threaded
@@ -63,6 +64,8 @@ def _list_default(client: Client) -> Iterator[dict[str, Any]]:
 
 def _list_named(summary: Mapping[str, Any]) -> dict[str, Any]:
     served = sum(each["vnodes"] - each["missing"] for each in summary["workers"] if each["alive"])
+    running = {each["name"] for each in summary["workers"] if each["alive"]}
+    served -= sum(each["vnodes"] for each in summary.get("orders", ()) if each["worker"] in running)
     return {
         "name": summary["name"],
         "size": summary["size"],
@@ -91,7 +94,7 @@ def _show_named(settings: Settings, summary: Mapping[str, Any]) -> None:
     rows = (
         (
             each["name"],
-            _worker_state(each, status),
+            _worker_state(each, summary),
             each["weight"],
             _holding(each, summary),
             each["target"],
@@ -129,14 +132,17 @@ def _holding(worker: Mapping[str, Any], ring: Mapping[str, Any]) -> int | str:
     return f"at least {count}" if count else "unknown"
 
 
-def _worker_state(worker: Mapping[str, Any], status: RingStatus) -> str:
+def _worker_state(worker: Mapping[str, Any], ring: Mapping[str, Any]) -> str:
     if not worker["alive"]:
         return "down"
+    for state in ("waiting", "loading"):
+        if any(each["worker"] == worker["name"] for each in orders_in(ring, state)):
+            return state
     if not worker["weight"]:
         return "leaving" if worker["vnodes"] else "drained"
-    if any(move["target"] == worker["name"] for move in status.moves):
+    if any(move["target"] == worker["name"] for move in ring["moves"]):
         return "receiving"
-    if any(move["source"] == worker["name"] for move in status.moves):
+    if any(move["source"] == worker["name"] for move in ring["moves"]):
         return "sending"
     return "running"
 
@@ -203,7 +209,9 @@ def describe_remaining(status: RingStatus) -> Iterator[str]:
     if unlisted > 0:
         yield f"  and {unlisted} more"
     yield from status.problems
-    if status.has_only_leftovers:
+    if status.loading:
+        yield loading_text(status.loading)
+    elif status.has_only_leftovers:
         yield leftovers_text(status)
     elif not (status.is_settled or status.pending or status.problems):
         yield "the workers are still opening their new vnodes, or dropping their old copies"

@@ -14,6 +14,7 @@ from uring.cli.exit_codes import Stop
 from uring.client.sync import Client
 from uring.core.diagnosis.findings import Finding
 from uring.core.diagnosis.named_rings import check_named_ring
+from uring.core.diagnosis.ring_orders import orders_in
 from uring.core.recipes.partitions import ranges
 from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems, ring_suffix
 from uring.core.recipes.rings import RESERVED_NAME, ring_command
@@ -34,6 +35,7 @@ class RingStatus:
     """The moves, as in the response of GET /rings.  For "mring", some may be left out."""
     warnings: Warnings
     leftovers: int = 0
+    loading: int = 0
 
     @property
     def problems(self) -> list[str]:
@@ -101,6 +103,7 @@ def named_status(summary: Mapping[str, Any]) -> RingStatus:
         summary["moves"],
         _named_warnings(summary),
         summary.get("leftovers", 0),
+        sum(each["vnodes"] for each in orders_in(summary, "loading")),
     )
 
 

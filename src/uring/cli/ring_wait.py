@@ -13,6 +13,7 @@ from uring.cli.progress import ProgressLine, warn
 from uring.cli.ring_output import leftovers_text
 from uring.cli.ring_status import RingStatus, Warnings, read_status
 from uring.client.sync import Client
+from uring.core.diagnosis.ring_orders import loading_text
 from uring.errors import OutcomeUnknown, Overloaded, Unavailable
 
 POLL_SECONDS = 0.25
@@ -62,6 +63,7 @@ class _Display:
         self._is_terminal = sys.stderr.isatty()
         self._moved = 0
         self._pending = 0
+        self._loading = 0
         self._line = ""
         self._warnings: Warnings = {}
         self._reported_at = -math.inf
@@ -86,6 +88,10 @@ class _Display:
             self._line = line
 
     def _report(self, status: RingStatus) -> None:
+        if status.loading not in (0, self._loading):
+            self.close()
+            click.echo(loading_text(status.loading), err=True)
+        self._loading = status.loading
         warnings = dict(status.warnings)
         if status.has_only_leftovers:
             warnings["leftovers"] = [leftovers_text(status)]

@@ -275,6 +275,10 @@ class ClusterCalls:
         - ``settled``: Whether all vnodes have moved, and are served.
         - ``pending``: How many vnodes still have to move.  ``moves`` groups them, each group with a
           ``source``, a ``target``, its number of ``vnodes`` and their ``ranges``.
+        - ``orders``: What is still to be loaded from the backup.  Each group has a ``worker``,
+          ``vnodes``, ``ranges``, whether it is a ``rollback``, and a ``state``: "loading", or
+          "waiting" with a ``cause``.  A worker also says whether it ``can_load``, and lists the
+          vnodes whose ``replaced`` files it keeps.
         - ``leftovers``: How many vnodes have a previous copy that is still to be dropped.
         - ``suspended``: How many vnodes wait for a recovery.  ``cause`` says why, and ``disputed``
           counts those that need ``force``.

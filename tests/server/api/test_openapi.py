@@ -146,6 +146,7 @@ def _key(root: str) -> dict[tuple[str, str], list[Case]]:
     }
 
 
+BACKUP = {"backup": "b", "size": 8, "lineages": [1]}
 CASES: dict[tuple[str, str], list[Case]] = {
     ("get", "/"): [case(200, "/"), case(200, "/", None, Accept="text/html")],
     ("get", "/dashboard/{name}"): [case(200, "/dashboard/app.js"), case(404, "/dashboard/none.js")],
@@ -177,6 +178,11 @@ CASES: dict[tuple[str, str], list[Case]] = {
     ("get", "/rings/{name}/state"): [case(404, "/rings/none/state")],
     ("post", "/rings/{name}/abandon"): [case(404, "/rings/none/abandon", {"worker": "w"})],
     ("post", "/rings/{name}/recover"): [case(404, "/rings/none/recover", {})],
+    ("post", "/rings/{name}/load"): [case(404, "/rings/none/load", BACKUP)],
+    ("post", "/rings/{name}/rollback"): [
+        case(404, "/rings/none/rollback", {**BACKUP, "vnode": 0, "token": 1, "manifest": 1})
+    ],
+    ("post", "/rings/{name}/start-empty"): [case(404, "/rings/none/start-empty", {"vnodes": [0]})],
     ("post", "/rings/{name}/accept"): [
         case(404, "/rings/none/accept", {"worker": "w", "id": "0" * 16})
     ],

@@ -181,7 +181,7 @@ class PeerTests(BackupTestCase):
         self.do(Revoke(self.leases["a"]))
         self.assertEqual(await self.metrics(), ({"b": 5}, {"r": 0}))
         (finding,) = (await self.ring())["findings"]
-        self.assertRegex(" ".join(finding["next"]), "ring restore .*--worker a.*ring abandon")
+        self.assertRegex(" ".join(finding["next"]), "--from BACKUP --lost a.*ring abandon")
 
     async def test_the_worker_whose_id_differs_from_the_majority_fails(self):
         await self.start("a", "b", "c")

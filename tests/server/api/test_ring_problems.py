@@ -18,7 +18,7 @@ from uring.core.named_rings.problem_log import ProblemLog
 from uring.core.named_rings.store import PREFIX
 from uring.core.named_rings.summary import read_summaries
 from uring.core.recipes.problems import ProblemReport, ProcessProblems
-from uring.core.recipes.rings import FORMAT, Copy, Member, Process, Record, Vnode
+from uring.core.recipes.rings import FORMAT, Copy, Member, Order, Process, Record, Vnode
 from uring.errors import Conflict, NotFound
 
 A = 0
@@ -28,7 +28,7 @@ MOVING = SETTLED[0], (3, Vnode(1, "begun", A, B)), (1, Vnode(2, "begun", B, B))
 
 
 class RingProblemTests(SiteTestCase):
-    async def store(self, runs=SETTLED, running="ab", missing=(), ring="r", **fields):
+    async def store(self, runs=SETTLED, running="ab", missing=(), ring="r", loader=None, **fields):
         cluster = self.engine.position().cluster_id.hex()
         members = Member("a", "a", A, 1, 10), Member("b", "b", B, 1, 10)
         record = msgspec.msgpack.encode(
@@ -37,7 +37,10 @@ class RingProblemTests(SiteTestCase):
         await write(self.engine, Put(PREFIX + f"{ring}/record".encode(), record))
         for name in "ab":
             key = PREFIX + f"{ring}/worker/{name}".encode()
-            process = msgspec.msgpack.encode(Process(cluster, 1, "", f"at {name}", missing))
+            abilities = loader if loader and name == "a" else {}
+            process = msgspec.msgpack.encode(
+                Process(cluster, 1, "", f"at {name}", missing, **abilities)
+            )
             await write(self.engine, Put(key, process) if name in running else DeleteRange(key))
 
     async def report(self, *texts, ring="r", topic=""):
@@ -66,6 +69,39 @@ class RingProblemTests(SiteTestCase):
         await log.check()
         self.assertIn("the problem is over", formatEvent(events[-1]))
         self.assertEqual(await self.gauge(gauge), {"r": 0})
+
+    async def order(self, kind="load", can_load=True, **options):
+        runs = (4, Vnode(3, "begun", A, A, order=Order("id", kind))), SETTLED[1]
+        await self.store(runs, loader={"can_load": can_load}, **options)
+        (ring,) = await read_summaries(self.engine)
+        return ring
+
+    async def test_loading_vnodes_are_a_notice(self):
+        ring = await self.order()
+        self.assertEqual((ring["findings"], ring["settled"]), ([], False))
+        self.assertEqual(ring["notices"][0]["text"], "loading 4 vnodes from the backup")
+
+    async def test_failed_load_names_its_cause_and_does_not_advise_force(self):
+        await self.report("cannot load from the backup: vnode 1: no space", topic="stuck")
+        ring = await self.order(missing=((1, 3),))
+        states = {each["state"]: each["ranges"] for each in ring["orders"]}
+        self.assertEqual(states, {"loading": [[0, 0], [2, 3]], "waiting": [[1, 1]]})
+        (finding,) = ring["findings"]
+        self.assertIn("no space", finding["text"])
+        self.assertRegex(str(finding["next"]), "--skip-damaged.*--start-empty")
+        self.assertNotIn("--force", str(finding))
+
+    async def test_failed_rollback_is_reported_with_the_command_that_cancels_it(self):
+        await self.order("rollback", missing=[(number, 3) for number in range(4)])
+        await self.assert_reported_until_fixed("ring_vnodes_missing", 4, "--force  # cancels")
+
+    async def test_worker_that_cannot_load_is_told_to_upgrade(self):
+        await self.order(can_load=False)
+        await self.assert_reported_until_fixed("ring_vnodes_missing", 4, "upgrade it")
+
+    async def test_replaced_files_are_reported_until_they_are_discarded(self):
+        await self.store(loader={"replaced": ((1, "first"), (1, "second"), (2, "third"))})
+        await self.assert_reported_until_fixed("ring_copies_kept", 2, "discard --ring r a")
 
     async def test_moving_vnodes_are_listed_with_their_current_owner(self):
         await self.store(MOVING)

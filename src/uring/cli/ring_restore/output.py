@@ -82,6 +82,7 @@ def show_outcome(
         f"{files:,} file{'s' * (files != 1)} ({size / 10**6:,.1f} MB) of {describe_vnodes(choices)}"
     )
     steps = [] if target is None or selection.vnodes else _next_steps(selection, len(choices))
+    recover = _recover_command(selection) if steps else None
     empty = [vnode for vnode, each in choices.items() if not (each.files or each.missing)]
     lines = [
         f"checked {what}, and found no damage"
@@ -89,6 +90,7 @@ def show_outcome(
         else f"restored {what} to {target}",
         describe_time(complete_at),
         *([f"there were no files in {describe_vnodes(empty)}"] if empty and steps else []),
+        *([f"after a loss, one command recovers without this copy: {recover}"] if recover else []),
         *steps,
     ]
     unchecked = sum(each.unchecked_databases for each in choices.values())
@@ -111,6 +113,7 @@ def show_outcome(
             f"{vnode}/{name}" for vnode, it in choices.items() for name in it.damaged_databases
         ],
         "unchecked": unchecked,
+        "recover": recover,
         "next": steps,
     }
     show(settings, result, "\n".join(lines))
@@ -208,12 +211,18 @@ def _describe_losses(selection: Selection, choices: Mapping[int, Choice]) -> Ite
         )
 
 
+def _recover_command(selection: Selection) -> str:
+    loss = ["--everything"] if selection.worker is None else ["--lost", selection.worker]
+    return ring_command("recover", selection.ring, "--from", selection.backup, *loss)
+
+
 def _next_steps(selection: Selection, vnodes: int) -> list[str]:
+    """Scripts may run these commands, so they must not include the alternative to them."""
     worker = selection.worker
     if worker is None:
         return [
-            "to replace one lost worker, restore with --worker instead.  If all are lost, a new "
-            "ring's first worker can adopt these files, but the ring must have the same size:",
+            "for one lost worker, recover with --from and --lost instead.  If all are lost, a new "
+            "ring's first worker can also adopt these files, but the ring must have the same size:",
             f"  {ring_command('size', selection.ring, str(vnodes))}",
         ]
     return [

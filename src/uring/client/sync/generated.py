@@ -846,7 +846,7 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
         call it again.
 
         :param force: Also resume the vnodes whose newest copy is uncertain or lost.  This can give
-            up acknowledged writes, but the losing copies are kept.
+            up acknowledged writes, but the losing copies are kept.  It cancels open rollbacks.
         :param prefer: With ``force``, the worker whose copies win, even if they have lost before.
         """
         return self._wait(self._core.recover, force, prefer=prefer)
@@ -855,8 +855,8 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
         """Return what ``recover(force=True)`` would do with each doubtful vnode.  Changes nothing.
 
         Each dictionary has the ``vnode``, its ``copies``, and the ``outcome``.  That is "copy" if
-        the worker ``choice`` wins, "empty" if nobody has a copy, or "unknown" if a worker that
-        may have one is down.
+        the worker ``choice`` wins, "empty" if nobody has a copy, "backup" if it is loaded as
+        ordered earlier, or "unknown" if a worker that may have one is down.
         """
         return self._wait(self._core.plan_recovery, prefer)
 
@@ -2063,6 +2063,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         - ``settled``: Whether all vnodes have moved, and are served.
         - ``pending``: How many vnodes still have to move.  ``moves`` groups them, each group with a
           ``source``, a ``target``, its number of ``vnodes`` and their ``ranges``.
+        - ``orders``: What is still to be loaded from the backup.  Each group has a ``worker``,
+          ``vnodes``, ``ranges``, whether it is a ``rollback``, and a ``state``: "loading", or
+          "waiting" with a ``cause``.  A worker also says whether it ``can_load``, and lists the
+          vnodes whose ``replaced`` files it keeps.
         - ``leftovers``: How many vnodes have a previous copy that is still to be dropped.
         - ``suspended``: How many vnodes wait for a recovery.  ``cause`` says why, and ``disputed``
           counts those that need ``force``.

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 from attrs import evolve
+from msgspec.structs import replace
 
 from uring.core.diagnosis.cluster_view import ProbeResult
 from uring.core.diagnosis.findings import Finding, Kind, ordered
@@ -17,7 +18,7 @@ from uring.core.diagnosis.partitions_and_rings import (
     check_ring_nodes,
 )
 from uring.core.diagnosis.routers import routing_notices, unread_notices
-from uring.core.recipes.problems import ProcessProblems
+from uring.core.recipes.problems import ProcessProblems, ring_worker_subject
 
 Views: TypeAlias = Sequence[Mapping[str, Any]]
 
@@ -50,11 +51,23 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
         for each in result.rings:
             for finding in check_named_ring(each):
                 yield _with_other_reports(finding, result.processes)
-        yield from check_processes(result.processes)
+        yield from check_processes(_without_failed_loads(result))
         jobs = check_jobs(result.schedules, result.timers, result.assignments, result.partitions)
         for job in jobs:
             yield from job.findings
         yield from check_ring_nodes(result.ring_nodes)
+
+
+def _without_failed_loads(result: ProbeResult) -> Iterator[ProcessProblems]:
+    """Leave out the reports that a finding about waiting vnodes already has as its cause."""
+    explained = {
+        (ring_worker_subject(ring["name"], order["worker"]), order["cause"])
+        for ring in result.rings
+        for order in ring.get("orders", ())
+    }
+    for process in result.processes:
+        others = (it for it in process.reports if (it.subject, it.text) not in explained)
+        yield replace(process, reports=tuple(others))
 
 
 def _with_other_reports(finding: Finding, processes: Iterable[ProcessProblems]) -> Finding:

@@ -6,14 +6,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
-from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.diagnosis.ring_backups import backup_notices, check_backups
+from uring.core.diagnosis.ring_orders import check_orders, describe_ranges, order_notices
 from uring.core.recipes.partitions import count_in
 from uring.core.recipes.problems import ring_worker_subject
-from uring.core.recipes.rings import FORMAT, restore_command, ring_command
+from uring.core.recipes.rings import FORMAT, load_command, ring_command
 
-RANGES_MAX = 20
-_RESTORE = "if its disk is lost, restore its data from a backup, and start it under the same name"
+_RESTORE = "restore its data from a backup, and start it under the same name"
 
 
 def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
@@ -27,6 +26,7 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
     if ring["suspended"]:
         yield _suspended(ring)
     yield from _check_workers(ring)
+    yield from check_orders(ring)
     yield from _check_handoffs(ring)
     yield from _check_kept_copies(ring)
     yield from check_backups(ring)
@@ -42,6 +42,7 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
 
 def ring_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
     """Yield advice that does not make the cluster unhealthy."""
+    yield from order_notices(ring)
     yield from backup_notices(ring)
     # A ring that nobody has joined yet takes the format of its first worker.
     if ring.get("format") == 1 and ring["hold"] and ring["workers"]:
@@ -56,10 +57,10 @@ def ring_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
 def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
     for worker in ring["workers"]:
         subject = f"worker {worker['name']!r} of the ring {ring['name']!r}"
-        restore = restore_command(ring["name"], worker["name"])
+        load = load_command(ring["name"], worker["name"])
         restart = [  # the log and the dashboard show only three steps
             "start it again",
-            f"{_RESTORE}.  With backup=, use: {restore}",
+            f"{load}  # if its disk is lost.  Without backup=, {_RESTORE}",
             f"{_abandon(ring, worker)}  # only if its data is lost, and has no backup",
         ]
         if worker["missing"]:
@@ -70,7 +71,9 @@ def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
                 "current copy of their data, as on an old disk",
                 next=[
                     "start it with its current disk",
-                    "if that disk is lost, restore the newest backup of its data",
+                    f"if that disk is lost, stop the worker, and run: {load}"
+                    if worker.get("backup")
+                    else "if that disk is lost, restore the newest backup of its data",
                     f"{_force(ring)}  # only if that disk is lost",
                 ],
             )
@@ -87,8 +90,9 @@ def _check_handoffs(ring: Mapping[str, Any]) -> Iterator[Finding]:
     """Yield a finding for each running worker that is stuck.  Dead ones have their own findings."""
     running = {each["name"] for each in ring["workers"] if each["alive"]}
     texts: dict[str, list[str]] = {}
+    explained = {(each["worker"], each["cause"]) for each in ring.get("orders", ())}
     for each in ring.get("stuck", ()):
-        if each["worker"] in running:
+        if each["worker"] in running and (each["worker"], each["text"]) not in explained:
             texts.setdefault(each["worker"], []).append(each["text"])
     advice = [
         f"{ring_command('show', ring['name'])}  # shows what still has to move",
@@ -119,7 +123,7 @@ def _check_kept_copies(ring: Mapping[str, Any]) -> Iterator[Finding]:
             f"keeps {count} {'copy' if count == 1 else 'copies'} that it does not serve, and that "
             "may have writes which no other copy has",
             [
-                f"vnodes {as_text(kept[:RANGES_MAX])}{',...' * (len(kept) > RANGES_MAX)}",
+                describe_ranges(kept),
                 "" if worker["alive"] else "it is not running",
                 "" if worker["weight"] else "it stays listed until these copies are discarded",
             ],
@@ -152,7 +156,10 @@ def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
         start = f"start the worker {each['name']!r}"
         # A forced recovery chooses among the copies of the running workers.
         step = f"{start} first" if disputed else f"if that leaves vnodes suspended, {start}"
-        yield f"{step}, from a backup if necessary, or give up its data: {_abandon(ring, each)}"
+        if any(worker.get("backup") for worker in ring["workers"]):
+            yield f"{step}, or if its disk is lost, run: {load_command(ring['name'], each['name'])}"
+        else:
+            yield f"{step}, from a backup if necessary, or give up its data: {_abandon(ring, each)}"
     if disputed:
         yield dry_run
         yield f"{_force(ring)}  # keeps the losing copies; add --prefer WORKER to choose"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from typing import Any, TypeAlias, TypedDict
+from typing import Any, Literal, TypeAlias, TypedDict
 
 from uring.core.diagnosis.named_rings import check_named_ring, ring_notices
 from uring.core.diagnosis.routers import routing_notices
@@ -22,7 +22,7 @@ from uring.core.named_rings.reports import Reports, read_reports
 from uring.core.named_rings.store import NamedRing, read_all
 from uring.core.recipes import problems
 from uring.core.recipes.partitions import count_in
-from uring.core.recipes.rings import Member, RingState, ring_command
+from uring.core.recipes.rings import LOAD_PROBLEM, Member, RingState, ring_command
 from uring.core.recipes.worker_reports import BackupReport
 from uring.errors import Conflict
 
@@ -50,10 +50,14 @@ class WorkerSummary(TypedDict):
     alive: bool
     vnodes: int
     missing: int
+    """How many of its vnodes have neither their data nor an order to load it."""
     value: str
     ranges: Ranges
     target: int
     kept: Ranges
+    replaced: Ranges
+    """The vnodes with files that a load has set aside.  It is empty while the worker is down."""
+    can_load: bool
     backup: BackupSummary | None
     """None unless the worker is running, and reports a backup."""
     lacks_backup: bool
@@ -67,6 +71,18 @@ class Move(TypedDict):
 
     source: str | None
     target: str | None
+    vnodes: int
+    ranges: Ranges
+
+
+class OrderSummary(TypedDict):
+    """Vnodes that stay closed until one worker has loaded them from the backup."""
+
+    worker: str | None
+    rollback: bool
+    state: Literal["loading", "waiting"]
+    cause: str
+    """Why they are waiting."""
     vnodes: int
     ranges: Ranges
 
@@ -93,6 +109,7 @@ class Summary(TypedDict):
     settled: bool
     workers: list[WorkerSummary]
     moves: list[Move]
+    orders: list[OrderSummary]
     stuck: list[Stuck]
     unchecked: str
     """Why ``stuck`` and the workers' backups may be incomplete."""
@@ -184,6 +201,7 @@ def _summarize(state: RingState, reports: Reports) -> Summary:
             for it in state.record.members
         ],
         "moves": moves,
+        "orders": list(_orders(state, reports)),
         "stuck": list(_stuck(state, moves, reports)),
         # Only a ring with hold can have a backup.
         "unchecked": reports.unchecked or (unread if state.record.hold else ""),
@@ -208,16 +226,21 @@ def _worker(
     name = member.name
     process = state.processes.get(name)
     report = reports.of_worker(state, name)
+    replaced: Ranges = []
+    for number in sorted(dict(process.replaced if process else ())):
+        _extend(replaced, number, 1)
     return {
         "name": name,
         "weight": member.weight,
         "alive": process is not None,
         "vnodes": count_in(ranges),
-        "missing": len(state.missing(name)) if process else 0,
+        "missing": sum(it not in state.orders for it in state.missing(name)) if process else 0,
         "value": process.value if process else "",
         "ranges": ranges,
         "target": target,
         "kept": kept,
+        "replaced": replaced,
+        "can_load": process is not None and process.can_load,
         "backup": _backup(report.backup if report and state.record.hold else None),
         "lacks_backup": report is not None and report.lacks_backup,
         "routing": worker_figures(report, time.time()),
@@ -238,6 +261,37 @@ def _backup(report: BackupReport | None) -> BackupSummary | None:
         "locked": report.locked,
         "local": report.is_local,
     }
+
+
+def _orders(state: RingState, reports: Reports) -> Iterator[OrderSummary]:
+    if not state.orders:
+        return
+    waiting = set(state.waiting)
+    groups: dict[tuple[str | None, bool, bool], Ranges] = defaultdict(list)
+    for number, order in state.orders.items():
+        name = state.names.get(state.vnodes[number].owner)
+        _extend(groups[name, order.kind == "rollback", number in waiting], number, 1)
+    for (name, is_rollback, is_waiting), ranges in groups.items():
+        yield {
+            "worker": name,
+            "rollback": is_rollback,
+            "state": "waiting" if is_waiting else "loading",
+            "cause": _why_waiting(state, name, reports) if is_waiting else "",
+            "vnodes": count_in(ranges),
+            "ranges": ranges,
+        }
+
+
+def _why_waiting(state: RingState, name: str | None, reports: Reports) -> str:
+    if name is None:
+        return "no worker is available"
+    if name not in state.processes:
+        return "the worker's process has exited"
+    if not state.processes[name].can_load:
+        return "the worker has no backup=, or its release cannot load from one"
+    texts = reports.texts.get(problems.ring_worker_subject(state.name, name), ())
+    causes = (text for text in texts if text.startswith(LOAD_PROBLEM))
+    return next(causes, "the load has failed, and the worker's log says why")
 
 
 def _stuck(state: RingState, moves: Sequence[Move], reports: Reports) -> Iterator[Stuck]:
@@ -278,6 +332,7 @@ def _damaged(name: str, error: str) -> Summary:
         "settled": False,
         "workers": [],
         "moves": [],
+        "orders": [],
         "stuck": [],
         "unchecked": "",
         "routing": None,

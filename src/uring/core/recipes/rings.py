@@ -33,6 +33,8 @@ ORDERS_VERSION = 7
 ORDERS_NEEDED = "this needs uring 0.14.0 on all nodes; upgrade them first"
 ORDER_STEP = 2
 """An order skips a generation, because an owner may serve a copy from the previous one."""
+LOAD_PROBLEM = "cannot load from the backup"
+"""The beginning of a worker's report on a failed load."""
 REPLACED_NAME = ".replaced"
 """The folder in a storage's root with the files that loads have set aside."""
 REPLACED_MAX = 1024
@@ -71,10 +73,6 @@ def name_problem(name: str) -> str:
 def ring_command(action: str, ring: str, *arguments: str) -> str:
     """Return a shell command for an error message or a finding to recommend."""
     return shlex.join(["uring", "ring", action, "--ring", ring, *arguments])
-
-
-def restore_command(ring: str, worker: str) -> str:
-    return ring_command("restore", ring, "BACKUP", "ROOT", "--worker", worker)
 
 
 def load_command(ring: str, worker: str) -> str:

@@ -20,7 +20,7 @@ from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, has_files, shown
 from uring.client.named_rings.storage.storage import Binding
 from uring.client.named_rings.storage.storage_links import StorageLink, open_links
-from uring.core.recipes.rings import SIZE_MAX, ring_command
+from uring.core.recipes.rings import SIZE_MAX, load_command, ring_command
 from uring.core.recipes.stored_json import Stored
 from uring.errors import Conflict
 from uring.utils.system.durable_files import create_directory, sync, sync_directory
@@ -104,8 +104,8 @@ class Root:
             raise Conflict(
                 f"the storage's root {root} is missing or empty, but the directory {directory} "
                 "has vnodes; check the path and its volume.  If the data is lost, restore a "
-                "backup.  Only if there is none, delete the root and the directory, and abandon "
-                "the worker"
+                f"backup.  With backup=, that is: {load_command(binding.ring, binding.worker)}.  "
+                "Only if there is none, delete the root and the directory, and abandon the worker"
             )
         own = _Record(binding.ring, binding.worker)
         path = Path(self._record)

@@ -284,8 +284,9 @@ class Joining:
         return Conflict(
             f"the storage of {resources.name!r} has data in vnode {number} that its new directory "
             "does not know, and that joining would delete.  If it is a lost worker's backup, use "
-            "that worker's name.  Otherwise, start the worker with the directory that belongs to "
-            "the data, or move the data away.  Only a ring's first worker adopts such data; to "
+            "uring ring recover --from instead, or without backup=, use that worker's name.  "
+            "Otherwise, start the worker with the directory that belongs to the data, or move the "
+            "data away.  Only a ring's first worker adopts such data; to "
             "start over with it, stop all workers, and run: "
             f"{ring_command('delete', resources.ring)}"
         )

@@ -17,7 +17,7 @@ from uring.client.named_rings.errors import NotOwner
 from uring.client.named_rings.membership.membership import Membership, recovery_advice
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.serving.gates import Gates, Ownership
-from uring.core.recipes.rings import ring_command
+from uring.core.recipes.rings import load_command, ring_command
 from uring.errors import Unavailable, UringError
 
 CONFIRMED_SECONDS = 0.5
@@ -104,10 +104,13 @@ class Admission:
             return NotOwner(owner)
         if name is None:
             return Unavailable(f"vnode {vnode} has no owner")
-        command = ring_command("abandon", resources.ring, name)
+        if resources.storage.link.source is None:
+            command = ring_command("abandon", resources.ring, name)
+            advice = f"from a backup if its disk is lost, or give up its data with: {command}"
+        else:
+            advice = f"or if its disk is lost, run: {load_command(resources.ring, name)}"
         return Unavailable(
-            f"vnode {vnode} belongs to {name!r}, which is not running; start it again, from a "
-            f"backup if its disk is lost, or give up its data with: {command}"
+            f"vnode {vnode} belongs to {name!r}, which is not running; start it again, {advice}"
         )
 
     def _may_be_outdated(self, vnode: int, refusal: UringError) -> bool:

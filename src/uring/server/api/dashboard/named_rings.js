@@ -51,11 +51,21 @@ function picture(ring, palette) {
   return element("figure", null, made, ring.pending > 0 && element("figcaption", "muted", "Inner arcs show the next owner"));
 }
 
+// Counts the vnodes that are "loading" from the backup or "waiting" for it, on one worker or on all.
+function countOrdered(ring, state, worker) {
+  const orders = (ring.orders ?? []).filter((each) => each.state === state && (!worker || each.worker === worker.name));
+  return orders.reduce((sum, each) => sum + each.vnodes, 0);
+}
+
 function condition(worker, ring, stuck) {
   if (!worker.alive) return element("span", "bad", "down");
   if (worker.missing) return element("span", "bad", `${whole(worker.missing)} missing`);
+  const waiting = countOrdered(ring, "waiting", worker);
+  if (waiting) return element("span", "bad", `${whole(waiting)} waiting`);
   if (stuck.has(worker.name)) return element("span", "bad", "stuck");
-  if (worker.kept?.length) return element("span", "muted", "keeps copies");
+  const loading = countOrdered(ring, "loading", worker);
+  if (loading) return element("span", "muted", `${whole(loading)} loading`);
+  if (worker.kept?.length || worker.replaced?.length) return element("span", "muted", "keeps copies");
   return !worker.weight && !ring.suspended && element("span", "muted", "leaving");
 }
 
@@ -102,6 +112,8 @@ function notices(ring) {
 
 function progress(ring) {
   if (ring.suspended) return `${counted(ring.suspended, "vnode")} suspended${ring.disputed ? `, ${whole(ring.disputed)} disputed` : ""}`;
+  const states = ["loading", "waiting"].filter((state) => countOrdered(ring, state));
+  if (states.length) return states.map((state) => `${counted(countOrdered(ring, state), "vnode")} ${state}`).join(", ");
   if (ring.pending) return `${whole(ring.pending)} of ${counted(ring.size, "vnode")} still to move`;
   if (ring.leftovers) return `${counted(ring.leftovers, "vnode")} still to drop`;
   return ring.settled ? "settled" : "";

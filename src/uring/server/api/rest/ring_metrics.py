@@ -9,6 +9,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from uring.core.diagnosis.ring_backups import find_failing_backups
+from uring.core.diagnosis.ring_orders import orders_in
 from uring.core.engine.interface import Engine
 from uring.core.named_rings.summary import Summary, read_summaries
 from uring.core.recipes.partitions import count_in
@@ -22,7 +23,7 @@ _GAUGES = {
     "vnodes": "Size of a named ring",
     "vnodes_pending": "Vnodes that still have to move",
     "vnodes_down": "Vnodes whose worker has exited",
-    "vnodes_missing": "Vnodes whose worker lacks their data",
+    "vnodes_missing": "Vnodes whose worker lacks their data, or cannot load it from the backup",
     "vnodes_suspended": "Vnodes that wait for a recovery",
     "copies_kept": "Copies of vnodes that workers keep until an admin discards them",
     "workers": "Running workers",
@@ -67,13 +68,15 @@ class RingCollector(Collector):
 
 def _measure(ring: Summary) -> dict[str, int]:
     workers = ring["workers"]
+    down = {each["name"] for each in workers if not each["alive"]}
+    waiting = sum(it["vnodes"] for it in orders_in(ring, "waiting") if it["worker"] not in down)
     values = {
         "vnodes": ring["size"],
         "vnodes_pending": ring["pending"],
         "vnodes_down": sum(each["vnodes"] for each in workers if not each["alive"]),
-        "vnodes_missing": sum(each["missing"] for each in workers),
+        "vnodes_missing": sum(each["missing"] for each in workers) + waiting,
         "vnodes_suspended": ring["suspended"],
-        "copies_kept": sum(count_in(each["kept"]) for each in workers),
+        "copies_kept": sum(count_in(each["kept"] + each["replaced"]) for each in workers),
         "workers": sum(each["alive"] for each in workers),
     }
     # Reports that could not be read must not look like an absence of problems.

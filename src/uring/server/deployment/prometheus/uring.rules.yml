@@ -265,13 +265,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} vnodes of the ring {{ $labels.name }} are not served, because their worker has exited"
-          description: "Start the worker that uring doctor names, from a backup if necessary. Only if its data is lost for good, run: uring ring abandon --ring '{{ $labels.name }}' WORKER"
+          description: "Start the worker that uring doctor names. If its disk is lost, use uring ring recover --from, or your own backup. Only if its data is lost for good, run: uring ring abandon --ring '{{ $labels.name }}' WORKER"
       - alert: UringRingDataMissing
         expr: max by (job, cluster, name) (uring_ring_vnodes_missing > 0)
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} vnodes of the ring {{ $labels.name }} are not served, because their worker lacks their data"
-          description: "Start the worker that uring doctor names with its current disk. Only if that disk is lost, run: uring ring recover --ring '{{ $labels.name }}' --force"
+          description: "If they wait for the backup, uring doctor says why. Otherwise, start the worker that it names with its current disk. Only if that disk is lost, run: uring ring recover --ring '{{ $labels.name }}' --force"
       - alert: UringRingSuspended
         expr: max by (job, cluster, name) (uring_ring_vnodes_suspended > 0)
         labels: {severity: critical}
