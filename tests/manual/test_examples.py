@@ -18,6 +18,17 @@ from uring.cli.commands.watch import watch
 from uring.request_handlers.encoding.watch_events import CHANNELS
 
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
+HURRIED_COMMAND = """
+import runpy
+from uring.client.named_rings.backups import claim
+claim.SILENT_SECONDS = 0
+runpy.run_module("uring", run_name="__main__")
+"""
+AWAIT_BACKUP = (
+    "now=$(date +%s); until uring ring restore backup --ring tenants --check --json | python -c "
+    "\"import json, sys; sys.exit((json.loads(sys.stdin.read() or '{}').get('complete_at') or 0) "
+    '< $now + 1)"; do sleep 0.5; done'
+)
 
 
 def one_node_section(title):
@@ -117,6 +128,19 @@ class PageTests(ReaderTestCase):
             shutil.copy(ROOT / "examples/adopt.py", reader.folder)
 
         self.read("docs/guides/ring-files.md", prepare=copy_script)
+
+    def test_ring_recovery(self):
+        """The backup's interval and the silence before a takeover are shortened."""
+        if shutil.which("curl") is None:
+            raise SkipTest("curl is not installed")
+        reader = self.reader()
+        (reader.folder / "hurried.py").write_text(HURRIED_COMMAND)
+        setup = (ROOT / "docs/guides/ring-files.md").read_text("utf-8").partition("<!-- retry")[0]
+        self.follow(reader, setup.replace('backup="backup"', 'backup="backup", backup_interval=1'))
+        page = (ROOT / "docs/guides/ring-recovery.md").read_text("utf-8")
+        page = re.sub(r"\$ uring (?=.*--everything)", "$ python hurried.py ", page)
+        page = page.replace("$ kill", f"$ {AWAIT_BACKUP}; kill")
+        self.follow(reader, page.replace("sleep 15", f"{AWAIT_BACKUP}; sleep 1"))
 
     def test_fastapi(self):
         """Orders at the same time take turns, and all workers end properly."""

@@ -27,8 +27,8 @@ def vnodes() -> Drawing:
 
 
 def backup() -> Drawing:
-    """Two workers, their shared backup, and the restore of one of them."""
-    it = Drawing("A ring's backup, and a restore", 800, 300)
+    """Two workers, their shared backup, and the recovery of one of them."""
+    it = Drawing("A ring's backup, and a recovery", 800, 300)
     it.box(20, 14, 220, 64, "client", "worker a", "vnodes 0-3, on its own disk")
     it.box(290, 14, 220, 64, "fault", "worker b", "vnodes 4-7,", "until its disk is lost")
     it.box(
@@ -37,7 +37,7 @@ def backup() -> Drawing:
         220,
         64,
         "client",
-        "worker b, on a new disk",
+        "another worker",
         "vnodes 4-7,",
         "as of their last backup",
     )
@@ -48,5 +48,5 @@ def backup() -> Drawing:
     for x, name in ((36, "vnodes 0-3"), (306, "vnodes 4-7")):
         it.box(x, 180, 188, 68, "disk", name, "the newest state,", "and some earlier ones")
     it.text(265, 272, "the backup: one folder that all machines share")
-    it.arrow((494, 214), (670, 214), (670, 80), words="uring ring restore")
+    it.arrow((494, 214), (670, 214), (670, 80), words="uring ring recover")
     return it
