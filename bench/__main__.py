@@ -10,6 +10,7 @@
     bench/run ring                                     a ring's moves, beside Redis and Valkey
     bench/run ring-move ring-join --baseline DIR       some of them, also with another checkout
     bench/run ring-backup --rounds 1 --shared-disk     the age and the cost of a ring's backup
+    bench/run ring-recovery --shared-disk              a lost worker's recovery, beside a restore
     bench/run routing                                  a router's CPU time, beside uvicorn and nginx
     bench/run routing --baseline DIR                   also beside the router of another checkout
     bench/run routing-growth                           a router with 500 and 5,000 keys or sockets

@@ -46,7 +46,7 @@ LARGE_LOAD_SECONDS = {200: 5 * INTERVAL_SECONDS, 2000: 8 * INTERVAL_SECONDS}
 """By the size in MB.  Two passes can fail before the backup uses its last resort."""
 
 
-def _create_database(path: Path, rows: int, journal_mode: str) -> None:
+def create_database(path: Path, rows: int, journal_mode: str) -> None:
     with closing(sqlite3.connect(path, isolation_level=None)) as database:
         database.executescript(f"""
             PRAGMA synchronous = OFF;
@@ -69,12 +69,17 @@ def _send_writes(server: Server, path: str, due: float, end: float, interval: fl
     return latencies
 
 
-def _find_child(worker: Server) -> int:
+def find_children(worker: Server) -> Iterator[int]:
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # it has exited meanwhile
             parent = int((process / "stat").read_text().rpartition(")")[2].split()[1])
             if parent == worker.pid and PROGRAM.encode() in (process / "cmdline").read_bytes():
-                return int(process.name)
+                yield int(process.name)
+
+
+def _find_child(worker: Server) -> int:
+    for child in find_children(worker):
+        return child
     raise ClusterFailed("the worker's backup has no child process")
 
 
@@ -110,7 +115,7 @@ class _Site(ExitStack):
             path = self._folder / f"vnodes/{vnode}/{number}.sqlite3"
             path.parent.mkdir(parents=True, exist_ok=True)
             mode = JOURNAL_MODES[number % len(JOURNAL_MODES)]
-            _create_database(path, busy_rows if number < busy else QUIET_ROWS, mode)
+            create_database(path, busy_rows if number < busy else QUIET_ROWS, mode)
             if number < busy:
                 self._busy.append((mode, f"/tenants/{number}/{vnode}"))
         os.sync()

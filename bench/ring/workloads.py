@@ -9,6 +9,7 @@ from functools import partial
 from bench.cluster import ClusterFailed, forget_peak_of, megabytes_of
 from bench.ring.backups import back_up_large, back_up_many
 from bench.ring.files import move_files
+from bench.ring.recovery import recover_lost
 from bench.ring.redis_cluster import Redis
 from bench.ring.valkey_cluster import Valkey
 from bench.ring.workers import Deployment, Library, Worker
@@ -163,6 +164,7 @@ RING_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
     "ring-scale": scale,
     "ring-join": join,
     "ring-files": move_files,
+    "ring-recovery": recover_lost,
     **BACKUP_WORKLOADS,
 }
 
