@@ -41,6 +41,7 @@ jobs:
           - shop
           - sim
           - sim-jobs
+          - sim-orders
           - sim-rings
           - sim-routers
           - sim-sessions
@@ -54,6 +55,8 @@ jobs:
             arguments: --seeds 1000 --start ${{ github.run_number }}000
           - run: sim-jobs
             arguments: --seeds 2000 --start ${{ github.run_number }}0000
+          - run: sim-orders
+            arguments: --seeds 1000 --start ${{ github.run_number }}0000
           - run: sim-rings
             arguments: --seeds 2000 --start ${{ github.run_number }}0000
           - run: sim-routers

@@ -43,6 +43,7 @@ RUNS = {
     "shop": Run("shop", "Kill the processes of the Django example; needs Redis and PostgreSQL"),
     "sim": Run("sim", "Simulate clusters", "--seeds 1000"),
     "sim-jobs": Run("sim --layer jobs", "Simulate jobs", "--seeds 2000"),
+    "sim-orders": Run("sim --layer orders", "Simulate loads from a backup", "--seeds 1000"),
     "sim-rings": Run("sim --layer rings", "Simulate ring workers", "--seeds 2000"),
     "sim-routers": Run("sim --layer routers", "Simulate routers", "--seeds 2000"),
     "sim-sessions": Run("sim --layer sessions", "Simulate session routers", "--seeds 2000"),

@@ -21,6 +21,7 @@ from tests.long.sim.jobs.replacement import KIND as REPLACEMENT
 from tests.long.sim.jobs.rewinds import KIND as REWIND
 from tests.long.sim.migrations import KIND as MIGRATION
 from tests.long.sim.rings.faults import RATES as RING_RATES
+from tests.long.sim.rings.orders.world import KINDS as ORDER_KINDS
 from tests.long.sim.rings.plots import KINDS as RING_PLOTS
 from tests.long.sim.routers.faults import RATES as ROUTER_RATES
 from tests.long.sim.routers.plots import OUTAGE
@@ -32,7 +33,7 @@ from tests.long.sim.world import Options, Outcome
 
 KINDS = (*SCRIPTS, *RATES, *(JOB_RATES | RING_RATES), LATE_COPY, MIGRATION, REPLACEMENT, REWIND)
 KINDS += tuple(kind for kind in (*RING_PLOTS, *ROUTER_RATES, OUTAGE) if kind not in KINDS)
-KINDS += tuple(kind for kind in SESSION_RATES if kind not in KINDS)
+KINDS += tuple(kind for kind in (*SESSION_RATES, *ORDER_KINDS) if kind not in KINDS)
 """The kinds of faults that can be switched off."""
 
 

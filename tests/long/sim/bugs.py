@@ -78,6 +78,7 @@ LAYER_BUGS = {
     "nodes": read_all(_PLANTED),
     "jobs": read_all(_PLANTED / "jobs"),
     "rings": read_all(_PLANTED / "rings"),
+    "orders": read_all(_PLANTED / "orders"),
     "routers": read_all(_PLANTED / "routers"),
     "sessions": read_all(_PLANTED / "sessions"),
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 
 from tests.long.sim.jobs.world import JobWorld
+from tests.long.sim.rings.orders.world import OrderWorld
 from tests.long.sim.rings.world import RingWorld
 from tests.long.sim.routers.world import RouterWorld
 from tests.long.sim.sessions.world import SessionWorld
@@ -14,6 +15,7 @@ LAYERS = {
     "nodes": World,
     "jobs": JobWorld,
     "rings": RingWorld,
+    "orders": OrderWorld,
     "routers": RouterWorld,
     "sessions": SessionWorld,
 }

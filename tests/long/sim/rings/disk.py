@@ -45,6 +45,10 @@ class Disk:
         """The vnodes for which a sidecar has written its own files after a drop."""
         self.incomplete = set()
         """The vnodes that are partly loaded or partly dropped."""
+        self.swaps = {}
+        """The swaps that have begun, by vnode."""
+        self.replaced = {}
+        """The vnode of each folder that a swap has set aside."""
         self.instance = None
         """The ID in its directory, or None if that is new."""
         self.marks = defaultdict(Mark)

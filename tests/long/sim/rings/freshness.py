@@ -18,6 +18,7 @@ class Freshness:
         self.world = world
         self._required = defaultdict(set)
         self._forked = set()
+        self._forgotten = set()
         self._recreated = set()
         """The vnodes that a new ring serves until an earlier worker has returned."""
         self._orphans = set()
@@ -44,6 +45,16 @@ class Freshness:
 
     def is_forked(self, vnode):
         return vnode in self._forked
+
+    def has_forgotten(self, vnode):
+        return vnode in self._forgotten
+
+    def required(self, vnode):
+        return self._required[vnode]
+
+    def start_from(self, vnode, writes):
+        self._required[vnode] = set(writes)
+        self._recreated.discard(vnode)
 
     def give_up(self, vnode):
         self.world.note(None, f"the data of vnode {vnode} is given up")
@@ -154,4 +165,8 @@ class Freshness:
     def _forget_decisions(self, since):
         for vnode, moment in sorted(self._decided_at.items()):
             if moment >= since:
-                self._fork(vnode, "forgotten")
+                self.forget_decision(vnode)
+
+    def forget_decision(self, vnode):
+        self._forgotten.add(vnode)
+        self._fork(vnode, "forgotten")

@@ -109,13 +109,16 @@ class Guarantees:
             return
         tenure = self._tenure(vnode)
         self._require(
-            None in (tenure, block.tenure) or tenure == block.tenure,
+            None in (tenure, block.tenure) or self._is_same_tenure(vnode, tenure, block.tenure),
             f"one owner: a block of {name} succeeds, though vnode {vnode} passed to {tenure}",
         )
         self._check_token(block)
         self.last_copies.acknowledged(vnode, block.write)
         self.freshness.acknowledged(vnode, block.write)
         self.freshness.check(block.process, vnode)
+
+    def _is_same_tenure(self, vnode, one, other):
+        return one == other
 
     def _tenure(self, vnode):
         return None if self._may_be_stale(vnode) else self.world.ownership.tenure(vnode)
@@ -159,6 +162,9 @@ class Guarantees:
         )
         tokens[vnode] = tenure
 
+    def vnode_changed(self, number, before, vnode):
+        """Called for each vnode whenever the ring's record is written."""
+
     def owner_recorded(self, vnode, tenure):
         self._check_rise(self._tokens.recorded, vnode, tenure)
 
@@ -169,7 +175,7 @@ class Guarantees:
             return
         seen = block.owner and Tenure(block.owner.name, block.owner.token)
         self._require(
-            seen == block.tenure,
+            self._is_same_tenure(block.vnode, seen, block.tenure),
             f"tokens: a block of {block.tenure} sees the owner {seen} of vnode {block.vnode}",
         )
         self._check_rise(block.tokens.served, block.vnode, block.tenure)

@@ -23,6 +23,10 @@ class LastCopies:
         """Only a ring without ``hold`` may do this."""
         self._writes[vnode].clear()
 
+    def set_aside(self, vnode, writes):
+        """A swap has moved these writes to a folder that has a check of its own."""
+        self._writes[vnode].difference_update(writes)
+
     def listed(self, vnode, copy):
         self._listed.add((vnode, copy.id, copy.status))
 

@@ -108,12 +108,15 @@ class RingOperator:
 
     async def _abandon_when_dead(self, machine):
         deadline = self.world.now + 4 * TTL
-        while self.world.now < deadline and not machine.is_running:
+        while self.world.now < deadline and self._seems_dead(machine):
             with suppress(UringError):
                 await self._abandon(machine)
                 break
             await self.process.sleep(RETRY_SECONDS)
         machine.down_until = 0.0
+
+    def _seems_dead(self, machine):
+        return not machine.is_running
 
     async def _abandon(self, machine):
         self._checks.operator_is_needed()
@@ -128,7 +131,7 @@ class RingOperator:
                 continue
             if "is outdated" in machine.refusal:
                 await self._settle_refusal(machine, twin)
-            elif "was abandoned" in machine.refusal:
+            elif "is never served again" in machine.refusal:
                 if world.is_calm:  # until then, a fault may let the disk return
                     self._start_afresh(machine, twin)
             elif twin is not None:

@@ -141,7 +141,7 @@ class Ownership:
     def _note_abandoned(self, member, before):
         world = self.world
         owned = {number for number, vnode in enumerate(before) if vnode.owner == member.slot}
-        released = sorted(owned - {*self.suspended()})
+        released = sorted(it for it in owned - {*self.suspended()} if not self.vnodes[it].order)
         is_idle = not (self._processes or world.guarantees.admissions.times_gone_back)
         if released and is_idle:
             violated(world, f"files: the vnodes {released} are given up while no worker runs")
@@ -164,7 +164,7 @@ class Ownership:
             guarantees.unmarked_data.operator_is_needed()
         if before.phase == "suspended" != vnode.phase:
             guarantees.freshness.resumed(number)
-            winner = tenure.name if vnode.phase == "begun" else None
+            winner = tenure.name if vnode.phase == "begun" and not vnode.order else None
             guarantees.unmarked_data.resumed(number, winner)
         elif before.owner == NOBODY != vnode.owner:
             guarantees.freshness.decided(number)
@@ -172,6 +172,7 @@ class Ownership:
             guarantees.last_copies.listed(number, copy)
             if copy.status == "kept":
                 guarantees.unmarked_data.kept(self._members[copy.slot].name, number)
+        guarantees.vnode_changed(number, before, vnode)
         if tenure:
             guarantees.owner_recorded(number, tenure)
 
@@ -180,6 +181,7 @@ class Ownership:
         vnodes = [
             f"{number}: {names.get(it.owner)}>{names.get(it.target)}"
             f" {'disputed' if it.is_disputed else it.phase} {it.generation & 0xFFFF}"
+            + (f" {it.order.kind}{' cancelled' * it.order.is_cancelled}" if it.order else "")
             + "".join(f" ({names.get(copy.slot)} {copy.status})" for copy in it.copies)
             for number, it in enumerate(self.vnodes)
         ]

@@ -13,12 +13,16 @@ from tests.long.sim.actors import violated
 from tests.long.sim.jobs.process import JobProcess, UnreliableSocket
 from tests.long.sim.rings.files import Killed
 from tests.long.sim.rings.peers import WorkerNetwork
-from tests.long.sim.rings.storage import Storage, StorageFailed
+from tests.long.sim.rings.storage import StorageFailed
 from tests.long.sim.sockets import LATE_SECONDS, Socket
 
 STUCK_SECONDS = (0.5, 4.0)
 """How long all commits of a worker are held up, while its reads and renewals pass."""
 NOBODY = SimpleNamespace(data_received=lambda data: None, connection_lost=lambda error: None)
+
+
+class Blocked(BaseException):
+    """A thread's function has to wait, and is called again later."""
 
 
 class RestSocket(UnreliableSocket):
@@ -58,7 +62,7 @@ class WorkerProcess(JobProcess):
         super().__init__(machine.world, name)
         self.machine = machine
         self.disk = machine.disk
-        self.storage = Storage(self)
+        self.storage = self.world.storage_class(self)
         self.ring = self.client.ring(self.world.ring_name)
         self.worker = None
         """The result of ``join``, while its ``with`` block lasts."""
@@ -97,6 +101,9 @@ class WorkerProcess(JobProcess):
             changes = self.disk.volume.changes
             try:
                 finish = partial(ended, function(), None)
+            except Blocked:
+                self.schedule(0.1, run)
+                return
             except Killed:
                 self.crash(loses_power=self.random.random() < 0.7)
                 return

@@ -33,12 +33,16 @@ class Rollback(Replacement):
             world.worker_faults.set_quiet(True)
             self._wait_while(lambda: world.absent() or world.ownership.pending())
             process = self._cause_handoff(("dump", "commit", "commit"))
+        self._take_snapshot()
+        self._interrupt_handoff(process)
+
+    def _take_snapshot(self):
+        world = self.world
         self._until(lambda: world.leader() and not world.hosts[1].files.renames, "no leader")
         self._files = _copy(world.hosts[1].files)
         self._taken_at = world.now
         self._known = world.ownership.record, world.ownership.revision
         world.note(None, "the node's files are copied")
-        self._interrupt_handoff(process)
 
     def strike(self):
         world = self.world

@@ -125,7 +125,7 @@ class RouterWorker:
     def _moving(self):
         state = self._owners._follower.state
         vnodes = () if state is None else state.vnodes
-        return {number for number, it in enumerate(vnodes) if it.owner != it.target}
+        return {number for number, it in enumerate(vnodes) if it.owner != it.target or it.order}
 
     async def _take_uses(self):
         process = self.process

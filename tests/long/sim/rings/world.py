@@ -22,6 +22,7 @@ from tests.long.sim.rings.operator import RingOperator
 from tests.long.sim.rings.ownership import Ownership
 from tests.long.sim.rings.plots import OLD_FORMAT, choose_plot
 from tests.long.sim.rings.routers import ENDING_TIMES, ROUTERS, choose_key_options
+from tests.long.sim.rings.storage import Storage
 from tests.long.sim.syncs import patch_file_system
 from tests.long.sim.world import World
 from uring.client import context
@@ -40,10 +41,14 @@ class RingWorld(World):
     journal_sizes = (1 << 20,)
     has_key_users = False
     ring_name = "counters"
+    faults_class = RingFaults
+    guarantees_class = Guarantees
+    operator_class = RingOperator
+    storage_class = Storage
 
     def __init__(self, seed, options):
         choices = random.Random(f"{seed}/rings")
-        self.plot = choose_plot(random.Random(f"{seed}/plot"), options)
+        self.plot = self._choose_plot(random.Random(f"{seed}/plot"), options)
         nodes = choices.choice((1, 1, 1, 1, 1, 3))
         nodes = 1 if self.plot.replaces_cluster else options.nodes or nodes
         without = options.without | NOT_FOR_JOBS | ({"transfer"} if nodes == 1 else set())
@@ -76,12 +81,15 @@ class RingWorld(World):
         self.operator = None
         self.files = FileSystem()
         self.ownership = Ownership(self)
-        self.guarantees = Guarantees(self)
-        self.worker_faults = RingFaults(self, options.amount)
+        self.guarantees = self.guarantees_class(self)
+        self.worker_faults = self.faults_class(self, options.amount)
         self.machines = [Machine(self, name) for name in "abcd"[: choices.choice((2, 3, 3, 4))]]
         # The runs of the nodes' layer check consensus.
         self.properties = UncheckedProperties(self)
         self.replicas.compare = lambda life: None
+
+    def _choose_plot(self, random, options):
+        return choose_plot(random, options)
 
     def applied(self, changes):
         self.ownership.apply(changes)
@@ -129,7 +137,7 @@ class RingWorld(World):
     def _form(self):
         super()._form()
         self.network.begin()
-        self.operator = RingOperator(self)
+        self.operator = self.operator_class(self)
         self.operator.create()
         self.wait_until_nothing(lambda: not self.operator.is_idle and "the ring is not created")
 
@@ -209,12 +217,12 @@ class RingWorld(World):
         machine.ask_to("stop")
         self.wait_until_nothing(lambda: machine.is_running and f"{machine.host} does not stop")
 
-    def wait_until_nothing(self, unfinished):
+    def wait_until_nothing(self, unfinished, step=0.1):
         deadline = self.now + CALM_SECONDS
         while left := unfinished():
             if self.now > deadline:
                 raise Violation(f"liveness: after {CALM_SECONDS:.0f} s, {left}")
-            self.run_until(self.now + 0.1)
+            self.run_until(self.now + step)
 
     def absent(self):
         """Say which workers should run, but have not joined."""
@@ -261,9 +269,12 @@ class RingWorld(World):
             return False
         return parties.may_commit(machine.session.state, number, mark.generation)
 
+    def _may_keep_copies(self):
+        return not (self.must_stay_tidy or self.operator.discards)
+
     def _leftovers(self):
         """Say which copies are left, apart from kept ones that the operator does not discard."""
-        may_keep = not (self.must_stay_tidy or self.operator.discards)
+        may_keep = self._may_keep_copies()
         listed = self.ownership.copies()
         if any(status != "kept" or not may_keep for status in listed.values()):
             return f"the ring lists the copies {listed}"

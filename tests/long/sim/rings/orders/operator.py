@@ -1,0 +1,96 @@
+"""An operator who has a backup, and sends the same requests as the commands."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from tests.long.sim.rings.operator import RingOperator
+from tests.long.sim.rings.orders.backup import ID, TENANTS
+from uring.errors import UringError
+
+REPEAT_SHARE = 0.3
+
+
+class OrderOperator(RingOperator):
+    def __init__(self, world):
+        super().__init__(world)
+        self._calls = self.ring._calls
+        self._preferences_left *= self.random.random() < 0.3
+        self._repeat(self._end_waits)
+        if self.discards:
+            self._repeat(self._discard_replaced)
+
+    def start(self, command):
+        self.tasks.append(self.process.spawn(command))
+
+    async def _order(self, operation, **fields):
+        world = self.world
+        fields |= {"backup": ID, "size": world.ring_size, "lineages": sorted(world.backup.lineages)}
+        await self._calls.change(operation, **fields)
+        self._did(operation, fields)
+        if self.random.random() < REPEAT_SHARE:
+            self.start(self._send_again(operation, fields))
+
+    async def _send_again(self, operation, fields):
+        await self._pause()
+        with suppress(UringError):
+            await self._calls.change(operation, **fields)
+            self._did("repeated command")
+
+    def _seems_dead(self, machine):
+        return not machine.is_running or machine.process.paused_until > self.world.now
+
+    async def _abandon(self, machine):
+        world = self.world
+        lost = [it.name for it in world.machines if world.ownership.has_lost_instance(it)]
+        await self._order("LoadVnodes", lost=[machine.name, *lost])
+
+    async def load_everything(self):
+        backup = self.world.backup
+        pins = [(vnode, numbers[-1]) for vnode, numbers in backup.history.items()]
+        force = False
+        while True:
+            try:
+                await self._order("LoadVnodes", everything=True, manifests=pins, force=force)
+                backup.lineages = (await self._calls.read()).lineages
+                return
+            except UringError as error:
+                self.process.note(f"the recovery fails: {error!r}")
+                force |= "--force" in str(error)
+                for machine in self.world.machines:
+                    if f"{machine.name!r}, which is not running" in str(error):
+                        machine.turn_on()
+            await self._pause()
+
+    async def roll_back(self, vnode):
+        backup = self.world.backup
+        # A number of its own lets the checks recognize this command's swap.
+        manifest = backup.add(backup.manifests[self.random.choice(backup.history[vnode])])
+        files = self.random.choice(((), TENANTS[:1], TENANTS[1:]))
+        with suppress(UringError):
+            token = (await self._calls.read()).vnodes[vnode].token
+            fields = {"vnode": vnode, "token": token, "manifest": manifest, "files": files}
+            await self._order("RollBackVnode", **fields)
+            if self.random.random() < 0.3:
+                await self.process.sleep(self.random.uniform(0.0, 0.08))
+                await self._calls.change("RecoverRing", force=True)
+
+    async def _end_waits(self):
+        world = self.world
+        if not (damaged := world.backup.damaged.intersection(world.ordered())):
+            return
+        way = self.random.choice(("force", "skip", "skip", "empty"))
+        if way == "force":
+            await self._calls.change("RecoverRing", force=True)
+        elif way == "skip":
+            await self._order("LoadVnodes", skip_damaged=True)
+        else:
+            world.must_stay_tidy = False
+            world.guarantees.may_start_empty |= damaged
+            self._did("start empty", await self._calls.change("StartEmpty", vnodes=sorted(damaged)))
+
+    async def _discard_replaced(self):
+        for machine in [each for each in self.world.machines if each.disk.replaced]:
+            folders = list(machine.disk.replaced)[:1]
+            self.world.guarantees.discarded.update(folders)
+            await self._calls.change("DiscardCopies", worker=machine.name, replaced=folders)
