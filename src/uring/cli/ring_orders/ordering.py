@@ -12,7 +12,7 @@ from uring.cli.exit_codes import Stop
 from uring.client.internal import change_ring, ring_state_of
 from uring.client.named_rings.backups.records import Header
 from uring.client.sync import Ring
-from uring.core.recipes.rings import ORDERS_NEEDED, RingState
+from uring.core.recipes.rings import ORDERS_NEEDED, RingState, ring_command
 from uring.errors import NotFound
 
 POLL_SECONDS = 0.1
@@ -31,6 +31,19 @@ def read_state_if_any(ring: Ring) -> RingState | None:
     with suppress(NotFound):
         return read_state(ring)
     return None
+
+
+def check_size(header: Header, state: RingState) -> None:
+    if header.size == len(state.vnodes):
+        return
+    text = (
+        f"the backup has {header.size} vnodes, but the ring has {len(state.vnodes)}; check the "
+        "folder and the cluster"
+    )
+    if state.is_unused:
+        command = ring_command("delete", state.name)
+        text += f".  If this new ring's size is wrong, stop its workers, and run: {command}"
+    raise Stop(exit_codes.CONFLICT, text)
 
 
 def send(ring: Ring, operation: str, header: Header, **fields: Any) -> list[int]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
@@ -24,7 +24,7 @@ from uring.cli.settings import Settings
 from uring.client.internal import change_ring
 from uring.client.named_rings.backups.restoring import Reader
 from uring.client.sync import Client, Ring
-from uring.core.recipes.rings import RingState, ring_command
+from uring.core.recipes.rings import Order, RingState, ring_command
 from uring.utils.inputs.escaping import printable
 
 WARNINGS_MAX = 20
@@ -47,6 +47,8 @@ def recover_from(
     reader = Reader(backup, name, None)
     header = reader.backup.header
     state = ordering.read_state_if_any(ring)
+    if state is not None:
+        ordering.check_size(header, state)
     loss = _complete(loss, state, reader)
     takeover = None
     if not (dry_run or belongs_to(header, state)):
@@ -54,6 +56,8 @@ def recover_from(
     with _surveyed(ring, loss):
         vnodes = ordering.send(ring, "LoadVnodes", header, dry_run=True, **loss._asdict())
     result, manifests = _review(reader, vnodes)
+    if loss.skip_damaged:
+        result["skipped"] = _find_damage(reader, manifests)
     action = _describe(loss, vnodes, result["complete_at"])
     if dry_run:
         show(settings, {"ring": name, **result}, f"this would {action}")
@@ -156,6 +160,15 @@ def _review(reader: Reader, vnodes: list[int]) -> tuple[dict[str, Any], dict[int
         "complete_at": min(times, default=0.0) or None,
     }
     return result, {number: each.number for number, each in choices.items()}
+
+
+def _find_damage(reader: Reader, vnodes: Iterable[int]) -> list[str]:
+    """Name every file that will be left out, because its tenant then starts empty."""
+    order = Order(reader.backup.header.id)
+    damage = [f"{it}/{text}" for it in vnodes for text in reader.check_order(it, order)]
+    for text in damage:
+        warn(f"leaving out {text}")
+    return damage
 
 
 def _describe(loss: Loss, vnodes: list[int], complete_at: float | None) -> str:

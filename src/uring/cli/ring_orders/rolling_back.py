@@ -44,11 +44,7 @@ def roll_back(
     reader = Reader(rollback.backup, name, rollback.before)
     header = reader.backup.header
     state = ordering.wake_workers(ring, ordering.read_state(ring))
-    if header.size != len(state.vnodes):
-        raise BackupError(
-            f"the backup has {header.size} vnodes, but the ring has {len(state.vnodes)}; check the "
-            "folder and the cluster"
-        )
+    ordering.check_size(header, state)
     if vnode >= header.size:
         raise Stop(exit_codes.BAD_USE, f"the vnodes are numbered from 0 to {header.size - 1}")
     manifest, choice = reader.choose(vnode)
