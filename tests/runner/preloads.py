@@ -33,6 +33,7 @@ PRELOADS = {
     "celery": _FRAMEWORKS,
     "django": _FRAMEWORKS,
     "tests.contract.application": _FRAMEWORKS,
+    "tests.long.backups.worker": _CLIENT,
     "twisted": _NODE,
     "uring": _COMMANDS,
     "uring.cli.local_cluster.node": _NODE,

@@ -8,22 +8,24 @@ had, with every write from before the time that this restore, or any earlier one
 - ``situations``: long transactions across checkpoints, a vnode that returns, the same after its
   previous owner's states were pruned, a long read, and tenants that are deleted and created again.
 - ``drill``: for each seed, vnodes move and return under load, workers are killed and paused, and
-  disks are lost and restored, while the backup is pruned and restored constantly.  A seed fixes
-  the order of the faults, but not their timing.
+  disks are lost, and restored or loaded by order, while the backup is pruned and restored
+  constantly.  A rollback follows.  A seed fixes the order of the faults, but not their timing.
 - ``planted``: the workers run a copy of the source with one bug, which the comparison must find.
   The same steps must pass without it.
-- ``power``: the backup's disk loses power, is full, and is read-only.  It needs root and loop
-  devices.
+- ``power``: the backup's disk loses power, is full, and is read-only.  A worker's disk loses
+  power during an order, and is full.  It needs root and loop devices.
 - ``uploads``: one vnode gets 100 uploads a second, and a slow one.  The backup must stay current,
   and each restored row must have its file.
 - ``mixed``: workers of 0.13.0 and of this checkout exchange vnodes, and are upgraded one by one.
-  The commands of both releases restore their backup.  It needs git's history, as does the next.
+  The commands of both releases restore their backup.  It needs git's history, as do the next two.
 - ``claims``: restored copies of the cluster have production's ``backup=``, and must not write
   there.  After the loss of the cluster, each documented recovery must end with a working backup.
+- ``orders``: one command recovers a machine, a site or a tenant, despite further faults.  To run
+  single cases: ``python -m tests.long.backups.orders.cases CASE...``.
 
-``worker.py`` is the service, ``tenants.py`` has its files, and ``breakpoints.py`` pauses it at
-chosen steps.  ``site.py`` starts the processes, ``load.py`` has the clients, and ``restores.py``
-compares restored files with ``history.py``.
+``worker.py`` and ``asgi_worker.py`` are the service, ``tenants.py`` has its files, and
+``breakpoints.py`` pauses it at chosen steps.  ``site.py`` starts the processes, ``load.py`` has the
+clients, and ``restores.py`` compares restored files with ``history.py``.
 """
 
 RING = "tenants"

@@ -1,8 +1,6 @@
 """Run it: ``python -m tests.long.backups [SCENARIO...]``; ``--help`` lists the scenarios."""
 
-import multiprocessing
 from collections import Counter
-from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 
 from contrib import sandbox
@@ -12,6 +10,8 @@ from tests.long.backups.claims import CASES, run_case
 from tests.long.backups.disks import FAULTS
 from tests.long.backups.drill import Drill
 from tests.long.backups.mixed import mixed_releases, only_worker_upgraded
+from tests.long.backups.orders import cases as order_cases
+from tests.long.backups.overlapping import run_overlapping
 from tests.long.backups.planted import BUGS
 from tests.long.backups.site import running_site
 from tests.long.backups.situations import SITUATIONS
@@ -68,6 +68,8 @@ def power(report):
             report.check([("power has passed", code == 0)])
         return
     sandbox.run("ip", "link", "set", "lo", "up")
+    for name in order_cases.DISK_CASES:
+        order_cases.run_case(report, name)
     for fault in FAULTS:
         with report.scenario(fault.__name__) as directory, ExitStack() as stack:
             disk = Ext4(directory / "backup", megabytes=256)
@@ -92,15 +94,16 @@ def mixed(report):
 
 
 def claims(report):
-    """The cases mostly wait, so they overlap.  A site changes the environment of its process."""
-    with ProcessPoolExecutor(len(CASES), multiprocessing.get_context("spawn")) as pool:
-        for name, (output, failures) in zip(CASES, pool.map(run_case, CASES), strict=True):
-            print(output, end="")
-            report.check([(f"{name} has passed", not failures)])
+    run_overlapping(report, run_case, CASES, len(CASES))
+
+
+def orders(report, parallel):
+    run_overlapping(report, order_cases.run_case, order_cases.CASES, parallel)
 
 
 SCENARIOS = {
-    each.__name__: each for each in (situations, drill, planted, power, uploads, mixed, claims)
+    each.__name__: each
+    for each in (situations, drill, planted, power, uploads, mixed, claims, orders)
 }
 
 if __name__ == "__main__":
@@ -108,6 +111,7 @@ if __name__ == "__main__":
     parser.add_size("--seeds", "drill", 20, "how many seeds to run")
     parser.add_size("--first-seed", "drill", 1, "the first seed")
     parser.add_size("--seconds", "uploads", 90, "how long the uploads last")
+    parser.add_size("--parallel", "orders", 3, "how many cases run at a time")
     asked = parser.parse_args()
     with Report() as report:
         for name in asked.scenarios:

@@ -1,9 +1,8 @@
 """A backup belongs to one cluster, and passes to a restored cluster only after it is silent."""
 
-import io
 import shutil
 import time
-from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
+from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from contrib import SOURCE
@@ -12,7 +11,7 @@ from tests.long.backups.history import Journal
 from tests.long.backups.load import repeating, send_all
 from tests.long.backups.site import Site, running_site
 from tests.long.rings.operations import replace_cluster
-from tests.long.runner import Report, none_of
+from tests.long.runner import none_of
 from tests.support.nodes import running_nodes
 from tests.support.older_release import older_source
 from tests.support.programs import killed, paused
@@ -72,7 +71,7 @@ def restored_files(copy, original):
 
 
 @contextmanager
-def _running_copy(site, name, cluster_backup):
+def running_copy(site, name, cluster_backup):
     directory = site.directory / name
     directory.mkdir()
     with running_nodes(directory, 1) as nodes:
@@ -81,7 +80,7 @@ def _running_copy(site, name, cluster_backup):
             yield copy
 
 
-def _writers(site):
+def writers_of(site):
     """Pruning keeps each owner's last manifest, so even one foreign pass would show here."""
     backup = Reader(str(site.backup), RING, None).backup
     folders = map(backup.vnode, range(VNODES))
@@ -95,10 +94,10 @@ def _modification_times(site):
 def staging(site):
     cluster_backup = _begin(site, "a")
     original = site.workers["a"]
-    writers = wait_until(lambda: _writers(site), "the manifests", ignoring=FileNotFoundError)
+    writers = wait_until(lambda: writers_of(site), "the manifests", ignoring=FileNotFoundError)
     with ExitStack() as stack:
         copies = {
-            stack.enter_context(_running_copy(site, name, origin)): start
+            stack.enter_context(running_copy(site, name, origin)): start
             for name, origin, start in (
                 ("cloned-disk", cluster_backup, cloned_disk),
                 ("cloned-disk-and-empty-cluster", None, cloned_disk),
@@ -122,7 +121,7 @@ def staging(site):
             before = _modification_times(site)
             time.sleep(ROUNDS_SECONDS)
             yield none_of("changes while production restarts", before ^ _modification_times(site))
-            yield none_of("leases of copies in the manifests", _writers(site) - writers)
+            yield none_of("leases of copies in the manifests", writers_of(site) - writers)
         send_all(site, "write")
         site.restores.expect_every_write()
         site.restores.check()
@@ -168,13 +167,8 @@ CASES = {
 """If a name ends with the release, production's first workers run that release."""
 
 
-def run_case(name):
-    """Return its output, and the checks that have failed."""
-    report = Report()
-    output = io.StringIO()
+def run_case(report, name):
     with (
-        redirect_stdout(output),
-        redirect_stderr(output),
         report.scenario(name) as directory,
         running_site(directory, ttl=TTL_SECONDS, backup_interval=INTERVAL_SECONDS) as site,
     ):
@@ -182,4 +176,3 @@ def run_case(name):
             site.source = older_source(RELEASE)
         report.check(CASES[name](site))
         report.check(site.check_end())
-    return output.getvalue(), report.failures

@@ -18,7 +18,7 @@ def _begin(site):
     site.restores.expect_every_write()
 
 
-def _when_not_busy(action):
+def when_not_busy(action):
     """The kernel refuses to unmount a disk, or to make it read-only, while a pass writes to it."""
     wait_until(lambda: action() or True, "an idle disk", ignoring=RuntimeError)
 
@@ -33,7 +33,7 @@ def power_cuts(site, disk):
             disk.shut_down()
             # Otherwise, the workers would repair the backup before it is examined.
             with paused(*(each.pid for each in site.running)):
-                _when_not_busy(disk.cut)
+                when_not_busy(disk.cut)
                 site.restores.restore()
                 site.restores.check()
     site.restores.expect_every_write()
@@ -50,7 +50,7 @@ def full_disk(site, disk):
 
 def read_only_disk(site, disk):
     def begin():
-        _when_not_busy(lambda: run("mount", "-o", "remount,ro", str(disk.path)))
+        when_not_busy(lambda: run("mount", "-o", "remount,ro", str(disk.path)))
         wait_until(lambda: _all_have_logged(site, "Read-only file system"), "the failure")
 
     yield from _outage(site, begin, lambda: run("mount", "-o", "remount,rw", str(disk.path)))

@@ -5,8 +5,10 @@ import time
 from collections import Counter
 
 from tests.long.backups import VNODES
-from tests.long.backups.breakpoints import IN_A_MOVE, IN_A_PASS
-from tests.long.backups.load import busy_tenants, repeating, send_all
+from tests.long.backups.breakpoints import IN_A_LOAD, IN_A_MOVE, IN_A_PASS, IN_A_ROLLBACK
+from tests.long.backups.load import busy_tenants, repeating, send_all, steady_writes
+from tests.long.backups.orders import commands
+from tests.long.backups.tenants import TENANTS
 from tests.support.waiting import wait_until
 
 NAMES = ("a", "b", "c")
@@ -27,7 +29,7 @@ class Drill:
         send_all(site, "write")
         site.restores.expect_every_write()
         faults = [self._kill_in_move, self._kill_in_move, self._pause_owner]
-        faults += [self._lose_disk, self._lose_receiver]
+        faults += [self._lose_disk, self._lose_receiver, self._lose_machine]
         self._chance.shuffle(faults)
         with busy_tenants(site, self._seed) as outcomes, repeating(site.restores.restore_any_vnode):
             try:
@@ -35,6 +37,7 @@ class Drill:
             finally:
                 for worker in site.running:  # or after a failure, its clients would keep waiting
                     worker.resume()
+        self._roll_back()
         send_all(site, "write")
         site.restores.expect_every_write()
         site.restores.check()
@@ -94,6 +97,36 @@ class Drill:
                 self.counts["replaced owners that woke up"] += 1
         finally:
             victim.kill()
+
+    def _lose_machine(self):
+        """The others load its vnodes, and one of them is killed while it does."""
+        site = self._site
+        victim = site.pause_at(self._chance.choice(IN_A_PASS))
+        returns = self._chance.random() < 0.5
+        if not returns:
+            victim.kill()
+        try:
+            loss = commands.give_up(site, victim)
+            commands.interrupt(site, loss.arguments, [self._chance.choice(IN_A_LOAD)])
+            self.counts["kills in a load"] += 1
+            if returns:
+                victim.resume()
+                self.counts["replaced owners that woke up"] += 1
+            site.add(victim.name)
+        finally:
+            victim.kill()
+
+    def _roll_back(self):
+        site = self._site
+        tenant = self._chance.choice(TENANTS)
+        site.storage_options["backup_keep"] = commands.KEEP_SECONDS
+        mistake = commands.make_mistake(site, [tenant])
+        others = [each for each in TENANTS if each.vnode == tenant.vnode and each != tenant]
+        step = self._chance.choice(IN_A_ROLLBACK)
+        with steady_writes(site, others):
+            commands.interrupt(site, mistake.arguments, [step])
+        self.counts["kills in a rollback"] += 1
+        mistake.expect_undone(site)
 
     def _lose_receiver(self):
         """The sender's pending copy loses against the restored one, and is kept."""

@@ -72,6 +72,10 @@ class History:
         self._journal.attempt(tenant, write, None, state)
         self._journal.acknowledge({write: time.time()})
 
+    def last_state(self, tenant):
+        self.update()
+        return self._writes[str(tenant)][-1].state
+
     def find_fault(self, tenant, ids, complete_at):
         """Return what is wrong with a tenant that has the writes ``ids``, if anything."""
         self.update()

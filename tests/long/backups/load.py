@@ -7,6 +7,8 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
+from itertools import cycle, groupby
+from operator import attrgetter
 
 from tests.long.backups.tenants import TENANTS
 from tests.long.rings.load import NO_ANSWER, request
@@ -17,7 +19,9 @@ def send(site, action, tenant, **options):
     """Send one request to the tenant's owner, and return the status."""
     if (owner := site.ring.owner(vnode=tenant.vnode)) is None:
         return NO_ANSWER
-    url = f"{owner.value}/{action}/{tenant}"
+    url = (
+        f"{owner.value or site.workers[owner.name].url}/{action}/{tenant}"  # routers have none
+    )
     return request("POST", url, json.dumps(options).encode(), WAIT_SECONDS).status
 
 
@@ -66,6 +70,22 @@ def busy_tenants(site, seed=0):
 
     with repeating(*(partial(step, it, random.Random(f"{seed} {it}")) for it in TENANTS)):
         yield outcomes
+
+
+@contextmanager
+def steady_writes(site, tenants=TENANTS):
+    """Keep writing to each vnode's tenants in turn.  Yield the tenant of each failed request."""
+    failures = []
+
+    def step(turns):
+        tenant = next(turns)
+        if send(site, "write", tenant) != 200:
+            failures.append(tenant)
+        return 0.2
+
+    vnodes = groupby(sorted(tenants), attrgetter("vnode"))
+    with repeating(*(partial(step, cycle(list(group))) for _, group in vnodes)):
+        yield failures
 
 
 def _choose_request(tenant, chance):

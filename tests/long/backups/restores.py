@@ -62,15 +62,25 @@ class Restores:
         return result
 
     def restore_vnode(self, vnode):
-        """Restore in this process, which is fast enough to see most of the manifests."""
+        """Restore in this process, which is fast enough to see most of the manifests.
+
+        Return the state of each tenant.
+        """
         promised = self._promised.copy()
         with self._target() as target:
             try:
                 choice = Reader(str(self._site.backup), RING, None).restore(vnode, str(target))
             except BackupError as error:
                 self.faults.append(f"vnode {vnode} cannot be restored: {error}")
-            else:
-                self._compare(target, {vnode: max(promised[vnode], choice.complete_at or 0.0)})
+                return {}
+            return self._compare(target, {vnode: max(promised[vnode], choice.complete_at or 0.0)})
+
+    def expect_load(self, vnodes):
+        """The next writes must find the backup's state.  Return the time that it is good for."""
+        for vnode in vnodes:
+            for tenant, state in self.restore_vnode(vnode).items():
+                self._site.history.go_back(tenant, state)
+        return min(self._promised[vnode] for vnode in vnodes)
 
     def restore_any_vnode(self):
         """A step for ``repeating``."""

@@ -21,10 +21,16 @@ from tests.long.runner import none_of
 from tests.support.nodes import running_nodes
 from tests.support.programs import Program, python
 from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.client.internal import ring_state_of
 from uring.client.sync import UringError
 
 TTL_SECONDS = 3
 INTERVAL_SECONDS = 0.5
+PROGRAMS = {
+    "blocking": ["tests.long.backups.worker"],
+    "asyncio": ["tests.long.backups.asgi_worker", "join"],
+    "router": ["tests.long.backups.asgi_worker", "router"],
+}
 
 
 class Worker(Program):
@@ -32,9 +38,8 @@ class Worker(Program):
 
     def __init__(self, site, name, disk):
         (port,) = free_ports(1)
-        storage = json.dumps(site.storage_options, default=str)
-        command = python("-m", "tests.long.backups.worker", name, disk, port, site.ttl, storage)
-        super().__init__(command, site.directory / f"{disk}.log", cwd=site.directory)
+        self._command = python("-m", *PROGRAMS[site.program], name, disk, port, site.ttl)
+        super().__init__(self._command, site.directory / f"{disk}.log", cwd=site.directory)
         self.name = name
         self.disk = disk
         self.root = site.directory / disk / "vnodes"
@@ -44,6 +49,7 @@ class Worker(Program):
         self._earlier_joins = 0
 
     def start(self):
+        self.command = [*self._command, json.dumps(self._site.storage_options, default=str)]
         self._options["env"] = self._site.environment()
         self.is_leaving = False
         self._earlier_joins = self._count_joins() if self.log.exists() else 0
@@ -76,6 +82,7 @@ class Site(Deployment):
     def __init__(self, directory, nodes, *, ttl=TTL_SECONDS, source=SOURCE, **storage_options):
         super().__init__(directory, nodes)
         self.ttl = ttl
+        self.program = "blocking"
         self.source = source
         """The folder from which commands and starting workers import uring."""
         self.storage_options = {
@@ -133,6 +140,11 @@ class Site(Deployment):
         owners = [self.ring.owner(vnode=number) for number in range(VNODES)]
         return [owner and owner.name for owner in owners]
 
+    def vnodes_of(self, name):
+        """Unlike ``owners``, this also works for a worker that is down."""
+        state = ring_state_of(self.ring)
+        return [it for it in range(VNODES) if state.names.get(state.vnodes[it].owner) == name]
+
     def wait_until_balanced(self):
         def is_balanced():
             if any(each.is_leaving for each in self.running):
@@ -144,7 +156,11 @@ class Site(Deployment):
             worker.wait_until_joined()
 
     def wait_until_expired(self, worker):
-        wait_until(lambda: worker.name not in self.owners(), f"the expiry of {worker.disk}'s lease")
+        wait_until(
+            lambda: worker.name not in ring_state_of(self.ring).processes,
+            f"the expiry of {worker.disk}'s lease",
+            interval=0.1,
+        )
 
     def pause_at(self, step, cause=lambda: None):
         """Call ``cause``, and return the first worker that reaches a breakpoint."""
@@ -191,7 +207,7 @@ class Site(Deployment):
 
 
 @contextmanager
-def running_site(directory, **options):
-    with running_nodes(directory, 1) as nodes, Site(directory, nodes, **options) as site:
+def running_site(directory, node_count=1, **options):
+    with running_nodes(directory, node_count) as nodes, Site(directory, nodes, **options) as site:
         site.ring.create(VNODES)
         yield site

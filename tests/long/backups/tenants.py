@@ -275,3 +275,11 @@ TENANTS = [Tenant(vnode, kind) for vnode in range(VNODES) for kind in KINDS if k
 
 def of_kinds(*kinds):
     return [tenant for tenant in TENANTS if tenant.kind in kinds]
+
+
+def of_vnodes(*vnodes):
+    return [tenant for tenant in TENANTS if tenant.vnode in vnodes]
+
+
+def other_than(tenants):
+    return [tenant for tenant in TENANTS if tenant not in tenants]

@@ -22,23 +22,19 @@ from uring import __version__
 from uring.client.sync import Client, Conflict, FolderStorage, LockLost, NotOwner, Unavailable
 
 
-class Service(ThreadingHTTPServer):
-    request_queue_size = socket.SOMAXCONN
+class Actions:
+    """Each action returns the times of its commits."""
 
-    def __init__(self, disk, port, storage_options):
-        super().__init__(("127.0.0.1", port), Handler)
-        self.storage = FolderStorage(f"{disk}/vnodes", **storage_options)
-        self.worker = None
-        self.must_leave = threading.Event()
-        self._journal = Journal(Path(), disk)
+    def __init__(self, disk, storage):
+        self._storage = storage
+        self.journal = Journal(Path(), disk)
         self._locks = {tenant: threading.Lock() for tenant in TENANTS}
         self._readers = {}
+        self._left_open = {}
 
-    def serve(self, action, tenant, options):
-        with self.worker.serving(vnode=tenant.vnode):
-            files = tenant.files(self.storage.path(tenant.vnode).parent)
-            commits = getattr(self, action)(tenant, files, **options)
-        self._journal.acknowledge(commits)
+    def run(self, action, tenant, options):
+        files = tenant.files(self._storage.path(tenant.vnode).parent)
+        return getattr(self, action)(tenant, files, **options)
 
     def write(self, tenant, files, commits=1, seconds=0, pause=0):
         """Use one connection for transactions that each take ``seconds``, followed by ``pause``."""
@@ -47,7 +43,7 @@ class Service(ThreadingHTTPServer):
             for _ in range(commits):
                 count, before = files.last()
                 write = new_id()
-                self._journal.attempt(tenant, write, before, write)
+                self.journal.attempt(tenant, write, before, write)
                 files.append(count, write, seconds)
                 times[write] = time.time()
                 time.sleep(pause)
@@ -56,7 +52,7 @@ class Service(ThreadingHTTPServer):
     def delete(self, tenant, files):
         with self._locks[tenant]:
             write = new_id()
-            self._journal.attempt(tenant, write, None, ABSENT)
+            self.journal.attempt(tenant, write, None, ABSENT)
             files.delete()
             return {write: time.time()}
 
@@ -82,6 +78,30 @@ class Service(ThreadingHTTPServer):
     def end_read(self, tenant, files):
         self._readers.pop(tenant).set()
         return {}
+
+    def leave_open(self, tenant, files):
+        self._left_open[tenant] = files.path.open("r+b")
+        return {}
+
+    def close(self, tenant, files):
+        self._left_open.pop(tenant).close()
+        return {}
+
+
+class Service(ThreadingHTTPServer):
+    request_queue_size = socket.SOMAXCONN
+
+    def __init__(self, disk, port, storage_options):
+        super().__init__(("127.0.0.1", port), Handler)
+        self.storage = FolderStorage(f"{disk}/vnodes", **storage_options)
+        self.worker = None
+        self.must_leave = threading.Event()
+        self._actions = Actions(disk, self.storage)
+
+    def serve(self, action, tenant, options):
+        with self.worker.serving(vnode=tenant.vnode):
+            commits = self._actions.run(action, tenant, options)
+        self._actions.journal.acknowledge(commits)
 
 
 class Handler(BaseHTTPRequestHandler):
