@@ -4,7 +4,7 @@ from tests.core.named_rings.fixture import NONE
 from tests.core.named_rings.test_changes import FIRST_ATTEMPT, Refusals
 from tests.support.fake_engine import FakeEngine
 from uring.core.auth.permissions import ADMIN
-from uring.core.recipes.rings import ORDERS_VERSION, Mark
+from uring.core.recipes.rings import ORDERS_VERSION, PROVISIONAL, Mark
 from uring.errors import Conflict, Forbidden, PreconditionFailed
 from uring.request_handlers.rings import named_rings as requests
 from uring.request_handlers.rings.ring_orders import LoadVnodes, RollBackVnode, StartEmpty
@@ -132,3 +132,17 @@ class OrderTests(Refusals):
         self.dispute("a", 0)
         self.recover(force=True)
         self.assertNotIn(0, self.state().orders)
+
+    def test_a_renewed_order_keeps_its_generation_and_forgets_its_failure(self):
+        self.lose("b")
+        generation = self.state().vnodes[1].generation
+        self.announce_loader("a", [(1, generation)])
+        self.order(skip_damaged=True)
+        self.assertEqual(self.state().vnodes[1].generation, generation)
+        self.assertEqual(self.state().waiting, [])
+
+    def test_leftovers_do_not_keep_a_suspended_vnode_from_being_loaded(self):
+        self.marks["a"][1] = Mark("dropped", self.marks["a"][1].generation, found=PROVISIONAL)
+        self.dispute("a", 1)
+        self.assertEqual(self.lose("b"), [1])
+        self.assertEqual(self.state().vnodes[1].copies, ())

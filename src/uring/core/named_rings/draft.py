@@ -197,7 +197,11 @@ class Draft:
         vnode = self.vnodes[number]
         for copy in vnode.copies if order.kind == "load" else ():  # it may be newer than the backup
             self.list_copy(number, replace(copy, status="kept", has_lost=True))
-        self.give(number, slot, vnode.generation + ORDER_STEP - 1, has_data=True)
+        # The cluster may have forgotten that a load was committed.  If renewing it changed the
+        # generation, the copy that was served since would seem to be older than the order.
+        previous = vnode.order if vnode.is_only_in_backup else None
+        step = 0 if previous is not None and previous.backup == order.backup else ORDER_STEP
+        self.give(number, slot, vnode.generation + step - 1, has_data=True)
         self.vnodes[number] = replace(self.vnodes[number], order=order)
 
     def cancel(self, number: int) -> None:
@@ -217,9 +221,7 @@ class Draft:
             if loaders and slot not in loaders:
                 slot = vnode.owner if vnode.owner in loaders else next(substitutes)
             if slot != vnode.owner:
-                # The cluster may have forgotten the first loader's commit.  In a later generation,
-                # that worker's copy would seem to be older than the order.
-                self.vnodes[number] = replace(vnode, owner=slot, token=self.state.read_at + 1)
+                self.order(number, slot, vnode.order)
 
     def _move_loads_first(self, targets: array[int]) -> None:
         """Spare a worker its loads before its served vnodes, because its disk may be full."""

@@ -47,6 +47,7 @@ def load_lost(draft: Draft, order: Order, lost: Collection[str]) -> None:
         changes.abandon(draft, name)
     draft.lost = tuple(dict.fromkeys((*draft.lost, *names)))[-LOST_MAX:]
     draft.place()
+    _forget_failures(draft)
     if draft.state.suspended:
         recovery.end_survey(draft)
 
@@ -179,6 +180,20 @@ def _renewed(previous: Order | None, order: Order) -> Order:
         return order
     skips_damaged = order.skips_damaged or previous.skips_damaged
     return replace(order, manifest=previous.manifest, skips_damaged=skips_damaged)
+
+
+def _forget_failures(draft: Draft) -> None:
+    """A renewed order has not failed yet, although it has the same generation."""
+    before = draft.state.vnodes
+    for name, process in draft.processes.items():
+        missing = tuple(
+            (number, generation)
+            for number, generation in process.missing
+            if draft.vnodes[number].has_order_of(before[number])
+        )
+        if missing != process.missing:
+            draft.relies_on.append(name)
+            draft.processes[name] = replace(process, missing=missing)
 
 
 def _resume_held(draft: Draft, lost: Collection[str]) -> list[int]:

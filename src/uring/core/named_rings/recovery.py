@@ -107,11 +107,16 @@ def set_aside_unheld(draft: Draft) -> list[int]:
     unheld = []
     for number in draft.suspended():
         vnode = draft.vnodes[number]
-        marks = {member: each[number] for member, each in reports.items()}
+        marks = {member: _without_leftovers(each[number]) for member, each in reports.items()}
         if not any(_may_be_current(vnode, *each) for each in marks.items()):
             _set_aside_all(draft, number, marks)
             unheld.append(number)
     return unheld
+
+
+def _without_leftovers(mark: Mark) -> Mark:
+    """Ignore what another program has written after a drop, as a handoff would."""
+    return replace(mark, found="") if (mark.kind, mark.found) == ("dropped", PROVISIONAL) else mark
 
 
 def _may_be_current(vnode: Vnode, member: Member, mark: Mark) -> bool:

@@ -74,6 +74,9 @@ class OrderGuarantees(Guarantees):
         elif before.phase == "suspended":
             if self.world.operations["prefer"] or number in self.may_start_empty:
                 self._give_up_backup(number)
+            else:
+                is_empty = vnode.phase == "new" or vnode.chosen
+                self._check(not is_empty, f"a recovery starts vnode {number} empty")
         elif vnode.order is not None and before.order is None:
             self._keep_tenure(number, before)
             self.freshness.decided(number)

@@ -109,6 +109,9 @@ class RestoreToOrder(Replacement):
         world.run_until(world.now + self.random.choice((0.03, 1.0, 2.5)) * self.random.random())
         world.must_stay_tidy = False
         self._strike_a_worker(spared=None)
+        if self.random.random() < 0.3:
+            self._count("with a lost disk")
+            self.random.choice(world.machines).lose_disk()
         self._replace("restored")
 
 
