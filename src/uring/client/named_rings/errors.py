@@ -41,6 +41,10 @@ class DamagedBackup(BackupError):
     """A file of the backup is missing, or is not what was written."""
 
 
+class UnreadableChunk(DamagedBackup):
+    """The chunk may be intact, as after a timeout, or with the wrong permissions."""
+
+
 class DamagedCopy(StorageRefused, ValueError):
     """The files that have arrived are not those that the sender has."""
 

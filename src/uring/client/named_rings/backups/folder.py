@@ -32,7 +32,7 @@ from uring.client.named_rings.backups.records import (
     seal,
     unseal,
 )
-from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.client.named_rings.errors import BackupError, DamagedBackup, UnreadableChunk
 from uring.client.named_rings.folders.tree import shown
 from uring.core.recipes.stored_json import decode
 from uring.utils.system.durable_files import replace_file
@@ -154,9 +154,8 @@ class VnodeFolder:
             with open(path, "rb") as file:
                 data = file.read(CHUNK_BYTES + 1)
         except OSError as error:
-            raise DamagedBackup(
-                f"the chunk {shown(path)} cannot be read: {error.strerror}"
-            ) from None
+            kind = DamagedBackup if isinstance(error, FileNotFoundError) else UnreadableChunk
+            raise kind(f"the chunk {shown(path)} cannot be read: {error.strerror}") from None
         if hashlib.sha256(data).hexdigest() != chunk.digest:
             raise DamagedBackup(f"the chunk {shown(path)} is damaged")
         return data

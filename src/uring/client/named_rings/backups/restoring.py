@@ -32,7 +32,7 @@ from uring.client.named_rings.backups.records import (
     Manifest,
     decode_name,
 )
-from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.client.named_rings.errors import BackupError, DamagedBackup, UnreadableChunk
 from uring.client.named_rings.folders.pieces import path_within
 from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.space import Reservation
@@ -81,7 +81,8 @@ class Reader:
             if damaged and _was_pruned(folder, manifest):
                 remove_folder(target)
             elif damaged and not skips_damaged:
-                raise DamagedBackup(": ".join(damaged.popitem()))
+                name, error = damaged.popitem()
+                raise DamagedBackup(f"{name}: {error}")
             else:
                 return _without(choice, manifest, damaged)
         raise overtaken()
@@ -96,8 +97,10 @@ class Reader:
         damaged = self._write(folder, manifest, target, order.skips_damaged)
         if damaged and _was_pruned(folder, manifest):
             raise overtaken()
-        if damaged and not order.skips_damaged:
-            raise DamagedBackup(": ".join(damaged.popitem()))
+        for name, error in damaged.items():
+            # Nobody reviews these files before they are served.
+            if isinstance(error, UnreadableChunk) or not order.skips_damaged:
+                raise DamagedBackup(f"{name}: {error}")
 
     def check_order(self, vnode: int, order: Order) -> list[str]:
         """Return the damage that :meth:`download` would find."""
@@ -169,7 +172,7 @@ class Reader:
 
     def _write(
         self, folder: VnodeFolder, manifest: Manifest, target: str, skips_damaged: bool
-    ) -> dict[str, str]:
+    ) -> dict[str, DamagedBackup]:
         """Return the damage by file.  Unless ``skips_damaged``, stop at the first."""
         damaged = {}
         paths = _paths_of(folder, manifest, target)
@@ -184,7 +187,7 @@ class Reader:
             try:
                 data = folder.read_chunk(chunk)
             except DamagedBackup as error:
-                damaged[name] = str(error)
+                damaged[name] = error.with_traceback(None)  # which would keep the chunk
                 if skips_damaged:
                     continue
                 return damaged
@@ -211,11 +214,11 @@ def paths_in(manifest: Manifest) -> dict[str, str]:
     return {os.fsdecode(decode_name(name)): name for name in manifest.entries}
 
 
-def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, str]) -> Choice:
+def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, DamagedBackup]) -> Choice:
     return choice._replace(
         files=choice.files - len(damaged),
         size=choice.size - sum(manifest.entries[name].size for name in damaged),
-        missing={**choice.missing, **damaged},
+        missing={**choice.missing, **{name: str(error) for name, error in damaged.items()}},
     )
 
 
