@@ -25,6 +25,8 @@ class OrderGuarantees(Guarantees):
         self._earlier_tenures = {}
         self._revived = set()
         self._taken_over = set()
+        self._cancelled = set()
+        """The manifests of cancelled orders.  An owner may obey what the cluster then forgets."""
 
     def _check(self, holds, what):
         self._require(holds, f"orders: {what}")
@@ -65,6 +67,8 @@ class OrderGuarantees(Guarantees):
         if self.world.ownership.record.superseded and number not in self._taken_over:
             self._taken_over.add(number)
             self._check(vnode.order, f"the recovery of everything leaves vnode {number} out")
+        if vnode.order is not None and vnode.order.is_cancelled:
+            self._cancelled.add(vnode.order.manifest)
         if vnode == before or vnode.phase == "suspended":
             return
         if vnode.order is not None and before.order is None and not self.admissions.times_gone_back:
@@ -127,7 +131,7 @@ class OrderGuarantees(Guarantees):
             self._give_up_backup(number)
         if order.is_cancelled:
             self._keep_tenure(number, before)
-        elif order.kind != "load":
+        elif order.kind != "load" and order.manifest not in self._cancelled:
             self._check(order.manifest in self._swapped_after, f"vnode {number} skips its swap")
 
     def _give_up_backup(self, number):
