@@ -211,7 +211,9 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
     """
     ring = client.ring(name)
     kept = ring.kept_copies(worker)
-    process = ring_state_of(ring).processes.get(worker)
+    summary = read_summary(client, name)
+    has_replaced = any(each.get("replaced") for each in summary["workers"])
+    process = ring_state_of(ring).processes.get(worker) if has_replaced else None
     replaced = process.replaced if process else ()
     copies = {*kept, *(number for number, _ in replaced)}
     refused: list[int] = []
@@ -226,7 +228,7 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
             reply = change_ring(ring, "DiscardCopies", worker=worker, replaced=folders)
             refused += reply["refused"]
         refused = sorted(set(refused))
-    elif (summary := read_summary(client, name))["hold"] and summary.get("format") != FORMAT:
+    elif summary["hold"] and summary.get("format") != FORMAT:
         warn(f"this ring lists kept copies only after: {ring_command('upgrade', name)}")
     discarded = sorted(copies.difference(refused))
     text = None if copies else f"the ring lists no kept copies on {worker}"

@@ -10,7 +10,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show_json, show_text
 from uring.cli.progress import progress_bar, warn
-from uring.cli.ring_orders.ordering import POLL_SECONDS, poll
+from uring.cli.ring_orders.ordering import POLL_SECONDS
 from uring.cli.ring_output import describe_vnodes
 from uring.cli.ring_status import named_problems, read_summary
 from uring.cli.settings import Settings
@@ -23,7 +23,7 @@ RETRY_SECONDS = 10.0
 """How long every remaining load may fail, or lack a worker.  That covers a retry or a restart."""
 STALL_SECONDS = 60.0
 """How long nothing may open while some loads fail, or the cluster does not respond."""
-SETTLE_SECONDS = 1.0
+SETTLE_SECONDS = 3.0
 
 
 def follow(
@@ -37,9 +37,7 @@ def follow(
     state = ring_state_of(ring)
     lacks_workers = not state.members
     closed = set(vnodes) if lacks_workers else _wait(ring, vnodes)
-    if not closed:  # the workers list their replaced files before they settle
-        poll(ring, lambda state: state.is_at_rest, SETTLE_SECONDS)
-    summary = read_summary(client, ring.name)
+    summary = read_summary(client, ring.name) if closed else _read_when_settled(client, ring)
     if settings.json:
         outcome = {"ring": ring.name, "served": not closed, "closed": sorted(closed)}
         show_json({**outcome, **result, "state": summary})
@@ -57,6 +55,18 @@ def follow(
             f"not serving {describe_vnodes(closed)}; the workers keep trying, and uring doctor "
             "says what to do",
         )
+
+
+def _read_when_settled(client: Client, ring: Ring) -> dict[str, Any]:
+    """The workers need a moment to list their replaced files, and to withdraw old problems."""
+    deadline = time.monotonic() + SETTLE_SECONDS
+    while True:
+        summary = read_summary(client, ring.name)
+        backups = filter(None, (each["backup"] for each in summary["workers"]))
+        has_problems = summary["stuck"] or any(each["failing"] for each in backups)
+        if (summary["settled"] and not has_problems) or time.monotonic() >= deadline:
+            return summary
+        time.sleep(POLL_SECONDS)
 
 
 def _wait(ring: Ring, vnodes: Collection[int]) -> set[int]:

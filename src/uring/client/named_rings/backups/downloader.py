@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import time
+
 from uring.client.named_rings.backups.folder import read_header
 from uring.client.named_rings.backups.identity import Identity
 from uring.client.named_rings.backups.messages import Done, Download, Identified
+from uring.client.named_rings.backups.records import Header
 from uring.client.named_rings.backups.restoring import Reader
 from uring.client.named_rings.backups.scratch import Heartbeat
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.swapping import Swap
 from uring.client.named_rings.folders.tree import shown
+
+_TAKEOVER_POLLS = 40
+_POLL_SECONDS = 0.05
 
 
 class Downloader:
@@ -19,12 +25,14 @@ class Downloader:
         self._identity = identity
         self._heartbeat = heartbeat
         self._reader: Reader | None = None
+        self._polls_left = _TAKEOVER_POLLS
 
     def identify(self) -> Identified:
         return Identified(read_header(self._backup))
 
     def download(self, request: Download) -> Done:
-        if self._reader is None or self._reader.backup.header != read_header(self._backup):
+        found = self._read_header(request)
+        if self._reader is None or self._reader.backup.header != found:
             self._reader = Reader(self._backup, request.ring, None)
             self._reader.on_progress = lambda size: self._heartbeat()
         header = self._reader.backup.header
@@ -42,3 +50,12 @@ class Downloader:
         target = Swap(self._root, request.vnode).new_files
         self._reader.download(request.vnode, request.order, str(target))
         return Done()
+
+    def _read_header(self, request: Download) -> Header | None:
+        """With --everything, the command takes the backup over just after its orders."""
+        while True:
+            header = read_header(self._backup)
+            if header is None or header.lineages & request.lineages or not self._polls_left:
+                return header
+            self._polls_left -= 1
+            time.sleep(_POLL_SECONDS)

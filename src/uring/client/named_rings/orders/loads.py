@@ -19,7 +19,7 @@ from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.rules import Action, Situation
 from uring.client.named_rings.tasks.retries import Retries
 from uring.client.workers.errors import SessionEnded, StepFailed
-from uring.core.recipes.rings import Mark, Order, RingState, Vnode
+from uring.core.recipes.rings import LOAD_PROBLEM, Mark, Order, RingState, Vnode
 from uring.errors import UringError
 from uring.utils.runtime.base import Task
 
@@ -37,7 +37,7 @@ class Loads:
     def __init__(self, resources: Resources) -> None:
         self._resources = resources
         self._calls = SourceCalls(resources)
-        problems = resources.problems("cannot load from the backup", "stuck")
+        problems = resources.problems(LOAD_PROBLEM, "stuck")
         self._retries = Retries(resources.runtime, problems)
         self._due: dict[int, None] = {}
         """The ordered vnodes.  One that has failed goes last."""
