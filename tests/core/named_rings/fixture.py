@@ -10,10 +10,11 @@ from uring.core.engine.interface import Position
 from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import Grant, Range, Revoke
 from uring.core.named_rings.store import PREFIX, NamedRing
-from uring.core.recipes.rings import Mark, Memory, Parties, compress
+from uring.core.recipes.rings import JoinAttempt, Mark, Memory, Parties, compress
 from uring.request_handlers.rings import named_rings as requests
 
 NONE = Mark()
+FIRST_ATTEMPT = JoinAttempt(0, ("", "1"))
 
 
 class TwoWorkers(SynchronousTestCase):
@@ -80,3 +81,24 @@ class TwoWorkers(SynchronousTestCase):
         self.send(requests.RecoverRing, force=force)
         state = self.state()
         return [state.names.get(vnode.owner) for vnode in state.vnodes]
+
+
+class Refusals(TwoWorkers):
+    def assert_refused(self, kind, text, request, *arguments, **fields):
+        before = self.state().record
+        self.assertIn(text, str(self.assertRaises(kind, request, *arguments, **fields)))
+        self.assertEqual(self.state().record, before)
+
+    def stop(self, name):
+        self.result(write(self.engine, Revoke(self.leases[name])))
+
+    def leave(self, name, **fields):
+        fields = {"instance": f"disk {name}", "lease": self.leases[name], **fields}
+        return self.send(requests.LeaveRing, worker=name, **fields)["left"]
+
+    def announce(self, settled=None, rivals=()):
+        """Announce as upgraded workers do.  Only "a" has the rivals."""
+        settled = self.state().newest_token if settled is None else settled
+        for name, own in (("a", list(rivals)), ("b", [])):
+            fields = {"missing": [], "settled": settled, "rivals": own}
+            self.send(requests.AnnounceProgress, worker=name, lease=self.leases[name], **fields)

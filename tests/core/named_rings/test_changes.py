@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 import msgspec
 from msgspec.structs import replace
 
-from tests.core.named_rings.fixture import NONE, TwoWorkers
+from tests.core.named_rings.fixture import FIRST_ATTEMPT, NONE, Refusals
 from uring.core.auth.permissions import ADMIN
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Put, Revoke
@@ -18,28 +18,6 @@ from uring.request_handlers.rings import mring as ring
 from uring.request_handlers.rings import named_rings as requests
 
 ID = "0123456789abcdef"
-FIRST_ATTEMPT = JoinAttempt(0, ("", "1"))
-
-
-class Refusals(TwoWorkers):
-    def assert_refused(self, kind, text, request, *arguments, **fields):
-        before = self.state().record
-        self.assertIn(text, str(self.assertRaises(kind, request, *arguments, **fields)))
-        self.assertEqual(self.state().record, before)
-
-    def stop(self, name):
-        self.result(write(self.engine, Revoke(self.leases[name])))
-
-    def leave(self, name, **fields):
-        fields = {"instance": f"disk {name}", "lease": self.leases[name], **fields}
-        return self.send(requests.LeaveRing, worker=name, **fields)["left"]
-
-    def announce(self, settled=None, rivals=()):
-        """Announce as upgraded workers do.  Only "a" has the rivals."""
-        settled = self.state().newest_token if settled is None else settled
-        for name, own in (("a", list(rivals)), ("b", [])):
-            fields = {"missing": [], "settled": settled, "rivals": own}
-            self.send(requests.AnnounceProgress, worker=name, lease=self.leases[name], **fields)
 
 
 class RefusalTests(Refusals):

@@ -1,7 +1,6 @@
 """Orders to load vnodes from a backup, on a state machine in memory."""
 
-from tests.core.named_rings.fixture import NONE
-from tests.core.named_rings.test_changes import FIRST_ATTEMPT, Refusals
+from tests.core.named_rings.fixture import FIRST_ATTEMPT, NONE, Refusals
 from tests.support.fake_engine import FakeEngine
 from uring.core.auth.permissions import ADMIN
 from uring.core.recipes.rings import ORDERS_VERSION, PROVISIONAL, Mark
