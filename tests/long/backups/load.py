@@ -19,9 +19,7 @@ def send(site, action, tenant, **options):
     """Send one request to the tenant's owner, and return the status."""
     if (owner := site.ring.owner(vnode=tenant.vnode)) is None:
         return NO_ANSWER
-    url = (
-        f"{owner.value or site.workers[owner.name].url}/{action}/{tenant}"  # routers have none
-    )
+    url = f"{owner.value or site.workers[owner.name].url}/{action}/{tenant}"  # routers have none
     return request("POST", url, json.dumps(options).encode(), WAIT_SECONDS).status
 
 
