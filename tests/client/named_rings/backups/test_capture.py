@@ -73,6 +73,12 @@ class FileTests(BackupTestCase):
         self.a.back_up()
         self.assert_restores({"stays": b"2"})
 
+    def test_a_folder_that_vanishes_while_it_is_listed_is_not_stored_empty(self):
+        self.a.back_up({"sub/x": b"1"})
+        self.after_first(Listing, "_add", lambda: shutil.rmtree(self.a.folder / "sub"))
+        self.a.back_up()
+        self.assert_restores({})
+
     def test_a_vanished_folder_does_not_replace_the_backup(self):
         self.a.back_up({"x": b"1"})
         shutil.rmtree(self.a.folder)

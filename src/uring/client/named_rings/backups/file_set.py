@@ -46,6 +46,9 @@ class FileSet:
             else:
                 break
         if failure is None:
+            # A folder that has left during the first listing only looks empty there.
+            for name in before.folders.keys() - after.folders.keys():
+                del before.folders[name]
             self._store(before)
         else:
             self._keep(after, failure)
