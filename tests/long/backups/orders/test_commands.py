@@ -35,15 +35,23 @@ class CommandTests(SynchronousTestCase):
     def check(self, *checks):
         self.assertEqual([promise for promise, holds in checks if not holds], [])
 
+    def end_lease(self, name):
+        self.site.client.revoke(ring_state_of(self.site.ring).processes[name].lease)
+
     def test_wrong_commands_change_nothing(self):
         self.check(*mistakes.wrong_commands(self.site))
 
     def test_one_command_recovers_a_tenant_a_machine_or_the_site(self):
         site = self.site
         commands.begin(site, "a", "b")
-        commands.make_mistake(site, [Tenant(1, "wal")]).roll_back(site)
+        tenants = [Tenant(site.vnodes_of("a")[0], "wal")]
+        mistake = commands.kill_after_backup(site, tenants)
+        self.end_lease("a")
+        site.add("a")
+        send_all(site, "delete", tenants)
+        mistake.roll_back(site)
         site.workers["b"].kill()
-        site.client.revoke(ring_state_of(site.ring).processes["b"].lease)
+        self.end_lease("b")
         self.check(commands.give_up(site, site.workers["b"]).recover(site))
         send_all(site, "write")
         self.check(sites.lose_site(site).recover(site))
