@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 
 from tests.long.sim.rings.machine import TTL
 from tests.long.sim.rings.replacement import STEPS, Replacement
@@ -56,9 +57,17 @@ class TenantRollback(Replacement):
             self._wait_for(self.random.choice(STEPS))
         for _ in range(self.random.randint(1, 3)):
             vnode = self.random.choice(world.ownership.pending() or range(world.ring_size))
+            if self.random.random() < 0.5:
+                self._open_block(vnode)
             world.operator.start(world.operator.roll_back(vnode))
             world.wait_for_order(0.5)
         world.operator.recover()
+
+    def _open_block(self, vnode):
+        for machine in self.world.machines:
+            if vnode in machine.vnodes:
+                work = partial(machine.process.sleep, self.random.uniform(0.1, 1.0))
+                machine.process.spawn(machine.request(machine.process, vnode, work))
 
 
 class LostSite(Replacement):
