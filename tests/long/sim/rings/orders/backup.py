@@ -147,7 +147,7 @@ class Source:
             self._is_interrupted = False
             delay = self.process.random.random() if self._strikes("slow backup") else 0.0
             self._answers_at = now + (HANG_SECONDS if self._strikes("hanging backup") else delay)
-        if now < self._answers_at and not self._is_interrupted:
+        if now < self._answers_at and not (self._is_interrupted or self.world.is_calm):
             raise Blocked
         self._answers_at = None
         if self._is_interrupted or self._strikes("failing backup"):
