@@ -4,7 +4,7 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client.named_rings.rules import Action, Situation, decide, may_delete
-from uring.core.recipes.rings import NOBODY, Copy, Mark, Vnode, base_generation
+from uring.core.recipes.rings import NOBODY, Copy, Mark, Order, Vnode, base_generation
 
 GENERATION = base_generation(1) + 5
 OTHER_RING = base_generation(2) + 1
@@ -40,6 +40,22 @@ class PreviousLeaseTests(SynchronousTestCase):
     def test_a_recovered_vnode_is_served_during_the_wait_for_others(self):
         mark = Mark("held", GENERATION)
         self.assertEqual(self.decide("begun", mark, hold=True), [Action.SERVE, Action.SERVE])
+
+
+class OrderTests(SynchronousTestCase):
+    def decide(self, kind, mark):
+        vnode = Vnode(GENERATION, "begun", 0, 0, order=Order("backup", kind))
+        return decide(Situation(vnode, 0, mark, hold=True, lists_copies=True))
+
+    def test_an_order_is_disputed_once_its_vnode_has_been_served_since(self):
+        for kind in ("load", "replace", "rollback"):
+            for state in ("held", "sent", "dropped"):
+                self.assertIs(self.decide(kind, Mark(state, GENERATION + 1)), Action.DISPUTE)
+
+    def test_only_a_rollback_needs_the_copy_from_before_its_order(self):
+        self.assertIs(self.decide("load", Mark()), Action.LOAD)
+        self.assertIs(self.decide("rollback", Mark()), Action.DISPUTE)
+        self.assertIs(self.decide("rollback", Mark("held", GENERATION - 2)), Action.LOAD)
 
 
 class DeletionTests(SynchronousTestCase):

@@ -18,6 +18,7 @@ def txn(key: str, *ops: dict[str, Any]) -> dict[str, Any]:
     return {"compare": [{"key": key, "target": "revision", "to": 0}], "then": list(ops)}
 
 
+RING_BACKUP = {"backup": "b", "size": 1, "lineages": []}
 ROUTES: list[tuple[str, str, Any, str, bool]] = [
     # method, path, body, the least role, whether the tenant may
     ("GET", "/", None, NOBODY, True),
@@ -167,6 +168,15 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("POST", "/rings/users/recover", {}, ADMIN, False),
     ("POST", "/rings/users/accept", {"worker": "w", "id": "0" * 16}, ADMIN, False),
     ("POST", "/rings/users/discard", {"worker": "w"}, ADMIN, False),
+    ("POST", "/rings/users/load", RING_BACKUP, ADMIN, False),
+    (
+        "POST",
+        "/rings/users/rollback",
+        RING_BACKUP | {"vnode": 0, "token": 1, "manifest": 1},
+        ADMIN,
+        False,
+    ),
+    ("POST", "/rings/users/start-empty", {"vnodes": []}, ADMIN, False),
     ("POST", "/rings/users/upgrade", {}, ADMIN, False),
     ("POST", "/rings/none/delete", {}, ADMIN, False),
     ("GET", "/routers", None, READ, True),
