@@ -86,7 +86,11 @@ class QueueContract:
         election, _ = await self.join(b"election", b"b", digits=b"%x")
         self.assertEqual(await self.shown(), {"election": "b", "mutex": "", "padded": "a"})
         _, reply, _ = await ListLeases().run(self.engine)
-        own = [it for it in reply["leases"] if int(it["id"]) in (7, 8, 9, election)]
+        listed = reply["leases"]
+        while reply["after"]:  # other tests leave leases in the shared etcd
+            _, reply, _ = await ListLeases(after=reply["after"]).run(self.engine)
+            listed += reply["leases"]
+        own = [it for it in listed if int(it["id"]) in (7, 8, 9, election)]
         leases = [(it["purpose"], bool(it["lock"])) for it in own]
         self.assertEqual(leases, [(None, False), *[("lock", True)] * 3])
 

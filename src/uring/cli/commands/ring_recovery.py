@@ -320,8 +320,8 @@ def _abandon_in_named_ring(
     if taken and any(each.get("backup") for each in before["workers"]):
         check = ring_command("restore", name, "BACKUP", "--check")
         warn(
-            f"unlike uring ring recover --from, this has not loaded the files of {worker}.  The "
-            "backup keeps them for 30 days, and uring ring rollback brings them back; to find "
+            "unlike uring ring recover --from, this has loaded nothing.  The backup keeps the "
+            f"files of {worker} for 30 days, and uring ring rollback brings them back; to find "
             f"them, run: {check}"
         )
     result: dict[str, object] = {"node": worker, "vnodes": taken}
