@@ -26,8 +26,6 @@ Start with ``node.py``, which defines the object that tests receive.
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from uring.utils.system.windows import refuse_windows
-
 __all__ = ["TestingNode", "UringNode", "fresh_node", "running_node", "start_node"]
 
 if TYPE_CHECKING:
@@ -41,5 +39,7 @@ else:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         module = "node" if name in ("UringNode", "fresh_node") else "in_process"
         if module == "in_process":  # which cannot even be imported there
+            from uring.utils.system.windows import refuse_windows
+
             refuse_windows("a test node")
         return getattr(import_module(f"{__name__}.{module}"), name)
