@@ -161,7 +161,9 @@ class FailureTests:
         for before, span in pairwise(spans):
             (cause,) = [span.parent] if span.parent else [link.context for link in span.links]
             self.assertEqual(cause.span_id, before.context.span_id)
-        in_sentry = [span["trace_id"] for span in self.sdks.sentry_spans("hooks")]
+        # The spans of different traces can arrive in any order.
+        sent = sorted(self.sdks.sentry_spans("hooks"), key=lambda span: span["start_timestamp"])
+        in_sentry = [span["trace_id"] for span in sent]
         self.assertEqual(in_sentry[0], origin.sentry)
         numbers = numbered([span.context.trace_id for span in spans])
         self.assertEqual(numbered(in_sentry), numbers)
