@@ -1,4 +1,4 @@
-"""What a stopping worker says about its wait, and about its outcome."""
+"""A stopping worker logs its wait and its outcome."""
 
 from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel, formatEvent

@@ -104,11 +104,9 @@ def _wait(ring: Ring, vnodes: Collection[int]) -> set[int]:
 
 
 def _closed(state: RingState, vnodes: Collection[int]) -> set[int]:
-    missing = {number for name in state.processes for number in state.missing(name)}
-
     def is_served(number: int) -> bool:
         vnode = state.vnodes[number]
         has_owner = vnode.phase == "begun" and state.names.get(vnode.owner) in state.processes
-        return has_owner and vnode.order is None and number not in missing
+        return has_owner and vnode.order is None and number not in state.all_missing
 
     return {number for number in vnodes if not is_served(number)}

@@ -133,14 +133,13 @@ def discard_replaced(draft: Draft, name: str, folders: Collection[str]) -> list[
     if (process := draft.processes.get(name)) is None:
         raise Conflict(f"the worker {name!r} is not running; start it, and try again")
     state = draft.state
-    missing = {number for each in state.processes for number in state.missing(each)}
     discarded = []
     refused = []
     for number, folder in process.replaced:
         if folder in folders or folder in process.discarded:
             vnode = draft.vnodes[number]
             has_owner = state.names.get(vnode.owner) in state.processes
-            if has_owner and vnode.order is None and number not in missing:
+            if has_owner and vnode.order is None and number not in state.all_missing:
                 discarded.append(folder)
             else:
                 refused.append(number)

@@ -346,7 +346,7 @@ class Process(Struct, frozen=True):
     replaced: tuple[tuple[int, str], ...] = ()
     """The vnode and the name of each folder with files that a load has set aside."""
     discarded: tuple[str, ...] = ()
-    """Those of the folders that an operator has told it to delete."""
+    """The replaced folders that an operator has told the worker to delete."""
     is_empty: bool = False
     """Whether it had no files when it last reported its marks."""
 
@@ -459,9 +459,14 @@ class RingState(Struct, frozen=True, dict=True):
         return found
 
     @cached_property
+    def all_missing(self) -> frozenset[int]:
+        """The vnodes that any running worker owns, but has no data for."""
+        return frozenset(number for name in self.processes for number in self.missing(name))
+
+    @cached_property
     def waiting(self) -> list[int]:
         """The vnodes whose load has failed, or that have no running worker to load them."""
-        failed = {number for name in self.processes for number in self.missing(name)}
+        failed = self.all_missing
         loaders = {self.members[name].slot for name, it in self.processes.items() if it.can_load}
         return [it for it in self.orders if it in failed or self.vnodes[it].owner not in loaders]
 

@@ -308,7 +308,7 @@ class SelectorLoop:
             try:
                 self._run_until_idle()
             except BaseException as error:
-                # Whoever kills a greenlet waits for its end.  The next call starts a successor.
+                # The caller of kill() waits for this greenlet.  The next call starts a successor.
                 if type(error).__name__ == "GreenletExit":
                     self._is_running = False
                     raise

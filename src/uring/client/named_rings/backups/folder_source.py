@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import os
-from pathlib import Path
 
 from uring.client.named_rings.backups.child import Child
 from uring.client.named_rings.backups.messages import Done, Download, Identified, Identify
 from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.swapping import Swap, list_replaced
-from uring.client.named_rings.folders.tree import UnsupportedFile, has_files, remove_folder
+from uring.client.named_rings.folders.tree import UnsupportedFile, remove_folder
 from uring.core.recipes.rings import REPLACED_NAME, Order
 
 
@@ -43,9 +42,8 @@ class FolderSource:
         self._swap(vnode).finish()
 
     def has_files(self) -> bool:
-        folders = (each for each in Path(self._root.path).iterdir() if each.name.isdecimal())
         try:
-            return any(has_files(str(each)) for each in folders)
+            return self._root.has_files()
         except UnsupportedFile:
             return True
 

@@ -49,6 +49,11 @@ class Root:
     def folder(self, vnode: int) -> str:
         return os.path.join(self.path, str(check_number("vnode", vnode, 0, SIZE_MAX - 1)))
 
+    def has_files(self) -> bool:
+        """Return whether any vnode has a file.  Raises UnsupportedFile."""
+        folders = (each for each in Path(self.path).iterdir() if each.name.isdecimal())
+        return any(has_files(str(each)) for each in folders)
+
     def create(self) -> None:
         """Create the root, unless it was lost."""
         self.check()
@@ -131,8 +136,7 @@ class Root:
         previous = restored.size or record.size  # a restore leaves an earlier record in place
         if previous in (0, size):
             return
-        folders = (each for each in Path(self.path).iterdir() if each.name.isdecimal())
-        if any(has_files(str(each)) for each in folders):
+        if self.has_files():
             raise self._wrong_size(record.ring, previous, size)
         # The root was emptied, and its records would refuse the files that arrive from now on.
         Path(self.path, RESTORED_NAME).unlink(missing_ok=True)
