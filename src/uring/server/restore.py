@@ -23,9 +23,9 @@ from uring.raft_node.store.snapshots import DATABASE, SnapshotRejected, Snapshot
 from uring.server import admin_token, new_cluster
 from uring.server.data_replacement import REPLACED, STAGING, replace_data
 from uring.server.run_as_owner import as_owner
+from uring.utils.system.volumes import VOLUME_ENTRIES
 
-_OF_VOLUMES = ("lost+found", ".snapshot", ".snapshots", ".zfs", ".gitignore", ".gitkeep")
-_NO_DATA = frozenset((*_OF_VOLUMES, PARTIAL, STAGING, LOCK))
+_NO_DATA = frozenset((*VOLUME_ENTRIES, PARTIAL, STAGING, LOCK))
 """File names to ignore when checking that a directory is empty."""
 
 

@@ -13,10 +13,10 @@ from attrs import frozen
 
 from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file
 from uring.client.local_choice import assignment
+from uring.utils.system.volumes import VOLUME_ENTRIES
 
 PARENT_LOCK = "up.lock"
 NODE_LOCK = "node.lock"
-_OF_VOLUMES = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", ".gitignore", ".gitkeep"))
 _OLD_NODE_SECONDS = 15.0
 """How long a start waits for the node of a killed parent to exit."""
 _POLL_SECONDS = 0.02
@@ -69,7 +69,7 @@ class NodeFolder:
             yield lock
 
     def _refuse_other_files(self) -> None:
-        names = set(os.listdir(self.path)) - _OF_VOLUMES
+        names = set(os.listdir(self.path)) - VOLUME_ENTRIES
         if names & {"raft-leveldb-1", "node-1"}:
             raise ValueError(
                 f"{self.path} belongs to a three-node cluster; choose another --data-dir"
