@@ -83,8 +83,8 @@ class Loads:
     def start(self, session: Session) -> None:
         resources = self._resources
         for number in filter(resources.gates.is_open, self._due):
-            situation = resources.situation(session, number)
-            if resources.is_free(number) and rules.must_swap(situation):
+            if resources.is_free(number):
+                situation = resources.situation(session, number)
                 is_wanted = partial(_is_wanted, session, number, situation)
                 close = partial(close_gracefully, resources, number, is_wanted)
                 resources.claims.start([number], close)
@@ -111,9 +111,10 @@ class Loads:
         return self._may_proceed(number, resources.situation(session, number))
 
     def _may_proceed(self, number: int, situation: Situation) -> bool:
+        """Even a cancelled order's commit changes the token, which would revoke open blocks."""
         gates = self._resources.gates
         is_closed = not (gates.is_open(number) or gates.is_draining(number))
-        return not rules.must_swap(situation) or (is_closed and gates.is_idle(number))
+        return (is_closed and gates.is_idle(number)) if rules.must_swap(situation) else is_closed
 
     # -- a batch -----------------------------------------------------------------------------------
 
