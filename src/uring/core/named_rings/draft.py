@@ -52,6 +52,7 @@ class Draft:
         self.keeps_found = record.keeps_found
         self.lost = record.lost
         self.superseded = record.superseded
+        self.rolled_back = record.rolled_back
         self.deleted = deleted
         """The creations of deleted rings of this name, whose directories must not join."""
         self.is_deleted = False
@@ -79,6 +80,7 @@ class Draft:
             self.keeps_found,
             self.lost,
             self.superseded,
+            self.rolled_back,
         )
 
     @property

@@ -12,6 +12,7 @@ from uring.core.recipes.rings import FORMAT, NOBODY, Order, ring_command
 from uring.errors import Conflict
 
 LOST_MAX = 64
+ROLLED_BACK_MAX = 256
 
 
 def load_lost(draft: Draft, order: Order, lost: Collection[str]) -> None:
@@ -126,6 +127,9 @@ def commit(draft: Draft, name: str, lease: int, loaded: Collection[tuple[int, in
             vnode = draft.vnodes[number]
             if vnode.order is not None and (vnode.owner, vnode.token) == (slot, token):
                 draft.give(number, slot, vnode.generation, has_data=True)
+                if vnode.order.kind == "rollback" and not vnode.order.is_cancelled:
+                    ended = number, vnode.generation
+                    draft.rolled_back = (*draft.rolled_back, ended)[-ROLLED_BACK_MAX:]
 
 
 def discard_replaced(draft: Draft, name: str, folders: Collection[str]) -> list[int]:

@@ -377,6 +377,8 @@ class Record(Struct, frozen=True):
     """The workers that orders have removed, so that the command can be repeated."""
     superseded: tuple[int, ...] = ()
     """The lost rings whose backup this one has taken over.  Their directories must not join."""
+    rolled_back: tuple[tuple[int, int], ...] = ()
+    """The vnode and generation of the last rollbacks that have ended without being cancelled."""
 
 
 class RingState(Struct, frozen=True, dict=True):
