@@ -144,8 +144,7 @@ class Reconciler:
             if confirmed:
                 await steps[action](session, confirmed)
         except (StepFailed, UringError) as error:
-            for number in numbers:
-                self._retries.fail(number, f"vnode {number}: {error}")
+            self._retries.fail_together({it: f"vnode {it}: {error}" for it in numbers})
         finally:
             self._opening -= action is not Action.DROP
 

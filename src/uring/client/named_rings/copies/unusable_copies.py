@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.rules import Action, Situation
-from uring.core.recipes.rings import RingState, ring_command
+from uring.core.recipes.rings import RingState, load_command, ring_command
 
 
 class UnusableCopies:
@@ -31,12 +31,10 @@ class UnusableCopies:
         """Report all vnodes at once.  Thousands of separate reports would block the event loop."""
         ring = self._resources.ring
         if self.missing:
-            condition = "" if state.knows_found else " (restored files need nodes of uring 0.12.0)"
             self._missing_problem.report(
                 None,
                 f"it owns {_describe(self.missing)}, but its directory has no current copy; start "
-                f"it with its current disk, or restore a backup{condition} and accept a loss with: "
-                f"{ring_command('recover', ring, '--force')}",
+                f"it with its current disk, or {self._last_resort(state)}",
             )
         else:
             self._missing_problem.resolve(None)
@@ -48,6 +46,15 @@ class UnusableCopies:
             self._rival_problem.report(None, f"{text}: {command}")
         else:
             self._rival_problem.resolve(None)
+
+    def _last_resort(self, state: RingState) -> str:
+        resources = self._resources
+        force = f"accept a loss with: {ring_command('recover', resources.ring, '--force')}"
+        if state.knows_orders and state.lists_copies and resources.storage.link.source is not None:
+            load = load_command(resources.ring, resources.name)
+            return f"stop it, and load all its vnodes with: {load}.  Failing that, {force}"
+        condition = "" if state.knows_found else " (restored files need nodes of uring 0.12.0)"
+        return f"restore a backup{condition} and {force}"
 
     def withdraw_problems(self) -> None:
         self._missing_problem.resolve(None)

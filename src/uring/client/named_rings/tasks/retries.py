@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Hashable
+from collections.abc import Hashable, Mapping
 
 from attrs import define
 
@@ -54,14 +54,31 @@ class Retries:
 
     def fail(self, work: Hashable, text: str, is_certain: bool = False, pause: float = 0.0) -> None:
         """Note a failure.  ``pause`` is added to the usual delay."""
+        if not self._note_failure(work, text, is_certain, pause):
+            self._log_retry(text)
+
+    def fail_together(self, texts: Mapping[Hashable, str]) -> None:
+        """Note failures that have one cause, and log it only once."""
+        unreported = [text for work, text in texts.items() if not self._note_failure(work, text)]
+        if unreported:
+            others = len(unreported) - 1
+            self._log_retry(unreported[0] + (f" (and {others} more)" if others else ""))
+
+    def _note_failure(
+        self, work: Hashable, text: str, is_certain: bool = False, pause: float = 0.0
+    ) -> bool:
+        """Return whether it was reported as a problem."""
         failures = self._failures.setdefault(work, _Failures())
         delay = pause + backoff_delay(failures.count, BACKOFF_SECONDS, BACKOFF_SECONDS_MAX)
         failures.count += 1
         failures.retry_at = self._runtime.seconds() + delay
         if is_certain or failures.count >= FAILURES_REPORTED:
             self._problems.report(work, text)
-        else:
-            self._runtime.log.info("a ring's worker will retry: {text}", text=text)
+            return True
+        return False
+
+    def _log_retry(self, text: str) -> None:
+        self._runtime.log.info("a ring's worker will retry: {text}", text=text)
 
     def forget(self, work: Hashable) -> None:
         if self._failures.pop(work, None) is not None:

@@ -1,0 +1,59 @@
+"""What a worker with a backup does about a cancelled order, and what it advises."""
+
+from unittest.mock import Mock
+
+from tests.client.named_rings.scenario import SIZE, Scenario, enter
+from uring.client.named_rings.orders.source import BackupSource
+
+
+class OrderTests(Scenario):
+    def setUp(self):
+        super().setUp()
+        self.source = Mock(BackupSource)
+        self.source.has_files.return_value = False
+        self.source.is_of_earlier_ring.return_value = False
+        self.source.list_replaced.return_value = []
+
+    def join(self):
+        joining = self.joining(self.a)
+        self.a.process.storage._bind_to_ring_worker = self.bind
+        return self.result(joining.__aenter__())
+
+    def bind(self, binding):
+        binding.link.source = self.source
+
+    def test_a_rollback_that_is_cancelled_during_its_drain_revokes_no_block(self):
+        async def block():
+            async with worker.serving(vnode=0):
+                await self.a.process.sleep(2)
+
+        worker = self.join()
+        self.settle()
+        state = self.state()
+        outcome = self.begin(block())
+        backup = {"backup": "id", "size": SIZE, "lineages": sorted(state.lineages)}
+        order = {"vnode": 0, "token": state.vnodes[0].token, "manifest": 1, "files": ["7"]}
+        self.result(self.ring._calls.change("RollBackVnode", **backup, **order))
+        self.run_for(0.5)
+        self.result(self.ring._calls.change("RecoverRing", force=True))
+        self.run_for(0.5)
+        self.result(enter(worker, 0, timeout=0.2))
+        self.finish(outcome)
+        self.settle()
+        self.source.begin_swap.assert_not_called()
+        self.assertEqual(self.state().record.rolled_back, ())
+
+    def test_a_new_ring_does_not_log_its_advice_for_each_vnode(self):
+        self.source.is_of_earlier_ring.return_value = True
+        self.join()
+        self.run_for(3)
+        retry, problem = self.logged("--everything")
+        self.assertIn(f"and {SIZE - 1} more", retry)
+        self.assertNotIn("will retry", problem)
+
+    def test_the_advice_for_missing_data_names_the_backup_first(self):
+        unusable = self.join()._membership.reconciler.unusable
+        state = self.state()
+        unusable.missing[0] = state.vnodes[0].generation
+        unusable.report(state)
+        self.assertRegex(self.logged("no current copy")[0], "--from BACKUP --lost a.*--force")
