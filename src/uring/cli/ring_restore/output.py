@@ -207,7 +207,8 @@ def _describe_losses(selection: Selection, choices: Mapping[int, Choice]) -> Ite
         yield (
             f"{describe_vnodes(vnodes)} began again without "
             f"{sum(loss.files for loss, _ in group):,} of the files at {local_time(before)}, as "
-            f"after an abandon.  Unless you have already put them back, run: {command}"
+            "after a rollback or an abandon.  If that was intended, or they are back, there is "
+            f"nothing to do.  Otherwise, run: {command}"
         )
 
 

@@ -410,6 +410,10 @@ class FormatTests(CommandTestCase):
         with tarfile.open(Path(__file__).with_name("format_1.tar.gz")) as archive:
             archive.extractall(self.base, filter="data")
 
+    def test_removed_files_are_not_presumed_to_be_an_accident(self):
+        text = "after a rollback or an abandon.  If that was intended"
+        self.assertIn(text, self.assert_succeeds(self.root))
+
     def test_the_sample_of_format_1_is_restored(self):
         self.assertIn("vnode 2 began again without 1", self.assert_succeeds(self.root))
         self.assertEqual(notes(self.root / "0/wal.sqlite3"), ["one", "two"])
