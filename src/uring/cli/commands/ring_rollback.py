@@ -52,7 +52,7 @@ def rollback(
 
     The vnode is closed while its worker loads the files.  The worker keeps the current ones until
     `uring ring discard`.  If the vnode stays closed, the exit code is 3, and
-    `uring ring recover --force` cancels the rollback.
+    `uring ring recover --force` cancels the rollback.  A cancelled rollback also exits with 3.
     """
     from uring.cli.ring_orders.rolling_back import Rollback, roll_back
 

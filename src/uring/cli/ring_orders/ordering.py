@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import count
 from typing import Any
 
 from uring.cli import exit_codes
@@ -14,8 +15,10 @@ from uring.client.named_rings.backups.records import Header
 from uring.client.sync import Ring
 from uring.core.recipes.rings import ORDERS_NEEDED, RingState, ring_command
 from uring.errors import NotFound
+from uring.utils.backoff import backoff_delay
 
 POLL_SECONDS = 0.1
+POLL_SECONDS_MAX = 1.0
 ANNOUNCEMENT_SECONDS = 3.0
 REPORT_SECONDS = 30.0
 
@@ -57,10 +60,16 @@ def send(ring: Ring, operation: str, header: Header, **fields: Any) -> list[int]
         raise
 
 
+def poll_delays() -> Iterator[float]:
+    """They grow, because reading a large ring takes processor time from its loaders."""
+    return (backoff_delay(polls, POLL_SECONDS, POLL_SECONDS_MAX) for polls in count())
+
+
 def poll(ring: Ring, is_reached: Callable[[RingState], object], seconds: float) -> RingState:
     deadline = time.monotonic() + seconds
+    delays = poll_delays()
     while not is_reached(state := read_state(ring)) and time.monotonic() < deadline:
-        time.sleep(POLL_SECONDS)
+        time.sleep(next(delays))
     return state
 
 

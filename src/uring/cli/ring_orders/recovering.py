@@ -15,7 +15,7 @@ from uring.cli.output import show
 from uring.cli.progress import warn
 from uring.cli.ring_orders import ordering
 from uring.cli.ring_orders.takeover import Takeover, belongs_to
-from uring.cli.ring_orders.waiting import follow
+from uring.cli.ring_orders.waiting import show_outcome, wait_for
 from uring.cli.ring_output import describe_vnodes
 from uring.cli.ring_restore.command import choose_all, explained
 from uring.cli.ring_restore.output import describe_gaps, describe_time
@@ -58,7 +58,8 @@ def recover_from(
     result, manifests = _review(reader, vnodes)
     if loss.skip_damaged:
         result["skipped"] = _find_damage(reader, manifests)
-    action = _describe(loss, vnodes, result["complete_at"])
+    result["successors"] = _find_successors(loss, state)
+    action = _describe(loss, result["successors"], vnodes, result["complete_at"])
     if dry_run:
         show(settings, {"ring": name, **result}, f"this would {action}")
         return
@@ -74,7 +75,8 @@ def recover_from(
     # This comes last, because it would let a new ring without orders start empty.
     if takeover is not None:
         takeover.finish(ordering.read_state(ring))
-    follow(client, settings, ring, range(header.size), result)
+    whole_ring = range(header.size)
+    show_outcome(client, settings, ring, whole_ring, wait_for(ring, whole_ring), result)
 
 
 def start_empty(client: Client, settings: Settings, name: str, yes: bool) -> None:
@@ -90,7 +92,7 @@ def start_empty(client: Client, settings: Settings, name: str, yes: bool) -> Non
             f"serve {describe_vnodes(vnodes)} without the backup's files", "nothing was changed"
         )
     empty = change_ring(ring, "StartEmpty", vnodes=vnodes)["empty"]
-    follow(client, settings, ring, vnodes, {"empty": empty})
+    show_outcome(client, settings, ring, vnodes, wait_for(ring, vnodes), {"empty": empty})
 
 
 def _complete(loss: Loss, state: RingState | None, reader: Reader) -> Loss:
@@ -171,8 +173,24 @@ def _find_damage(reader: Reader, vnodes: Iterable[int]) -> list[str]:
     return damage
 
 
-def _describe(loss: Loss, vnodes: list[int], complete_at: float | None) -> str:
-    removal = f"remove {', '.join(loss.lost)} for good, and " if loss.lost else ""
+def _find_successors(loss: Loss, state: RingState | None) -> list[str]:
+    """Warn of new machines with a lost one's name, which a repeated command would remove too."""
+    if state is None:
+        return []
+    names = sorted(set(loss.lost).intersection(state.record.lost, state.members))
+    for name in names:
+        warn(
+            f"{name} was already recovered, and a new machine has joined under that name since.  "
+            "If it is only stopped, start it instead: it may have writes that the backup lacks"
+        )
+    return names
+
+
+def _describe(
+    loss: Loss, successors: list[str], vnodes: list[int], complete_at: float | None
+) -> str:
+    names = (f"the new {name}" if name in successors else name for name in loss.lost)
+    removal = f"remove {', '.join(names)} for good, and " if loss.lost else ""
     if not vnodes:
         return f"{removal}load nothing, because no vnode needs the backup"
     skipping = ", without any damaged files" if loss.skip_damaged else ""

@@ -13,7 +13,8 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import local_time, show
 from uring.cli.progress import warn
 from uring.cli.ring_orders import ordering
-from uring.cli.ring_orders.waiting import follow
+from uring.cli.ring_orders.undoing import explain_undo
+from uring.cli.ring_orders.waiting import show_outcome, wait_for
 from uring.cli.ring_restore.command import explained
 from uring.cli.ring_restore.output import describe_gaps, describe_time
 from uring.cli.settings import Settings
@@ -22,7 +23,7 @@ from uring.client.named_rings.backups.records import Manifest
 from uring.client.named_rings.backups.restoring import Reader, paths_in
 from uring.client.named_rings.errors import BackupError
 from uring.client.sync import Client
-from uring.core.recipes.rings import Order, ring_command
+from uring.core.recipes.rings import ORDER_STEP, Order, ring_command
 from uring.utils.inputs.escaping import printable
 
 LISTED_MAX = 50
@@ -49,7 +50,8 @@ def roll_back(
         raise Stop(exit_codes.BAD_USE, f"the vnodes are numbered from 0 to {header.size - 1}")
     manifest, choice = reader.choose(vnode)
     order = Order(header.id, "rollback", choice.number, rollback.files)
-    token = state.vnodes[vnode].token
+    previous = state.vnodes[vnode]
+    token = previous.token
     fields = {"vnode": vnode, "token": token, "manifest": order.manifest, "files": order.files}
     ordering.send(ring, "RollBackVnode", header, dry_run=True, **fields)
     _check_patterns(name, rollback, manifest)
@@ -75,7 +77,20 @@ def roll_back(
         confirm(action, "nothing was changed")
         _verify(reader, vnode, order)  # pruning has continued during the question
     ordering.send(ring, "RollBackVnode", header, **fields)
-    follow(client, settings, ring, [vnode], result)
+    generation = previous.generation + (0 if previous.order else ORDER_STEP)
+    state = wait_for(ring, [vnode])
+    current = state.vnodes[vnode]
+    is_done = (vnode, generation) in state.record.rolled_back
+    is_open = (current.generation, current.order) == (generation, order)
+    if not (is_done or is_open):
+        raise Stop(
+            exit_codes.CONFLICT,
+            f"the rollback of vnode {vnode} was cancelled, as by uring ring recover.  It has "
+            "changed no file, unless the worker had already begun to swap them.  Check the "
+            "tenant's data, and repeat the command if necessary",
+        )
+    undo = explain_undo(rollback.backup, name, vnode, order, token) if is_done else None
+    show_outcome(client, settings, ring, [vnode], state, {**result, "undo": undo})
 
 
 def _check_patterns(ring: str, rollback: Rollback, manifest: Manifest) -> None:

@@ -10,7 +10,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show_json, show_text
 from uring.cli.progress import progress_bar, warn
-from uring.cli.ring_orders.ordering import POLL_SECONDS
+from uring.cli.ring_orders.ordering import poll_delays
 from uring.cli.ring_output import describe_vnodes
 from uring.cli.ring_status import named_problems, read_summary
 from uring.cli.settings import Settings
@@ -26,17 +26,17 @@ STALL_SECONDS = 60.0
 SETTLE_SECONDS = 3.0
 
 
-def follow(
+def show_outcome(
     client: Client,
     settings: Settings,
     ring: Ring,
     vnodes: Collection[int],
+    state: RingState,
     result: Mapping[str, Any],
 ) -> None:
-    """Wait for ``vnodes``, and show the outcome.  Raises Stop unless they open."""
-    state = ring_state_of(ring)
+    """Raises Stop unless ``vnodes`` are open in the ``state`` from :func:`wait_for`."""
     lacks_workers = not state.members
-    closed = set(vnodes) if lacks_workers else _wait(ring, vnodes)
+    closed = _closed(state, vnodes)
     summary = read_summary(client, ring.name) if closed else _read_when_settled(client, ring)
     if settings.json:
         outcome = {"ring": ring.name, "served": not closed, "closed": sorted(closed)}
@@ -60,25 +60,29 @@ def follow(
 def _read_when_settled(client: Client, ring: Ring) -> dict[str, Any]:
     """The workers need a moment to list their replaced files, and to withdraw old problems."""
     deadline = time.monotonic() + SETTLE_SECONDS
+    delays = poll_delays()
     while True:
         summary = read_summary(client, ring.name)
         backups = filter(None, (each["backup"] for each in summary["workers"]))
         has_problems = summary["stuck"] or any(each["failing"] for each in backups)
         if (summary["settled"] and not has_problems) or time.monotonic() >= deadline:
             return summary
-        time.sleep(POLL_SECONDS)
+        time.sleep(next(delays))
 
 
-def _wait(ring: Ring, vnodes: Collection[int]) -> set[int]:
-    """Return the vnodes that are still closed."""
+def wait_for(ring: Ring, vnodes: Collection[int]) -> RingState:
+    """Return the state in which ``vnodes`` are served, or in which waiting is pointless."""
     state = ring_state_of(ring)
+    if not state.members:
+        return state
+    delays = poll_delays()
     closed = _closed(state, vnodes)
     opened_at = time.monotonic()
     hopeful_at = opened_at
     is_reported = False
     with progress_bar("loading", len(closed), "vnodes") as advance:
         while closed:
-            time.sleep(POLL_SECONDS)
+            time.sleep(next(delays))
             now = time.monotonic()
             is_stalled = now >= opened_at + STALL_SECONDS
             try:
@@ -100,7 +104,7 @@ def _wait(ring: Ring, vnodes: Collection[int]) -> set[int]:
             elif is_stalled and not is_reported:
                 is_reported = True
                 warn(f"still loading {describe_vnodes(closed)}; uring doctor shows any obstacle")
-    return closed
+    return state
 
 
 def _closed(state: RingState, vnodes: Collection[int]) -> set[int]:

@@ -1,5 +1,6 @@
 """The commands and their errors with real workers, but with one node and no further faults."""
 
+import shlex
 import subprocess
 from pathlib import Path
 
@@ -12,8 +13,11 @@ from tests.long.backups.site import running_site
 from tests.long.backups.tenants import Tenant
 from tests.selection import slow
 from tests.support.disk import directory_in_memory
+from tests.support.waiting import wait_until
+from uring.cli.exit_codes import CONFLICT
 from uring.cli.main import main
-from uring.client.internal import ring_state_of
+from uring.cli.ring_orders import rolling_back, waiting
+from uring.client.internal import change_ring, ring_state_of
 from uring.client.named_rings.backups import claim
 
 
@@ -40,6 +44,51 @@ class CommandTests(SynchronousTestCase):
 
     def test_wrong_commands_change_nothing(self):
         self.check(*mistakes.wrong_commands(self.site))
+
+    def test_a_cancelled_rollback_fails_and_a_finished_one_can_be_undone(self):
+        def cancel_unseen(ring, vnodes):
+            change_ring(ring, "RecoverRing", force=True)
+            wait_until(lambda: not commands.open_orders(site), "the order's end")
+            return waiting.wait_for(ring, vnodes)
+
+        site = self.site
+        commands.begin(site, "a")
+        tenant = Tenant(1, "file")
+        mistake = commands.kill_after_backup(site, [tenant])
+        self.end_lease("a")
+        site.add("a")
+        send_all(site, "leave_open", [tenant])
+        patch = self.patch(rolling_back, "wait_for", cancel_unseen)
+        done = site.uring("ring", *mistake.arguments, "--ring", site.ring.name, "--yes")
+        patch.restore()
+        self.assertEqual(done.returncode, CONFLICT)
+        self.assertIn("was cancelled", done.stderr)
+
+        send_all(site, "close", [tenant])
+        send_all(site, "write", [tenant])
+        site.restores.wait_until_current()
+        undone = {tenant: site.history.last_state(tenant)}
+        undo = commands.run(site, *mistake.arguments)["undo"]
+        mistake.expect_undone(site)
+        send_all(site, "write")
+        site.restores.wait_until_current()
+        commands.Mistake(shlex.split(undo)[2:], undone).roll_back(site)
+        site.restores.expect_every_write()
+        self.check(*site.check_end())
+
+    def test_a_new_machine_with_a_lost_name_is_pointed_out_and_can_be_recovered(self):
+        site = self.site
+        site.add("a")
+        for is_new in False, True:
+            commands.begin(site, "b")
+            site.workers["b"].kill()
+            self.end_lease("b")
+            loss = commands.give_up(site, site.workers["b"])
+            question = site.uring("ring", *loss.arguments, "--ring", site.ring.name).stderr
+            self.assertEqual("already recovered" in question, is_new, question)
+            self.assertEqual("remove the new b" in question, is_new, question)
+            self.check(loss.recover(site))
+        self.assertEqual(commands.run(site, *loss.arguments)["successors"], [])
 
     def test_one_command_recovers_a_tenant_a_machine_or_the_site(self):
         site = self.site

@@ -1,0 +1,34 @@
+"""Following orders costs the cluster little."""
+
+from types import SimpleNamespace
+
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from uring.cli.ring_orders import waiting
+from uring.core.recipes.rings import Member, Order, Process, Record, RingState, Vnode
+
+LOAD_SECONDS = 30
+
+
+def state_with(order):
+    runs = ((1, Vnode(1, "begun", 0, 0, order=order)),)
+    record = Record(1, "cluster", True, runs, (Member("a", "disk", 0, 1, 10),))
+    processes = {"a": Process("cluster", 1, "", "", can_load=True)}
+    return RingState("ring", record, 1, 1, 1, processes, (), False)
+
+
+class WaitingTests(SynchronousTestCase):
+    def test_a_long_load_is_polled_about_once_a_second(self):
+        def read(ring):
+            reads.append(clock.seconds())
+            return state_with(Order("backup") if clock.seconds() < LOAD_SECONDS else None)
+
+        clock = Clock()
+        reads = []
+        self.patch(waiting, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance))
+        self.patch(waiting, "ring_state_of", read)
+        self.assertTrue(waiting.wait_for(None, [0]).is_served)
+        self.assertEqual(reads.count(0), 1)
+        self.assertLess(len(reads), LOAD_SECONDS + 10)
+        self.assertLessEqual(reads[-1], LOAD_SECONDS + 1)
