@@ -49,6 +49,8 @@ def _install_in_orders():
     _break_before(swapping, "_merge", "merge")
     _break_before(Loads, "_commit", "mark", lambda session, done: done)
     _break_before(RingCalls, "step", "report", lambda operation: operation == "CommitLoads")
+    _break_before(Reconciler, "_drop", "drop", lambda session, vnodes: vnodes)
+    _break_before(RingCalls, "step", "list", lambda operation: operation == "UpdateCopies")
 
 
 def _break_before(owner, name, step, applies=None):

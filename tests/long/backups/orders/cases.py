@@ -3,7 +3,7 @@
 from functools import partial
 
 from tests.long.backups.load import send_all
-from tests.long.backups.orders import disks, machines, mistakes, rollbacks, sites
+from tests.long.backups.orders import copies, disks, machines, mistakes, rollbacks, sites
 from tests.long.backups.orders.commands import KEEP_SECONDS
 from tests.long.backups.site import PROGRAMS, running_site
 from tests.long.runner import Parser, Report
@@ -28,6 +28,9 @@ CASES = {
     "restored-cluster": machines.restored_cluster,
     "restored-cluster-one-lost": machines.restored_cluster_and_lost_machine,
     "restored-cluster-all-lost": partial(sites.command_first, has_cluster_backup=True),
+    "dropped-copy": copies.dropped_copy,
+    "preferred-copy": copies.preferred_copy,
+    "forgotten-replacement": copies.forgotten_replacement,
     "unreachable-backup": machines.unreachable_backup,
     "skip-damaged": machines.damaged_chunk,
     "start-empty": partial(machines.damaged_chunk, starts_empty=True),
