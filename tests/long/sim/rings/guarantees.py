@@ -165,6 +165,9 @@ class Guarantees:
     def vnode_changed(self, number, before, vnode):
         """Called for each vnode whenever the ring's record is written."""
 
+    def is_kept_by_order(self, before, vnode, copy):
+        return False
+
     def owner_recorded(self, vnode, tenure):
         self._check_rise(self._tokens.recorded, vnode, tenure)
 

@@ -170,7 +170,7 @@ class Ownership:
             guarantees.freshness.decided(number)
         for copy in vnode.copies:
             guarantees.last_copies.listed(number, copy)
-            if copy.status == "kept":
+            if copy.status == "kept" and not guarantees.is_kept_by_order(before, vnode, copy):
                 guarantees.unmarked_data.kept(self._members[copy.slot].name, number)
         guarantees.vnode_changed(number, before, vnode)
         if tenure:

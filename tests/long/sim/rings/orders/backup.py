@@ -30,6 +30,7 @@ class Backup:
         self.history = defaultdict(list)
         """The numbers of each vnode's manifests."""
         self.damaged = set()
+        self.is_reachable = True
 
     def add(self, writes):
         self.manifests.append(writes)
@@ -150,7 +151,7 @@ class Source:
         if now < self._answers_at and not (self._is_interrupted or self.world.is_calm):
             raise Blocked
         self._answers_at = None
-        if self._is_interrupted or self._strikes("failing backup"):
+        if self._is_interrupted or not self._backup.is_reachable or self._strikes("failing backup"):
             raise BackupError("the backup does not respond")
 
     def _step(self, step, vnode):

@@ -17,12 +17,15 @@ class OrderGuarantees(Guarantees):
         self.may_start_empty = set()
         self.lost_site = set()
         """The instances of the ring that was lost as a whole."""
+        self.named_lost = set()
+        """The instances that were in a machine when the operator named it as lost."""
         self._promised = defaultdict(set)
         """The writes from the backup.  Unlike others, a forced recovery must not give them up."""
         self._last_write = {}
         self._swapped_after = {}
         """For each pinned manifest, its vnode's last write before the first swap."""
         self._earlier_tenures = {}
+        self._kept_by_order = set()
         self._revived = set()
         self._taken_over = set()
         self._cancelled = set()
@@ -87,6 +90,12 @@ class OrderGuarantees(Guarantees):
         elif vnode.order is None and before.order is not None:
             self._order_ended(number, before, vnode)
 
+    def is_kept_by_order(self, before, vnode, copy):
+        """A load also keeps a listed copy whose worker has yet to report that it is dropped."""
+        if vnode.is_only_in_backup:
+            self._kept_by_order.update(each.id for each in before.copies)
+        return copy.id in self._kept_by_order
+
     def _check_closed_for_old_workers(self, number, vnode):
         """A worker of 0.13.0 does not see the order."""
         seen = replace(vnode, order=None)
@@ -119,8 +128,16 @@ class OrderGuarantees(Guarantees):
         for disk in self.world.usable_disks():
             is_newest = self._last_write.get(number) in disk.data[number]
             is_held = disk.marks[number].kind == "held"
-            self._check(not (is_newest and is_held), f"{disk.volume.root} still holds {number}")
+            if is_held and self._has_escaped_bar(disk):
+                self.freshness.forget_decision(number)
+            else:
+                self._check(not (is_newest and is_held), f"{disk.volume.root} still holds {number}")
         self._last_write.pop(number, None)
+
+    def _has_escaped_bar(self, disk):
+        """A cluster that has gone back may know only an earlier directory of a lost worker."""
+        is_unknown = self.world.ownership.last_join(disk.instance) is None
+        return self.admissions.times_gone_back and is_unknown and disk.instance in self.named_lost
 
     def _order_ended(self, number, before, vnode):
         order = before.order

@@ -78,18 +78,12 @@ class LostSite(Replacement):
         survivor = self.random.choice(world.machines[:2])
         old_disk = survivor.disk
         instances = {each.instance for each in world.machines} - {None}
-        starts_first = self.random.random() < 0.6
         for machine in world.machines:
             machine.down_until = math.inf
             machine.lose_disk()
         self._replace("empty")
         world.guarantees.lost_site = instances
-        if starts_first:
-            self._count("workers first")
-            world.without_source.clear()
-            world.operator.create()
-            self._start_workers()
-            world.run_until(world.now + self.random.uniform(0.0, 1.5))
+        self._before_command()
         world.operator.start(world.operator.load_everything())
         world.wait_until_nothing(self._unordered, step=0.005)
         self._start_workers()
@@ -97,6 +91,18 @@ class LostSite(Replacement):
             self._count("old directory")
             survivor.install(old_disk)
             survivor.turn_on()
+
+    def _before_command(self):
+        if self.random.random() < 0.6:
+            self._count("workers first")
+            self._start_application()
+
+    def _start_application(self):
+        world = self.world
+        world.without_source.clear()
+        world.operator.create()
+        self._start_workers()
+        world.run_until(world.now + self.random.uniform(0.0, 1.5))
 
     def _unordered(self):
         record = self.world.ownership.record
@@ -107,6 +113,19 @@ class LostSite(Replacement):
             machine.down_until = 0.0
             if machine.has_started:
                 machine.turn_on()
+
+
+class EmptySuccessor(LostSite):
+    """The new ring cannot reach its backup and starts empty, so its files must be replaced."""
+
+    kind = "empty successor"
+
+    def _before_command(self):
+        world = self.world
+        world.backup.is_reachable = False
+        self._start_application()
+        self._wait_for("block")
+        world.backup.is_reachable = True
 
 
 class RestoreToOrder(Replacement):
@@ -136,7 +155,7 @@ class RollbackToOrder(Rollback):
         super().strike()
 
 
-INCIDENTS = (LostWorker, LostWorker, TenantRollback, TenantRollback, LostSite)
+INCIDENTS = (LostWorker, LostWorker, TenantRollback, TenantRollback, LostSite, EmptySuccessor)
 SEQUELS = (None, LostLoader, TenantRollback, RestoreToOrder, RollbackToOrder)
-OF_CLUSTER = (LostSite, RestoreToOrder, RollbackToOrder)
+OF_CLUSTER = (LostSite, EmptySuccessor, RestoreToOrder, RollbackToOrder)
 KINDS = tuple(dict.fromkeys(each.kind for each in (*INCIDENTS, *SEQUELS) if each))

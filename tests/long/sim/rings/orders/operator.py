@@ -8,7 +8,9 @@ from tests.long.sim.rings.operator import RingOperator
 from tests.long.sim.rings.orders.backup import ID, TENANTS
 from uring.errors import UringError
 
-REPEAT_SHARE = 0.3
+REPEAT_SHARE = 0.5
+LATE_SHARE = 0.6
+"""The share of repetitions that wait until the orders have ended, and so meet newer writes."""
 
 
 class OrderOperator(RingOperator):
@@ -32,6 +34,9 @@ class OrderOperator(RingOperator):
             self.start(self._send_again(operation, fields))
 
     async def _send_again(self, operation, fields):
+        if self.random.random() < LATE_SHARE:
+            while self.world.ordered():
+                await self._pause()
         await self._pause()
         with suppress(UringError):
             await self._calls.change(operation, **fields)
@@ -42,8 +47,14 @@ class OrderOperator(RingOperator):
 
     async def _abandon(self, machine):
         world = self.world
-        lost = [it.name for it in world.machines if world.ownership.has_lost_instance(it)]
-        await self._order("LoadVnodes", lost=[machine.name, *lost])
+        lost = [machine, *filter(world.ownership.has_lost_instance, world.machines)]
+        world.guarantees.named_lost.update(each.instance for each in lost)
+        await self._order("LoadVnodes", lost=[each.name for each in lost])
+
+    async def _force(self, prefer):
+        if prefer is not None:  # it suspends the vnodes of that worker's kept copies
+            self.world.must_stay_tidy = False
+        return await super()._force(prefer)
 
     async def load_everything(self):
         backup = self.world.backup

@@ -18,6 +18,7 @@ BUGS = {
     "a load deletes the files that it replaces": incidents.TenantRollback,
     "a lost worker's directory can join again": incidents.LostWorker,
     "a lost ring's directory can join its successor": incidents.LostSite,
+    "recovering everything skips the vnodes that have started empty": incidents.EmptySuccessor,
 }
 
 

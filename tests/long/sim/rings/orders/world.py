@@ -88,6 +88,10 @@ class OrderWorld(RingWorld):
             return left
         if self.operator.discards and any(each.disk.replaced for each in self.machines):
             return "discarded files remain"
+        for machine in filter(lambda each: each.has_session, self.machines):
+            for name, number in self.ownership.copies():
+                if name == machine.name and not machine.disk.marks[number].has_data:
+                    return f"the ring lists a copy of vnode {number} that {name} has dropped"
         return self.ordered() and f"the orders of {self.ordered()} are open"
 
     def _visit_every_vnode(self):
