@@ -42,6 +42,7 @@ CASES = {
     "abandoned": rollbacks.abandoned,
     "command-first": sites.command_first,
     "missing-backup": sites.missing_backup,
+    "restored-successor": sites.restored_successor,
     "hanging-backup": sites.hanging_backup,
     "staging": sites.staging,
 }

@@ -13,6 +13,8 @@ from tests.long.backups.tenants import TENANTS
 from tests.long.rings.operations import replace_cluster
 from tests.long.runner import none_of
 from tests.support.waiting import wait_until
+from uring.cli.exit_codes import CONFLICT
+from uring.client.internal import ring_state_of
 from uring.client.named_rings.backups.folder import HEADER_NAME
 
 
@@ -70,6 +72,24 @@ def missing_backup(site):
     yield loss.recover(site, "--force")
     site.history.go_back(tenant, state)
     yield "the new files are set aside", replaced_writes(site.workers["a"], tenant) == [write]
+
+
+def restored_successor(site):
+    """The cluster is restored before a ring that has started empty has replaced its files."""
+    begin(site, "a")
+    loss = lose_site(site)
+    with commands.moved_away(site.backup):
+        yield _start_empty(site)
+    path = site.directory / "cluster.backup"
+    with commands.paused_loader(site, loss.arguments, "download") as loader:
+        site.uring("backup", path).check_returncode()
+        loader.kill()
+    replace_cluster(site.nodes, path)
+    site.start_worker("a").wait_until_joined()
+    run(site, "recover", codes=[CONFLICT])
+    yield "a plain recovery serves no empty vnode", ring_state_of(site.ring).suspended == VNODES
+    result = run(site, "recover", "--from", site.backup)
+    yield "--from loads them all", result["vnodes"] == loss.vnodes
 
 
 def hanging_backup(site):

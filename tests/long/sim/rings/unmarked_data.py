@@ -44,7 +44,10 @@ class UnmarkedData:
         disks = self.world.usable_disks()
         for number in ownership.suspended():
             vnode = ownership.vnodes[number]
-            kinds = [it.marks[number].kind for it in disks if it.marks[number].is_copy]
+            marks = [it.marks[number] for it in disks if it.marks[number].is_copy]
+            if vnode.order and all(it.generation < vnode.generation for it in marks):
+                continue  # these are the files that the backup's must replace
+            kinds = [it.kind for it in marks]
             is_clear = kinds == ["held"] and not (vnode.is_disputed or vnode.copies)
             if is_clear and any(number in it.leftovers for it in disks):
                 self._fail(f"leftovers block the plain recovery of vnode {number}")
