@@ -17,9 +17,9 @@ from bench.ring.tenants import ROW_BYTES
 from bench.ring.workers import MOVE_SECONDS_MAX, Library
 from bench.routing.servers import Server, Servers
 from bench.workloads import Figures
-from uring.client.named_rings.backups.child import PROGRAM
-from uring.client.named_rings.backups.folder import HEADER_NAME
+from uring.client.named_rings.backups.layout import HEADER_NAME
 from uring.client.named_rings.backups.options import INTERVAL_SECONDS
+from uring.client.named_rings.backups.worker.child import PROGRAM
 from uring.client.sync import Client
 
 VNODES = 256

@@ -20,8 +20,8 @@ from uring.request_handlers.encoding.watch_events import CHANNELS
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
 HURRIED_COMMAND = """
 import runpy
-from uring.client.named_rings.backups import claim
-claim.SILENT_SECONDS = 0
+from uring.client.named_rings.backups.reading import silence
+silence.SILENT_SECONDS = 0
 runpy.run_module("uring", run_name="__main__")
 """
 AWAIT_BACKUP = (

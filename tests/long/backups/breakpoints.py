@@ -8,11 +8,15 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from uring.client.named_rings.backups.child import Child
 from uring.client.named_rings.backups.messages import Publish, Stage
 from uring.client.named_rings.copies.reconciler import Reconciler
 from uring.client.named_rings.folders.loading import Loader
 from uring.client.named_rings.transfers.sender import Transfer
+
+try:
+    from uring.client.named_rings.backups.worker.child import Child
+except ImportError:  # 0.13.0
+    from uring.client.named_rings.backups.child import Child
 
 IN_A_PASS = ("stage", "publish")
 """After the first look at the ownership, and after the second."""
@@ -38,7 +42,7 @@ def install():
 
 
 def _install_in_orders():
-    from uring.client.named_rings.backups.folder_source import FolderSource
+    from uring.client.named_rings.backups.worker.folder_source import FolderSource
     from uring.client.named_rings.calls import RingCalls
     from uring.client.named_rings.folders import swapping
     from uring.client.named_rings.orders.loads import Loads

@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.long.backups import RING, VNODES
 from tests.long.backups.tenants import ABSENT, TENANTS, Corrupt
 from tests.support.waiting import wait_until
-from uring.client.named_rings.backups.restoring import Reader
+from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.named_rings.errors import BackupError
 
 

@@ -14,10 +14,10 @@ from tests.long.databases import ledger
 from tests.long.databases.libraries import ERRORS, LIBRARIES, run
 from tests.long.databases.writers import KINDS, Writers
 from tests.long.runner import none_of
-from uring.client.named_rings.backups import live_database
-from uring.client.named_rings.backups.live_database import KeepsChanging, copy_database
-from uring.client.named_rings.backups.scratch import Changed, Scratch
-from uring.client.named_rings.backups.sqlite_locks import Lock
+from uring.client.named_rings.backups.child import live_database
+from uring.client.named_rings.backups.child.live_database import KeepsChanging, copy_database
+from uring.client.named_rings.backups.child.scratch import Changed, Scratch
+from uring.client.named_rings.backups.child.sqlite_locks import Lock
 
 SIZE = 400_000
 CHUNK_BYTES = 100_000

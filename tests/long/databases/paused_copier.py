@@ -12,8 +12,8 @@ from unittest.mock import patch
 
 from tests.long.databases.writers import FORK
 from tests.support.waiting import WAIT_SECONDS
-from uring.client.named_rings.backups import live_database
-from uring.client.named_rings.backups.scratch import Scratch
+from uring.client.named_rings.backups.child import live_database
+from uring.client.named_rings.backups.child.scratch import Scratch
 
 WHILE_READING = "while reading"
 """The step before any chunk is read.  The attempt has all of its locks by then."""

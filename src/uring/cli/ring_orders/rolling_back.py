@@ -19,8 +19,8 @@ from uring.cli.ring_restore.command import explained
 from uring.cli.ring_restore.output import describe_gaps, describe_time
 from uring.cli.settings import Settings
 from uring.client.named_rings.backups.patterns import select_files
+from uring.client.named_rings.backups.reading.restoring import Reader, paths_in
 from uring.client.named_rings.backups.records import Manifest
-from uring.client.named_rings.backups.restoring import Reader, paths_in
 from uring.client.named_rings.errors import BackupError
 from uring.client.sync import Client
 from uring.core.recipes.rings import ORDER_STEP, Order, ring_command

@@ -6,10 +6,10 @@ import click
 
 from uring.cli.progress import warn
 from uring.cli.ring_restore.output import describe_time
-from uring.client.named_rings.backups.history import Choice, before_argument
 from uring.client.named_rings.backups.patterns import select_files
+from uring.client.named_rings.backups.reading.history import Choice, before_argument
+from uring.client.named_rings.backups.reading.restoring import Reader, paths_in
 from uring.client.named_rings.backups.records import Manifest
-from uring.client.named_rings.backups.restoring import Reader, paths_in
 from uring.client.named_rings.errors import BackupError
 from uring.core.recipes.rings import REPLACED_NAME, Order, ring_command
 from uring.utils.inputs.escaping import printable

@@ -22,10 +22,10 @@ from uring.cli.ring_restore.output import (
 )
 from uring.cli.settings import Settings
 from uring.client.internal import ring_state_of
-from uring.client.named_rings.backups.history import Choice
 from uring.client.named_rings.backups.options import overlap
-from uring.client.named_rings.backups.restoring import Reader
-from uring.client.named_rings.backups.target import BadTarget, filling
+from uring.client.named_rings.backups.reading.history import Choice
+from uring.client.named_rings.backups.reading.restoring import Reader
+from uring.client.named_rings.backups.reading.target import BadTarget, filling
 from uring.client.named_rings.errors import BackupError
 from uring.core.recipes.rings import RingState
 from uring.core.recipes.worker_reports import OVERDUE_SECONDS_MIN

@@ -16,7 +16,11 @@ from uring.cli.output import local_time, show, show_list
 from uring.cli.progress import warn
 from uring.cli.ring_output import describe_vnodes
 from uring.cli.settings import Settings
-from uring.client.named_rings.backups.history import Choice, before_argument, describe_damage
+from uring.client.named_rings.backups.reading.history import (
+    Choice,
+    before_argument,
+    describe_damage,
+)
 from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.diagnosis.ring_backups import GUIDE
 from uring.core.recipes.partitions import ranges

@@ -20,7 +20,7 @@ from uring.client.argument_checks import check_number, check_seconds, check_text
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.lease_renewal import RELEASE_SECONDS
-from uring.client.named_rings.backups.absence import report_missing_backup
+from uring.client.named_rings.backups.worker.absence import report_missing_backup
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.membership.membership import Membership
@@ -40,7 +40,7 @@ from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-    from uring.client.named_rings.backups.worker_backup import WorkerBackup
+    from uring.client.named_rings.backups.worker.worker_backup import WorkerBackup
 
 BLOCKS_SECONDS = 1.0
 """How long an exiting worker lets its open blocks finish, and then its storage's calls."""
@@ -309,7 +309,7 @@ class RingWorker:
 
     def _start_backup(self, membership: Membership) -> None:
         if (options := self._resources.storage.backup) is not None:
-            from uring.client.named_rings.backups.worker_backup import WorkerBackup
+            from uring.client.named_rings.backups.worker.worker_backup import WorkerBackup
 
             self._backup = WorkerBackup(self._resources, membership, options)
         elif self._holds_files():

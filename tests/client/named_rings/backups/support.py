@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.backups import (
+from uring.client.named_rings.backups import copier
+from uring.client.named_rings.backups.child import (
     backup_clock,
     capture,
     claim,
-    copier,
     databases,
     independent_files,
     listing,
@@ -35,8 +35,8 @@ from uring.client.named_rings.backups.messages import (
     StoreProgress,
 )
 from uring.client.named_rings.backups.patterns import Patterns
+from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.named_rings.backups.records import Owner, Pass, seal
-from uring.client.named_rings.backups.restoring import Reader
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import snapshot
 from uring.client.named_rings.folders.restored import RESTORED_NAME

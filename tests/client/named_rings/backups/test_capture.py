@@ -16,10 +16,16 @@ from tests.client.named_rings.backups.support import (
     notes,
 )
 from tests.client.named_rings.folders.support import content, fill, write_sparse
-from uring.client.named_rings.backups import contents, databases, listing, live_database, scratch
-from uring.client.named_rings.backups.listing import Listing
+from uring.client.named_rings.backups.child import (
+    contents,
+    databases,
+    listing,
+    live_database,
+    scratch,
+)
+from uring.client.named_rings.backups.child.listing import Listing
+from uring.client.named_rings.backups.child.scratch import Scratch
 from uring.client.named_rings.backups.records import CHUNK_BYTES
-from uring.client.named_rings.backups.scratch import Scratch
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import space
 from uring.client.named_rings.folders.extents import find_extents

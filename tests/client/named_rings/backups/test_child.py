@@ -18,16 +18,16 @@ from tests.client.named_rings.backups.support import (
 from tests.selection import real_starts, slow
 from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.named_rings.backups import child
-from uring.client.named_rings.backups.child import Child
 from uring.client.named_rings.backups.copier import HEARTBEAT_SECONDS, _Heartbeat
 from uring.client.named_rings.backups.messages import Opened, Stage, Staged, Working
 from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.worker import child
+from uring.client.named_rings.backups.worker.child import Child
 from uring.client.named_rings.errors import BackupError
 
 PARENT = """
 import os, sys, time
-from uring.client.named_rings.backups.child import Child
+from uring.client.named_rings.backups.worker.child import Child
 from uring.client.named_rings.backups.options import BackupOptions
 child = Child(BackupOptions("/a", "/b", 1, 1), "/c")
 child.start()

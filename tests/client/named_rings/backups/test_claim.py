@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from tests.client.named_rings.backups.support import HOUR, BackupTestCase
 from tests.client.named_rings.folders.support import content, fill
+from uring.client.named_rings.backups.child.scratch import Scratch
 from uring.client.named_rings.backups.records import Pass, Progress
-from uring.client.named_rings.backups.scratch import Scratch
 from uring.client.named_rings.errors import BackupError
 
 

@@ -16,7 +16,7 @@ from tests.client.named_rings.backups.support import (
     overwrite,
 )
 from tests.support.waiting import WAIT_SECONDS
-from uring.client.named_rings.backups import copied_database
+from uring.client.named_rings.backups.child import copied_database
 from uring.client.named_rings.errors import BackupError
 
 

@@ -7,7 +7,8 @@ from types import SimpleNamespace
 
 from tests.client.named_rings.backups.support import BackupTestCase, failing
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.backups import folder, identity
+from uring.client.named_rings.backups import layout
+from uring.client.named_rings.backups.child import identity
 from uring.client.named_rings.backups.messages import StoreProgress
 from uring.client.named_rings.backups.options import backup_of
 from uring.client.named_rings.errors import BackupError
@@ -101,7 +102,7 @@ class FolderTests(BackupTestCase):
 
     def test_progress_that_cannot_be_stored_fails(self):
         self.a.open()
-        self.patch(folder, "replace_file", failing(errno.EACCES))
+        self.patch(layout, "replace_file", failing(errno.EACCES))
         self.assert_refuses("let the workers' user", self.a.ask, request=StoreProgress({}))
 
     def test_a_newer_format_is_refused(self):

@@ -6,10 +6,10 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.client.named_rings.backups.support import Application, BackupTestCase, notes, overwrite
-from uring.client.named_rings.backups import live_database, scratch
-from uring.client.named_rings.backups.live_database import KeepsChanging, copy_database
-from uring.client.named_rings.backups.scratch import Changed, Scratch
-from uring.client.named_rings.backups.sqlite_locks import Lock
+from uring.client.named_rings.backups.child import live_database, scratch
+from uring.client.named_rings.backups.child.live_database import KeepsChanging, copy_database
+from uring.client.named_rings.backups.child.scratch import Changed, Scratch
+from uring.client.named_rings.backups.child.sqlite_locks import Lock
 
 ROWS = 60
 CREATE = (

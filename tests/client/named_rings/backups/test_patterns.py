@@ -14,9 +14,9 @@ from tests.client.named_rings.backups.support import (
     overwrite,
 )
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.backups import databases, listing, scratch
+from uring.client.named_rings.backups.child import databases, listing, scratch
+from uring.client.named_rings.backups.child.scratch import Scratch
 from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.scratch import Scratch
 from uring.client.sync import FolderStorage
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage
 

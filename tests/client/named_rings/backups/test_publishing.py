@@ -13,11 +13,11 @@ from tests.client.named_rings.backups.support import (
     failing,
 )
 from tests.client.named_rings.folders.support import content, fill
-from uring.client.named_rings.backups import draft, pruning
-from uring.client.named_rings.backups.backup_clock import BackupClock
-from uring.client.named_rings.backups.capture import Capture
-from uring.client.named_rings.backups.draft import Draft
-from uring.client.named_rings.backups.folder import VnodeFolder
+from uring.client.named_rings.backups.child import draft, pruning
+from uring.client.named_rings.backups.child.backup_clock import BackupClock
+from uring.client.named_rings.backups.child.capture import Capture
+from uring.client.named_rings.backups.child.draft import Draft
+from uring.client.named_rings.backups.layout import VnodeFolder
 from uring.client.named_rings.errors import BackupError
 
 OVERTAKEN = "another process has changed its backup"

@@ -29,10 +29,10 @@ from tests.client.named_rings.folders.support import content, fill
 from uring.cli import exit_codes
 from uring.cli.main import main
 from uring.cli.ring_restore import command
-from uring.client.named_rings.backups import history, restoring, target
-from uring.client.named_rings.backups.folder import VnodeFolder
+from uring.client.named_rings.backups.layout import VnodeFolder
+from uring.client.named_rings.backups.reading import history, restoring, target
+from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.named_rings.backups.records import Entry
-from uring.client.named_rings.backups.restoring import Reader
 from uring.client.named_rings.storage.storage import Binding, binder_of
 from uring.client.sync import FolderStorage
 from uring.errors import Conflict

@@ -14,11 +14,12 @@ from tests.client.named_rings.backups.support import (
 )
 from tests.client.named_rings.folders.support import fill
 from tests.platforms.features import needs_procfs
-from uring.client.named_rings.backups import folder, rounds
-from uring.client.named_rings.backups.draft import Draft
+from uring.client.named_rings.backups import layout
+from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.messages import Open, Stage, StoreProgress
 from uring.client.named_rings.backups.options import BackupOptions
-from uring.client.named_rings.backups.rounds import Rounds
+from uring.client.named_rings.backups.worker import rounds
+from uring.client.named_rings.backups.worker.rounds import Rounds
 from uring.client.named_rings.errors import BackupError, StorageRefused
 from uring.client.named_rings.serving.gates import Gates
 
@@ -206,7 +207,7 @@ class RoundTests(BackupTestCase):
 
     def test_progress_that_is_not_stored_does_not_advance_the_time(self):
         began = self.run_round()
-        full = self.patch(folder, "replace_file", NO_SPACE)
+        full = self.patch(layout, "replace_file", NO_SPACE)
         self.run_round()
         self.run_round()
         self.assert_time(began)

@@ -14,7 +14,7 @@ from tests.selection import real_starts, slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli.main import main
 from uring.client.named_rings import worker
-from uring.client.named_rings.backups import worker_backup
+from uring.client.named_rings.backups.worker import worker_backup
 from uring.client.sync import Client, FolderStorage
 from uring.client.workers import reports
 from uring.client.wrappers import core_of

@@ -15,7 +15,7 @@ from tests.long.runner import none_of
 from tests.support.waiting import wait_until
 from uring.cli.exit_codes import CONFLICT, OK
 from uring.client.internal import ring_state_of
-from uring.client.named_rings.backups.folder import read_header
+from uring.client.named_rings.backups.layout import read_header
 from uring.errors import NotFound
 
 KEEP_SECONDS = 3600

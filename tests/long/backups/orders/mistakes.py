@@ -15,8 +15,8 @@ from tests.support.older_release import older_source
 from tests.support.programs import killed
 from tests.support.waiting import wait_until
 from uring.client.internal import ring_state_of
-from uring.client.named_rings.backups.folder import read_header
-from uring.client.named_rings.backups.identity import write_header
+from uring.client.named_rings.backups.child.identity import write_header
+from uring.client.named_rings.backups.layout import read_header
 
 
 def _other_backup(site, **changes):

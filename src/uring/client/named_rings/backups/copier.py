@@ -19,19 +19,20 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from uring.client.named_rings.backups.backup_clock import BackupClock
-from uring.client.named_rings.backups.capture import Capture
-from uring.client.named_rings.backups.databases import LastResort
-from uring.client.named_rings.backups.downloader import Downloader
-from uring.client.named_rings.backups.draft import Draft
-from uring.client.named_rings.backups.folder import (
+from uring.client.named_rings.backups.child.backup_clock import BackupClock
+from uring.client.named_rings.backups.child.capture import Capture
+from uring.client.named_rings.backups.child.databases import LastResort
+from uring.client.named_rings.backups.child.downloader import Downloader
+from uring.client.named_rings.backups.child.draft import Draft
+from uring.client.named_rings.backups.child.identity import Identity
+from uring.client.named_rings.backups.child.pruning import Pruner
+from uring.client.named_rings.backups.child.scratch import HEARTBEAT_SECONDS, Heartbeat, Scratch
+from uring.client.named_rings.backups.layout import (
     BackupFolder,
     VnodeFolder,
     complete_at,
     passes_of,
 )
-from uring.client.named_rings.backups.history import describe_damage
-from uring.client.named_rings.backups.identity import Identity
 from uring.client.named_rings.backups.messages import (
     Done,
     Download,
@@ -48,9 +49,8 @@ from uring.client.named_rings.backups.messages import (
     StoreProgress,
     Working,
 )
-from uring.client.named_rings.backups.pruning import Pruner
+from uring.client.named_rings.backups.reading.history import describe_damage
 from uring.client.named_rings.backups.records import Manifest, Owner, Pass, Progress
-from uring.client.named_rings.backups.scratch import HEARTBEAT_SECONDS, Heartbeat, Scratch
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.utils.system.descriptors import close_inherited
 from uring.utils.system.durable_files import sync_directory

@@ -126,7 +126,7 @@ class FolderStorage:
         finish_swaps(self.__root.path)
         remove_leftovers(self.__root.path)
         if (options := self._uring_backup) is not None and binding.directory is not None:
-            from uring.client.named_rings.backups.folder_source import FolderSource
+            from uring.client.named_rings.backups.worker.folder_source import FolderSource
 
             source = FolderSource(binding.ring, self.__root, options, binding.directory)
             binding.link.source = source

@@ -7,9 +7,9 @@ from collections.abc import Collection
 from itertools import islice
 from typing import NamedTuple
 
-from uring.client.named_rings.backups.contents import MAPPED, Contents, describe
-from uring.client.named_rings.backups.listing import Listing, status_text
-from uring.client.named_rings.backups.scratch import Changed, Copy
+from uring.client.named_rings.backups.child.contents import MAPPED, Contents, describe
+from uring.client.named_rings.backups.child.listing import Listing, status_text
+from uring.client.named_rings.backups.child.scratch import Changed, Copy
 from uring.client.named_rings.folders.snapshot import wait_for_next_tick
 
 ATTEMPTS = 5

@@ -9,8 +9,8 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from uring.client.named_rings.backups.contents import MAPPED, Contents
-from uring.client.named_rings.backups.scratch import Changed, discarding_on_error
+from uring.client.named_rings.backups.child.contents import MAPPED, Contents
+from uring.client.named_rings.backups.child.scratch import Changed, discarding_on_error
 from uring.client.named_rings.folders.snapshot import version_of, wait_for_next_tick
 
 ATTEMPTS = 5

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import msgspec
 
-from uring.client.named_rings.backups.claim import Claim
-from uring.client.named_rings.backups.folder import (
+from uring.client.named_rings.backups.child.claim import Claim
+from uring.client.named_rings.backups.layout import (
     HEADER_NAME,
     BackupFolder,
     check_ring,

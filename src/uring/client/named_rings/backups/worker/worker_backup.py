@@ -8,11 +8,11 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from uring.client.named_rings.backups.child import Child
 from uring.client.named_rings.backups.messages import Open
 from uring.client.named_rings.backups.options import BackupOptions
-from uring.client.named_rings.backups.rounds import Rounds
-from uring.client.named_rings.backups.status import Status
+from uring.client.named_rings.backups.worker.child import Child
+from uring.client.named_rings.backups.worker.rounds import Rounds
+from uring.client.named_rings.backups.worker.status import Status
 from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources

@@ -6,32 +6,14 @@ real recovery from a drill or a staging copy beside a running ring.
 
 from __future__ import annotations
 
-import hashlib
 import time
-from collections.abc import Collection
 
-from uring.client.named_rings.backups.folder import BackupFolder
+from uring.client.named_rings.backups.layout import BackupFolder
 from uring.client.named_rings.backups.messages import Open
-from uring.client.named_rings.backups.records import Progress, seal
+from uring.client.named_rings.backups.reading.silence import activity_of, silence_needed
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.restored import Restored
 from uring.client.named_rings.folders.tree import shown
-
-SILENT_SECONDS = 60.0
-SILENT_INTERVALS = 3
-
-
-def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
-    """Return a text that changes in each round of each worker.  No clocks need to agree."""
-    header = backup.header
-    parts = [header.id.encode(), header.cluster.encode(), *sorted(map(seal, progress))]
-    return hashlib.sha256(b"".join(parts)).hexdigest()
-
-
-def silence_needed(progress: Collection[Progress], usual_interval: float) -> float:
-    """Return the seconds without activity after which nobody uses the backup."""
-    interval = max((each.interval or usual_interval for each in progress), default=0)
-    return max(SILENT_SECONDS, SILENT_INTERVALS * interval)
 
 
 class Claim:

@@ -6,15 +6,15 @@ import time
 
 from msgspec.structs import replace
 
-from uring.client.named_rings.backups.contents import Contents
-from uring.client.named_rings.backups.databases import Databases, LastResort
-from uring.client.named_rings.backups.draft import Draft
-from uring.client.named_rings.backups.file_set import FileSet
-from uring.client.named_rings.backups.independent_files import IndependentFiles
+from uring.client.named_rings.backups.child.contents import Contents
+from uring.client.named_rings.backups.child.databases import Databases, LastResort
+from uring.client.named_rings.backups.child.draft import Draft
+from uring.client.named_rings.backups.child.file_set import FileSet
+from uring.client.named_rings.backups.child.independent_files import IndependentFiles
+from uring.client.named_rings.backups.child.scratch import Scratch
 from uring.client.named_rings.backups.messages import Stage
 from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.records import TENURE_GAP_SECONDS, Entry, Manifest
-from uring.client.named_rings.backups.scratch import Scratch
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.tree import has_folder, shown
 

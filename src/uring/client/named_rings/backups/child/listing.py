@@ -9,9 +9,9 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
+from uring.client.named_rings.backups.child.scratch import Heartbeat, open_live
 from uring.client.named_rings.backups.patterns import Group
 from uring.client.named_rings.backups.records import Entry, encode_name
-from uring.client.named_rings.backups.scratch import Heartbeat, open_live
 from uring.client.named_rings.folders.snapshot import find_change, version_of
 from uring.client.named_rings.folders.tree import SQLITE_HEADER, database_of
 

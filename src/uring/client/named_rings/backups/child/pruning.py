@@ -15,10 +15,10 @@ from contextlib import suppress
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
-from uring.client.named_rings.backups.backup_clock import BackupClock
-from uring.client.named_rings.backups.folder import Listed, VnodeFolder
+from uring.client.named_rings.backups.child.backup_clock import BackupClock
+from uring.client.named_rings.backups.child.scratch import Heartbeat
+from uring.client.named_rings.backups.layout import Listed, VnodeFolder
 from uring.client.named_rings.backups.records import Owner
-from uring.client.named_rings.backups.scratch import Heartbeat
 from uring.client.named_rings.errors import DamagedBackup
 from uring.utils.system.durable_files import sync_directory
 

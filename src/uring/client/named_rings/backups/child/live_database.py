@@ -16,15 +16,15 @@ from contextlib import ExitStack, suppress
 from io import FileIO
 from typing import NamedTuple
 
-from uring.client.named_rings.backups.copied_database import recover
-from uring.client.named_rings.backups.scratch import (
+from uring.client.named_rings.backups.child.copied_database import recover
+from uring.client.named_rings.backups.child.scratch import (
     Changed,
     Copy,
     Scratch,
     discarding_on_error,
     open_live,
 )
-from uring.client.named_rings.backups.sqlite_locks import FIRST_READER, RESERVED, SHARED, Lock
+from uring.client.named_rings.backups.child.sqlite_locks import FIRST_READER, RESERVED, SHARED, Lock
 from uring.client.named_rings.folders.snapshot import version_of, wait_for_next_tick
 
 ATTEMPTS = 20

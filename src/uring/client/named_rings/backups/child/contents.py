@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 
-from uring.client.named_rings.backups.draft import Draft
-from uring.client.named_rings.backups.listing import Listing, status_text
+from uring.client.named_rings.backups.child.draft import Draft
+from uring.client.named_rings.backups.child.listing import Listing, status_text
+from uring.client.named_rings.backups.child.scratch import Changed, Copy, Scratch
 from uring.client.named_rings.backups.patterns import Group, Patterns, parents_of
 from uring.client.named_rings.backups.records import Entry, decode_name
-from uring.client.named_rings.backups.scratch import Changed, Copy, Scratch
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.tree import database_of
 

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
 from typing import Literal, NamedTuple, TypeVar
 
-from uring.client.named_rings.backups.scratch import HEARTBEAT_SECONDS, Heartbeat
+from uring.client.named_rings.backups.child.scratch import HEARTBEAT_SECONDS, Heartbeat
 
 T = TypeVar("T")
 STEP_SECONDS = 300.0

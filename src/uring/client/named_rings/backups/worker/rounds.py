@@ -13,8 +13,6 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from uring.client.named_rings.backups.child import Child
-from uring.client.named_rings.backups.inbox import Inbox
 from uring.client.named_rings.backups.messages import (
     Done,
     Open,
@@ -26,7 +24,15 @@ from uring.client.named_rings.backups.messages import (
 )
 from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.backups.records import Owner, Pass, encode_name
-from uring.client.named_rings.backups.status import Coverage, Reading, Results, Status, StatusView
+from uring.client.named_rings.backups.worker.child import Child
+from uring.client.named_rings.backups.worker.inbox import Inbox
+from uring.client.named_rings.backups.worker.status import (
+    Coverage,
+    Reading,
+    Results,
+    Status,
+    StatusView,
+)
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.snapshot import mapped_paths
 from uring.client.named_rings.resources import Resources

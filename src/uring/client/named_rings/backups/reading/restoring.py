@@ -8,8 +8,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from uring.client.named_rings.backups.claim import activity_of
-from uring.client.named_rings.backups.folder import (
+from uring.client.named_rings.backups.layout import (
     HEADER_NAME,
     BackupFolder,
     VnodeFolder,
@@ -17,14 +16,15 @@ from uring.client.named_rings.backups.folder import (
     passes_of,
     read_header,
 )
-from uring.client.named_rings.backups.history import (
+from uring.client.named_rings.backups.patterns import parents_of, select_files
+from uring.client.named_rings.backups.reading.history import (
     ATTEMPTS,
     Choice,
     choose,
     list_states,
     overtaken,
 )
-from uring.client.named_rings.backups.patterns import parents_of, select_files
+from uring.client.named_rings.backups.reading.silence import activity_of
 from uring.client.named_rings.backups.records import (
     CHUNK_BYTES,
     Chunk,

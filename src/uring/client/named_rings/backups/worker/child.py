@@ -18,7 +18,7 @@ from uring.client.named_rings.backups.messages import (
     Working,
 )
 from uring.client.named_rings.backups.options import BackupOptions
-from uring.client.named_rings.backups.process import Process
+from uring.client.named_rings.backups.worker.process import Process
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.tree import shown
 

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from uring.client.named_rings.backups.folder import VnodeFolder, writing_to
+from uring.client.named_rings.backups.child.scratch import Copy, Heartbeat, split_into_chunks
+from uring.client.named_rings.backups.layout import VnodeFolder, writing_to
 from uring.client.named_rings.backups.records import Chunk, Entry, Manifest, seal
-from uring.client.named_rings.backups.scratch import Copy, Heartbeat, split_into_chunks
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.utils.system.durable_files import STAGED_SUFFIX, sync, sync_directory
 

@@ -9,15 +9,20 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from uring.client.named_rings.backups.contents import Contents
-from uring.client.named_rings.backups.copied_database import check
-from uring.client.named_rings.backups.live_database import (
+from uring.client.named_rings.backups.child.contents import Contents
+from uring.client.named_rings.backups.child.copied_database import check
+from uring.client.named_rings.backups.child.live_database import (
     KeepsChanging,
     copy_database,
     read_log_version,
 )
+from uring.client.named_rings.backups.child.scratch import (
+    Changed,
+    Copy,
+    Scratch,
+    discarding_on_error,
+)
 from uring.client.named_rings.backups.records import Damage, Entry
-from uring.client.named_rings.backups.scratch import Changed, Copy, Scratch, discarding_on_error
 
 PASSES_BEFORE_LAST_RESORT = 2
 _PAGE_BYTES_MIN = 512

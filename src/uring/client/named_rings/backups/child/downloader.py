@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import time
 
-from uring.client.named_rings.backups.folder import read_header
-from uring.client.named_rings.backups.identity import Identity
+from uring.client.named_rings.backups.child.identity import Identity
+from uring.client.named_rings.backups.child.scratch import Heartbeat
+from uring.client.named_rings.backups.layout import read_header
 from uring.client.named_rings.backups.messages import Done, Download, Identified
+from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.named_rings.backups.records import Header
-from uring.client.named_rings.backups.restoring import Reader
-from uring.client.named_rings.backups.scratch import Heartbeat
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.swapping import Swap
 from uring.client.named_rings.folders.tree import shown

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 
-from uring.client.named_rings.backups.child import Child
 from uring.client.named_rings.backups.messages import Done, Download, Identified, Identify
 from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.worker.child import Child
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.swapping import Swap, list_replaced
 from uring.client.named_rings.folders.tree import UnsupportedFile, remove_folder

@@ -9,7 +9,7 @@ from datetime import datetime
 from itertools import pairwise
 from typing import NamedTuple
 
-from uring.client.named_rings.backups.folder import VnodeFolder, complete_at
+from uring.client.named_rings.backups.layout import VnodeFolder, complete_at
 from uring.client.named_rings.backups.records import TENURE_GAP_SECONDS, Damage, Manifest, Pass
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.tree import shown

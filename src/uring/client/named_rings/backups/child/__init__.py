@@ -1,0 +1,13 @@
+"""The work of the child process, which alone opens live files.
+
+- Start with ``capture.py``, which runs a pass.  ``listing.py`` finds the files.  ``file_set.py``,
+  ``databases.py`` and ``independent_files.py`` each copy one kind to ``scratch.py``, and add it to
+  ``contents.py``.
+- ``live_database.py`` copies a database, with ``sqlite_locks.py``.  ``copied_database.py`` recovers
+  and checks the copy.
+- ``draft.py`` stores the copies, and publishes their manifest.  ``pruning.py`` deletes old ones, by
+  the time of ``backup_clock.py``.
+- ``identity.py`` makes sure that this is the right backup, and ``claim.py`` that no other cluster
+  uses it.
+- ``downloader.py`` reads the vnodes that the worker must load.
+"""
