@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import sys
 from collections.abc import Mapping
@@ -12,10 +11,11 @@ from typing import Any
 import click
 
 from uring.cli import exit_codes
+from uring.cli.commands.ring_restore import BackupLocation
 from uring.cli.confirmation import confirm, yes_option
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_text
-from uring.cli.parameter_types import Parsed, UserPath
+from uring.cli.parameter_types import Parsed
 from uring.cli.progress import warn
 from uring.cli.ring_forcing import review_forcing, started_empty
 from uring.cli.ring_output import describe_vnodes, show_recovery_plan
@@ -39,7 +39,7 @@ from uring.errors import NotFound
 @click.option(
     "--from",
     "backup",
-    type=UserPath(),
+    type=BackupLocation(),
     metavar="BACKUP",
     help="Have the workers load the lost vnodes from this backup, which must be their backup=.",
 )
@@ -118,7 +118,7 @@ def recover(
         from uring.cli.ring_orders.recovering import Loss, recover_from
 
         loss = Loss(lost, everything, force, skip_damaged)
-        recover_from(client, settings, name, os.path.abspath(backup), loss, dry_run, yes)
+        recover_from(client, settings, name, backup, loss, dry_run, yes)
     else:
         _resume(client, settings, name, force, prefer, dry_run, yes)
 

@@ -12,9 +12,25 @@ from uring.cli.parameter_types import Duration, Parsed, UserPath, parse_time
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 from uring.cli.with_ring import named_ring_option
+from uring.client.named_rings.backups.stores.location import locate
 from uring.core.recipes.rings import SIZE_MAX
 
 _UNIX_TIME = re.compile(r"[0-9]{9,10}(\.[0-9]+)?")
+
+
+class BackupLocation(UserPath):
+    """A folder's path, or a bucket's URL."""
+
+    def convert(
+        self,
+        value: str | os.PathLike[str],
+        param: click.Parameter | None,
+        context: click.Context | None,
+    ) -> str:
+        try:
+            return locate(super().convert(value, param, context))
+        except ValueError as error:
+            self.fail(str(error), param, context)
 
 
 def _parse_vnodes(text: str) -> list[int]:
@@ -37,7 +53,7 @@ def parse_before(text: str) -> float:
 
 
 @click.command()
-@click.argument("backup", type=UserPath())
+@click.argument("backup", type=BackupLocation())
 @click.argument("target", type=UserPath(), required=False)
 @named_ring_option
 @click.option(
@@ -87,9 +103,9 @@ def restore(
 ) -> None:
     """Restore a ring's files from the BACKUP of its FolderStorage into TARGET.
 
-    TARGET must be new or empty, and can then be a worker's root.  Every file is verified, and if
-    one is damaged, nothing is restored.  The command prints the time before which it has every
-    write.  The workers can keep running.
+    BACKUP is a folder, or s3://BUCKET/PREFIX.  TARGET must be new or empty, and can then be a
+    worker's root.  Every file is verified, and if one is damaged, nothing is restored.  The command
+    prints the time before which it has every write.  The workers can keep running.
     """
     # These need a POSIX system, unlike the other commands.
     from uring.cli.ring_restore.command import check_backup, list_backup, restore_backup
@@ -102,7 +118,7 @@ def restore(
     if max_age is not None and (not check or before is not None):
         raise click.UsageError("--max-age needs --check, and cannot be combined with --before")
     numbers = sorted({number for each in vnodes for number in each})
-    selection = Selection(os.path.abspath(backup), name, worker, numbers, before)
+    selection = Selection(backup, name, worker, numbers, before)
     if target:
         restore_backup(settings, selection, Path(os.path.realpath(target)), skip_damaged)
     elif lists:

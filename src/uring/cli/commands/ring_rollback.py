@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import os
-
 import click
 
-from uring.cli.commands.ring_restore import parse_before
+from uring.cli.commands.ring_restore import BackupLocation, parse_before
 from uring.cli.confirmation import yes_option
-from uring.cli.parameter_types import Parsed, UserPath
+from uring.cli.parameter_types import Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_ring import with_named_ring
 from uring.client.sync import Client
@@ -16,7 +14,12 @@ from uring.client.sync import Client
 
 @click.command()
 @click.option(
-    "--from", "backup", type=UserPath(), metavar="BACKUP", required=True, help="The ring's backup."
+    "--from",
+    "backup",
+    type=BackupLocation(),
+    metavar="BACKUP",
+    required=True,
+    help="The ring's backup.",
 )
 @click.option(
     "--before",
@@ -60,5 +63,5 @@ def rollback(
         vnode = client.ring(name).number(key)
     elif key is not None or vnode is None:
         raise click.UsageError("pass either --key or --vnode")
-    chosen = Rollback(os.path.abspath(backup), before, vnode, files)
+    chosen = Rollback(backup, before, vnode, files)
     roll_back(client, settings, name, chosen, dry_run, yes)

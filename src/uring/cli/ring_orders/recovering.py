@@ -167,7 +167,8 @@ def _review(reader: Reader, vnodes: list[int]) -> tuple[dict[str, Any], dict[int
 def _find_damage(reader: Reader, vnodes: Iterable[int]) -> list[str]:
     """Name every file that will be left out, because its tenant then starts empty."""
     order = Order(reader.backup.header.id)
-    damage = [f"{it}/{text}" for it in vnodes for text in reader.check_order(it, order)]
+    found = reader.for_each(lambda vnode: reader.check_order(vnode, order), list(vnodes))
+    damage = [f"{vnode}/{text}" for vnode, texts in found.items() for text in texts]
     for text in damage:
         warn(f"leaving out {text}")
     return damage

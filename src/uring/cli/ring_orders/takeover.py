@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import time
 
 import click
 from msgspec.structs import replace
 
 from uring.cli.progress import progress_bar
-from uring.client.named_rings.backups.child.identity import write_header
-from uring.client.named_rings.backups.layout import BackupFolder, read_header
+from uring.client.named_rings.backups.layout import BackupFolder, read_header, write_header
 from uring.client.named_rings.backups.options import INTERVAL_SECONDS
 from uring.client.named_rings.backups.reading.silence import activity_of, silence_needed
 from uring.client.named_rings.backups.records import Header
@@ -37,11 +35,13 @@ class Takeover:
     """
 
     def __init__(self, backup: BackupFolder, has_old_peers: bool) -> None:
-        if not os.access(backup.path, os.W_OK):
+        try:
+            backup.store.check_publishing()
+        except BackupError as error:
             raise BackupError(
-                f"{backup.path} must be given to this cluster, so run this as a user who can write "
-                "to it; nothing was changed"
-            )
+                f"the backup must be given to this cluster, so run this as a user who can write "
+                f"to it; nothing was changed.  {error}"
+            ) from None
         self._backup = backup
         self._has_old_peers = has_old_peers
         self._activity = self._read_activity()
@@ -61,12 +61,12 @@ class Takeover:
         header = self._backup.header
         lineages = header.lineages if header.lineages & state.lineages else state.lineages
         taken = replace(header, lineages=lineages, cluster=state.record.cluster)
-        write_header(self._backup.path, taken, os.replace)
+        write_header(self._backup.store, taken)
 
     def _is_over(self, state: RingState | None) -> bool:
         is_late = time.monotonic() >= self._deadline
         activity = self._read_activity()
-        header = read_header(self._backup.path)
+        header = read_header(self._backup.store)
         if header is not None and belongs_to(header, state):  # a surviving worker was faster
             return True
         if (header, activity) != (self._backup.header, self._activity):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 from uring.cli import exit_codes
@@ -26,10 +26,14 @@ from uring.client.named_rings.backups.options import overlap
 from uring.client.named_rings.backups.reading.history import Choice
 from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.named_rings.backups.reading.target import BadTarget, filling
-from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.errors import BackupError, BucketError
 from uring.core.recipes.rings import RingState
-from uring.core.recipes.worker_reports import OVERDUE_SECONDS_MIN
+from uring.core.recipes.worker_reports import overdue_seconds
 from uring.errors import NotFound
+
+
+class _VnodeFailed(Exception):
+    """Its argument has the faults, by vnode."""
 
 
 @contextmanager
@@ -55,21 +59,26 @@ def restore_backup(
 ) -> None:
     with explained():
         reader = Reader(selection.backup, selection.ring, selection.before)
-        if overlap(os.path.realpath(selection.backup), str(target)):
+        is_folder = not reader.backup.store.is_remote
+        if is_folder and overlap(os.path.realpath(selection.backup), str(target)):
             raise BadTarget("the target and the backup must not contain each other")
         vnodes = _select(settings, selection, reader)
         with _naming(target), filling(target) as root:
             choices, faults = choose_all(reader, vnodes)
-            if not faults:
-                with _showing_progress("restoring", reader, choices):
-                    for vnode in vnodes:
-                        try:
-                            choices[vnode] = reader.restore(vnode, root, skips_damaged)
-                        except BackupError as error:
-                            faults[vnode] = [str(error)]
-                            break
             if faults:
                 stop_for_faults(faults, "nothing was restored")
+
+            def restore(vnode: int) -> Choice:
+                try:
+                    return reader.restore(vnode, root, skips_damaged)
+                except BackupError as error:
+                    raise _VnodeFailed({vnode: [str(error)]}) from None
+
+            try:
+                with _showing_progress("restoring", reader, choices):
+                    choices = reader.for_each(restore, vnodes)
+            except _VnodeFailed as failure:
+                stop_for_faults(failure.args[0], "nothing was restored")
             reader.write_record(root, vnodes)
     show_outcome(settings, selection, choices, reader.damaged_progress, target)
 
@@ -79,17 +88,25 @@ def check_backup(settings: Settings, selection: Selection, max_age: float | None
         reader = Reader(selection.backup, selection.ring, selection.before)
         choices, faults = choose_all(reader, _select(settings, selection, reader))
     # Measure the age first, because reading a large backup can take longer than the limit.
-    too_old = "" if max_age is None else describe_excess_age(choices, max_age, time.time())
-    with _showing_progress("checking", reader, choices):
-        for vnode in choices:
-            try:
-                choices[vnode], damage = reader.check(vnode)
-            except BackupError as error:
-                damage = [str(error)]
-            damage += _find_lasting_gaps(choices[vnode])
-            damage += describe_damaged_databases(selection, vnode, choices[vnode])
-            if damage:
-                faults[vnode] = damage
+    began = time.time()
+    too_old = "" if max_age is None else describe_excess_age(choices, max_age, began)
+
+    def check(vnode: int) -> tuple[Choice, list[str]]:
+        try:
+            return reader.check(vnode)
+        except BucketError:
+            raise
+        except BackupError as error:
+            return choices[vnode], [str(error)]
+
+    with explained(), _showing_progress("checking", reader, choices):
+        results = reader.for_each(check, choices)
+    for vnode, (choice, damage) in results.items():
+        choices[vnode] = choice
+        damage += _find_lasting_gaps(choice, began - overdue_seconds(reader.interval))
+        damage += describe_damaged_databases(selection, vnode, choice)
+        if damage:
+            faults[vnode] = damage
     if faults:
         if too_old:
             warn(too_old)
@@ -104,31 +121,36 @@ def list_backup(settings: Settings, selection: Selection) -> None:
     states: list[tuple[int, Choice]] = []
     with explained():
         reader = Reader(selection.backup, selection.ring, before)
-        for vnode in _select(settings, selection, reader):
-            found, damage = reader.list_states(vnode)
+        vnodes = _select(settings, selection, reader)
+        for vnode, (found, damage) in reader.for_each(reader.list_states, vnodes).items():
             states += ((vnode, it) for it in found if before is None or it.moment < before)
             for text in damage:
                 warn(text)
     show_states(settings, states)
 
 
-def _find_lasting_gaps(choice: Choice) -> list[str]:
+def _find_lasting_gaps(choice: Choice, overdue_before: float) -> list[str]:
     """A busy file can miss a pass now and then, which must not fail a regular check."""
     complete_at = choice.complete_at
-    if complete_at is not None and time.time() - complete_at <= OVERDUE_SECONDS_MIN:
+    if complete_at is not None and complete_at >= overdue_before:
         return []
     return list(describe_gaps(choice))
 
 
 def choose_all(reader: Reader, vnodes: list[int]) -> tuple[dict[int, Choice], dict[int, list[str]]]:
     """Read the manifests first, so that a hopeless restore fails early, and names every vnode."""
-    choices = {}
-    faults = {}
-    for vnode in vnodes:
+
+    def choose(vnode: int) -> Choice | str:
         try:
-            choices[vnode] = reader.choose(vnode)[1]
+            return reader.choose(vnode)[1]
+        except BucketError:
+            raise
         except BackupError as error:
-            faults[vnode] = [str(error)]
+            return str(error)
+
+    results = reader.for_each(choose, vnodes).items()
+    choices = {vnode: each for vnode, each in results if isinstance(each, Choice)}
+    faults = {vnode: [each] for vnode, each in results if isinstance(each, str)}
     return choices, faults
 
 
@@ -188,6 +210,5 @@ def _vnodes_of(worker: str, state: RingState, reader: Reader) -> list[int]:
 
 
 def _writer_of(reader: Reader, vnode: int) -> str | None:
-    with suppress(BackupError):
-        return reader.choose(vnode)[1].worker
-    return None
+    choice = choose_all(reader, [vnode])[0].get(vnode)
+    return None if choice is None else choice.worker

@@ -41,8 +41,21 @@ class DamagedBackup(BackupError):
     """A file of the backup is missing, or is not what was written."""
 
 
-class UnreadableChunk(DamagedBackup):
-    """The chunk may be intact, as after a timeout, or with the wrong permissions."""
+class Overtaken(BackupError):
+    def __init__(self) -> None:
+        super().__init__("another process has changed its backup during the pass")
+
+
+class BucketError(BackupError):
+    """A request has failed, which says nothing about the backup's content."""
+
+    def __init__(
+        self, message: str, status: int = 0, code: str = "", is_temporary: bool = False
+    ) -> None:
+        super().__init__(message)
+        self.status = status
+        self.code = code
+        self.is_temporary = is_temporary
 
 
 class DamagedCopy(StorageRefused, ValueError):

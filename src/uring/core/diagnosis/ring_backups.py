@@ -105,5 +105,5 @@ def _separate(peer: str) -> tuple[str, str, str]:
     return (
         f"writes to another backup than the worker {peer!r}",
         "a restore from either one would miss vnodes, or return old data",
-        f"mount the same folder on all workers; see {GUIDE}#when-the-doctor-fails",
+        f"give all workers the same folder or bucket; see {GUIDE}#when-the-doctor-fails",
     )

@@ -8,7 +8,7 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
-from uring.client.named_rings.backups.options import INTERVAL_SECONDS, KEEP_SECONDS, backup_of
+from uring.client.named_rings.backups.options import KEEP_SECONDS, backup_of
 from uring.client.named_rings.folders.storage import FolderStorage as BlockingFolderStorage
 from uring.client.named_rings.storage.storage import binder_of
 from uring.utils.runtime.asyncio import AsyncioRuntime
@@ -19,8 +19,10 @@ class FolderStorage:
     """Like :class:`uring.client.sync.FolderStorage`, but for asyncio.  It works in threads.
 
     :param root: The folder that contains the vnodes' folders.
-    :param backup: An existing folder that all of the ring's workers share, for their backup.
-    :param backup_interval: How often the worker looks for changed files, in seconds.
+    :param backup: A bucket, as ``"s3://BUCKET/PREFIX"``, or an existing folder that all of the
+        ring's workers share, for their backup.
+    :param backup_interval: How often the worker looks for changed files, in seconds.  The default
+        is 10 for a folder, and 60 for a bucket.
     :param backup_keep: How long the backup keeps earlier states, in seconds.
     :param backup_exclude: Patterns for the files that are not backed up, such as ``["*.part"]``.
     :param backup_independent: Patterns for the files that are copied one by one, such as
@@ -32,7 +34,7 @@ class FolderStorage:
         root: str | os.PathLike[str],
         *,
         backup: str | os.PathLike[str] | None = None,
-        backup_interval: float | timedelta = INTERVAL_SECONDS,
+        backup_interval: float | timedelta | None = None,
         backup_keep: float | timedelta = KEEP_SECONDS,
         backup_exclude: Iterable[str] = (),
         backup_independent: Iterable[str] = (),

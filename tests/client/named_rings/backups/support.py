@@ -18,17 +18,20 @@ from tests.client.named_rings.folders.support import FolderTestCase, content, fi
 from uring.client.named_rings.backups import copier
 from uring.client.named_rings.backups.child import (
     backup_clock,
+    basis,
     capture,
     claim,
     databases,
     independent_files,
     listing,
     live_database,
+    owned_vnode,
     pruning,
 )
 from uring.client.named_rings.backups.copier import Copier
 from uring.client.named_rings.backups.messages import (
     Failed,
+    Flush,
     Open,
     Publish,
     Stage,
@@ -173,7 +176,9 @@ class Machine:
         return self.ask(Stage(vnode, self.owner, self.began, began_empty, list(mapped)))
 
     def publish(self):
-        self.ask(Publish())
+        outcomes = self.ask(Publish()).outcomes | self.ask(Flush()).outcomes
+        for error in filter(None, outcomes.values()):
+            raise BackupError(error)
 
     def back_up(self, files=(), vnode=1, **options):
         fill(self.root / str(vnode), dict(files))
@@ -200,6 +205,7 @@ class BackupTestCase(FolderTestCase):
         )
         for module in (
             backup_clock,
+            basis,
             capture,
             claim,
             copier,
@@ -207,6 +213,7 @@ class BackupTestCase(FolderTestCase):
             independent_files,
             listing,
             live_database,
+            owned_vnode,
         ):
             self.patch(module, "time", fake_time)
         self.patch(snapshot, "TICK_SECONDS", 0.005)

@@ -1,16 +1,16 @@
 """A worker writes only to its own ring's backup."""
 
 import errno
+import os
 import shutil
 from datetime import timedelta
 from types import SimpleNamespace
 
 from tests.client.named_rings.backups.support import BackupTestCase, failing
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.backups import layout
-from uring.client.named_rings.backups.child import identity
 from uring.client.named_rings.backups.messages import StoreProgress
 from uring.client.named_rings.backups.options import backup_of
+from uring.client.named_rings.backups.stores.folder import FolderStore
 from uring.client.named_rings.errors import BackupError
 from uring.client.sync import Client, FolderStorage
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage
@@ -39,7 +39,7 @@ class FolderTests(BackupTestCase):
         self.assertEqual(self.a.open().id, self.b.open().id)
 
     def test_of_two_workers_that_begin_a_backup_only_one_wins(self):
-        self.after_first(identity, "is_vacant", self.b.open)
+        self.after_first(FolderStore, "list", self.b.open)
         self.assertEqual(self.a.open().id, self.b.open().id)
 
     def test_another_rings_backup_is_refused(self):
@@ -89,20 +89,21 @@ class FolderTests(BackupTestCase):
 
     def test_a_folder_without_hard_links_is_refused_before_anything_is_stored(self):
         fill(self.a.folder, {"x": b"1"})
-        patch = self.patch(identity.os, "link", failing(errno.EPERM))
+        patch = self.patch(os, "link", failing(errno.EPERM))
         self.assert_refuses("has no hard links", self.a.open)
         patch.restore()
         self.a.open()
+        self.a.restart()
         patch.patch()
         self.assert_refuses("has no hard links", self.a.stage)
 
     def test_a_read_only_folder_is_named(self):
-        self.patch(identity.os, "link", failing(errno.EROFS))
+        self.patch(os, "link", failing(errno.EROFS))
         self.assert_refuses("Read-only file system; mount it for writing", self.a.open)
 
     def test_progress_that_cannot_be_stored_fails(self):
         self.a.open()
-        self.patch(layout, "replace_file", failing(errno.EACCES))
+        self.patch(os, "replace", failing(errno.EACCES))
         self.assert_refuses("let the workers' user", self.a.ask, request=StoreProgress({}))
 
     def test_a_newer_format_is_refused(self):
@@ -126,7 +127,7 @@ class ArgumentTests(FolderTestCase):
         for kind, text, options in (
             (TypeError, "backup must be", {"backup": True}),
             (ValueError, "must name a folder", {"backup": ""}),
-            (ValueError, "must name a folder", {"backup": "s3://bucket"}),
+            (ValueError, "must name a folder", {"backup": "gs://bucket"}),
             (ValueError, "must name a folder", {"backup": "a\0"}),
             (ValueError, "contain each other", {"backup": self.base}),
             (ValueError, "contain each other", {"backup": self.base / "root/backup"}),

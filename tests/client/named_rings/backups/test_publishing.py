@@ -13,11 +13,12 @@ from tests.client.named_rings.backups.support import (
     failing,
 )
 from tests.client.named_rings.folders.support import content, fill
-from uring.client.named_rings.backups.child import draft, pruning
+from uring.client.named_rings.backups.child import pruning
 from uring.client.named_rings.backups.child.backup_clock import BackupClock
 from uring.client.named_rings.backups.child.capture import Capture
-from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.layout import VnodeFolder
+from uring.client.named_rings.backups.stores import folder as folder_store
+from uring.client.named_rings.backups.stores.folder import FolderStaging
 from uring.client.named_rings.errors import BackupError
 
 OVERTAKEN = "another process has changed its backup"
@@ -62,7 +63,7 @@ class CompetitionTests(BackupTestCase):
     def test_a_published_pass_does_not_count_if_its_manifest_is_not_the_highest(self):
         fill(self.a.folder, {"x": b"stale!"})
         self.a.stage()
-        self.after_first(draft.os, "link", self.take_over_twice)
+        self.after_first(os, "link", self.take_over_twice)
         self.assert_fails(BackupError, OVERTAKEN, self.a.publish)
 
     def test_the_highest_number_wins_over_a_higher_token_and_a_later_clock(self):
@@ -81,17 +82,22 @@ class CompetitionTests(BackupTestCase):
 
     def test_a_full_backup_stays_as_it_was(self):
         before = content(self.backup)
-        self.patch(draft, "sync", NO_SPACE)
+        self.patch(folder_store, "sync", NO_SPACE)
         error = self.assert_fails(BackupError, "No space left", self.a.back_up, {"x": b"second"})
         self.assertIn("lower backup_keep", str(error))
         self.assertEqual(content(self.backup), before)
 
     def test_chunks_and_their_names_are_synced_before_the_manifest_appears(self):
         steps = []
-        self.patch(draft, "sync", lambda descriptor: steps.append("file"))
-        self.patch(draft, "sync_directory", lambda path: steps.append(os.path.basename(path)))
-        self.after_each(draft.os, "link", lambda: steps.append("link"))
-        self.a.back_up({"x": b"new"}, vnode=2)
+        self.patch(folder_store, "sync", lambda descriptor: steps.append("file"))
+        self.patch(
+            folder_store, "sync_directory", lambda path: steps.append(os.path.basename(path))
+        )
+        self.after_each(os, "link", lambda: steps.append("link"))
+        self.patch(pruning.Pruner, "prune", lambda pruner: None)
+        fill(self.a.root, {"2/x": b"new"})
+        self.a.stage(vnode=2)
+        self.a.publish()
         self.assertEqual(steps, ["backup", "file", "file", "2", "link", "2"])
 
     def test_a_damaged_newest_manifest_is_replaced_with_a_warning(self):
@@ -167,10 +173,10 @@ class PruningTests(BackupTestCase):
         self.b.stage()
 
         def prune():
-            pruning.Pruner(self.reader().backup.vnode(1), 0, BackupClock([]), lambda: None).prune()
+            pruning.Pruner(self.reader().backup.vnode(1), 0, BackupClock([])).prune()
 
         prune()
-        self.after_first(draft.os, "rename", prune)
+        self.after_first(os, "rename", prune)
         self.b.publish()
         self.assert_restores({"x": b"22"})
 
@@ -178,10 +184,10 @@ class PruningTests(BackupTestCase):
         self.a.back_up({"x": b"1"})
         seen = []
         self.patch(
-            pruning, "sync_directory", lambda _: seen.append((self.manifests(), len(self.chunks())))
+            VnodeFolder, "sync", lambda _: seen.append((self.manifests(), len(self.chunks())))
         )
         self.a.back_up({"x": b"22"})
-        self.assertEqual(seen, [([2], 2)])
+        self.assertEqual(seen, [([1, 2], 2), ([2], 2)])
 
     def test_a_damaged_manifest_keeps_its_chunks(self):
         self.a.back_up({"x": b"1"})
@@ -195,7 +201,7 @@ class PruningTests(BackupTestCase):
         self.a.back_up({"x": b"22"})
         self.a.keep = 0
         self.a.restart()
-        self.patch(Draft, "_write", NO_SPACE)
+        self.patch(FolderStaging, "_write", NO_SPACE)
         self.assertRaises(BackupError, self.a.back_up, {"x": b"333"})
         self.assertEqual(self.manifests(), [2])
 
@@ -211,14 +217,14 @@ class KilledPassTests(BackupTestCase):
 
     def setUp(self):
         super().setUp()
-        write = Draft._write
+        write = FolderStaging._write
 
         def write_if_it_fits(self_, data):
             if len(list(self.backup.glob("1/*-*"))) >= 3:
                 raise BackupError("No space left")
             return write(self_, data)
 
-        self.patch(Draft, "_write", write_if_it_fits)
+        self.patch(FolderStaging, "_write", write_if_it_fits)
         self.a.back_up({"x": b"1"})
         self.a.back_up()
         self.complete_at = self.a.began
@@ -226,7 +232,7 @@ class KilledPassTests(BackupTestCase):
         self.a.stage()
 
     def kill_while_publishing(self):
-        self.after_first(draft.os, "rename", sys.exit)
+        self.after_first(os, "rename", sys.exit)
         self.assertRaises(SystemExit, self.a.copier._staged.publish)
         self.a.restart()
 

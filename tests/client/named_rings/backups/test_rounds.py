@@ -1,6 +1,7 @@
 """The worker decides which pass counts, and knows the age of its backup."""
 
 import mmap
+import os
 import shutil
 from types import SimpleNamespace
 
@@ -14,7 +15,6 @@ from tests.client.named_rings.backups.support import (
 )
 from tests.client.named_rings.folders.support import fill
 from tests.platforms.features import needs_procfs
-from uring.client.named_rings.backups import layout
 from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.messages import Open, Stage, StoreProgress
 from uring.client.named_rings.backups.options import BackupOptions
@@ -207,7 +207,7 @@ class RoundTests(BackupTestCase):
 
     def test_progress_that_is_not_stored_does_not_advance_the_time(self):
         began = self.run_round()
-        full = self.patch(layout, "replace_file", NO_SPACE)
+        full = self.patch(os, "replace", NO_SPACE)
         self.run_round()
         self.run_round()
         self.assert_time(began)
@@ -342,7 +342,7 @@ class RoundTests(BackupTestCase):
 
         self.child.on_stage = write_and_stop
         self.rounds.run()
-        self.assertEqual(self.staged(), [1, 2, 1])
+        self.assertEqual(self.staged(), [1, 1, 2])
         self.assert_restores({"x": b"last"})
         self.assertFalse(self.child.is_running)
 

@@ -1,6 +1,6 @@
 """The child process, which does all of the backup's file operations for its worker.
 
-Its arguments are the worker's process ID, the root, the directory, the backup's folder and
+Its arguments are the worker's process ID, the root, the directory, the backup's location and
 ``backup_keep``.  Its standard input is a socket to the worker.
 """
 
@@ -13,23 +13,25 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
-from typing import NamedTuple
+from functools import partial
 
 import msgspec
 from msgspec.structs import replace
 
 from uring.client.named_rings.backups.child.backup_clock import BackupClock
+from uring.client.named_rings.backups.child.basis import BasisCache
 from uring.client.named_rings.backups.child.capture import Capture
 from uring.client.named_rings.backups.child.databases import LastResort
 from uring.client.named_rings.backups.child.downloader import Downloader
 from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.child.identity import Identity
+from uring.client.named_rings.backups.child.owned_vnode import OwnedVnode
 from uring.client.named_rings.backups.child.pruning import Pruner
 from uring.client.named_rings.backups.child.scratch import HEARTBEAT_SECONDS, Heartbeat, Scratch
 from uring.client.named_rings.backups.layout import (
     BackupFolder,
-    VnodeFolder,
     complete_at,
     passes_of,
 )
@@ -37,11 +39,13 @@ from uring.client.named_rings.backups.messages import (
     Done,
     Download,
     Failed,
+    Flush,
     Identify,
     Locking,
     Open,
     Opened,
     Publish,
+    Published,
     Reply,
     Request,
     Stage,
@@ -51,23 +55,16 @@ from uring.client.named_rings.backups.messages import (
 )
 from uring.client.named_rings.backups.reading.history import describe_damage
 from uring.client.named_rings.backups.records import Manifest, Owner, Pass, Progress
-from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.client.named_rings.backups.stores.location import open_store
+from uring.client.named_rings.errors import BackupError, BucketError
 from uring.utils.system.descriptors import close_inherited
-from uring.utils.system.durable_files import sync_directory
 
 SCRATCH_NAME = "backup-scratch"
 """The folder in the worker's directory where copies wait until they are stored."""
 PARENT_CHECK_SECONDS = 0.2
 PROGRESS_SECONDS = 10.0
 """How often a long pass shows other clusters that the backup is in use."""
-
-
-class _Vnode(NamedTuple):
-    """What the child remembers of a vnode for as long as the same ownership lasts."""
-
-    owner: Owner
-    pruner: Pruner
-    last_resort: LastResort
+_ABSENT_NAME = ".absent"
 
 
 class Copier:
@@ -89,13 +86,17 @@ class Copier:
         self._keep = keep
         self._send_heartbeat = heartbeat
         self._on_last_resort = on_last_resort
-        self._identity = Identity(backup, root, directory)
-        self._downloader = Downloader(backup, root, self._identity, heartbeat)
+        self._thread = threading.current_thread()
+        self._store = open_store(backup, self._heartbeat)
+        self._identity = Identity(self._store, root, directory)
+        self._downloader = Downloader(self._store, root, self._identity)
         self._scratch = Scratch(os.path.join(directory, SCRATCH_NAME), self._heartbeat)
         self._id = ""
-        self._has_links = False
         self._staged: Draft | None = None
-        self._vnodes: dict[int, _Vnode] = {}
+        self._vnodes: dict[int, OwnedVnode] = {}
+        self._publishing: dict[int, Future[None]] = {}
+        self._progress: list[Progress] = []
+        self._progress_read_at = -math.inf
         self._progress_due_at = math.inf
         self._warning = ""
         """A fault that has not failed a pass.  The worker gets it with the next progress."""
@@ -103,6 +104,8 @@ class Copier:
     def answer(self, request: Request) -> Reply:
         staged = self._staged
         self._staged = None
+        if staged is not None and not isinstance(request, Publish):
+            staged.discard()
         try:
             match request:
                 case Open():
@@ -112,6 +115,8 @@ class Copier:
                 case Publish():
                     assert staged is not None
                     return self._publish(staged)
+                case Flush():
+                    return self._collect(list(self._publishing))
                 case StoreProgress():
                     return self._store_progress(request)
                 case Identify():
@@ -120,93 +125,105 @@ class Copier:
                     return self._downloader.download(request)
         except (BackupError, OSError) as error:
             return Failed(str(error))
-        finally:
-            if staged is not None:
-                staged.discard()
 
     def _open(self, request: Open) -> Opened:
-        self._backup = self._identity.open(request)
+        self._progress_due_at = math.inf
+        self._backup = self._open_backup(request)
         self._opening = request
-        self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
         self._scratch.clear()  # a killed child leaves its copies
-        progress = self._backup.read_progress()[0]
-        if self._backup.header.id != self._id:
+        is_new = self._backup.header.id != self._id
+        is_outdated = time.monotonic() >= self._progress_read_at + self._store.remember_seconds
+        if is_new or is_outdated or request.unknown:
+            self._progress = self._backup.read_progress()[0]
+            self._progress_read_at = time.monotonic()
+        if is_new:
+            self._check_bucket()
             self._id = self._backup.header.id
-            self._clock = BackupClock(progress)
+            self._clock = BackupClock(self._progress)
             self._vnodes = {}
-        self._clock.catch_up(progress)
-        times = {}
-        for vnode in request.unknown:
-            folder = self._backup.vnode(vnode)
-            with suppress(DamagedBackup, OSError):  # if it matters, the vnode's pass says so
-                manifest = folder.read_manifest(folder.list().newest)
-                if (found := complete_at(manifest, passes_of(vnode, progress))) is not None:
-                    times[vnode] = found
-            self._heartbeat()
-        return Opened(self._id, times, self._is_local())
+        self._clock.catch_up(self._progress)
+        self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
+        return Opened(self._id, self._look_up(request), self._is_local())
+
+    def _open_backup(self, request: Open) -> BackupFolder:
+        try:
+            return self._identity.open(request)
+        except BackupError as error:
+            if not isinstance(error, BucketError):  # another cluster may be writing to it
+                self._id = ""
+            raise
+
+    def _check_bucket(self) -> None:
+        """A folder is checked only after pruning, which may have to make room first."""
+        if self._store.is_remote:
+            self._store.check_publishing()
+            try:
+                self._store.delete(_ABSENT_NAME)
+            except BucketError as error:
+                self._warn(f"old manifests and chunks cannot be deleted: {error}")
+
+    def _look_up(self, request: Open) -> dict[int, float]:
+        """Return the times of the unknown vnodes.  In a bucket, also fill the others' caches."""
+        caches = {vnode: BasisCache(self._backup.vnode(vnode)) for vnode in request.unknown}
+        for vnode, owner in request.owners.items() if self._store.is_remote else ():
+            cache = self._recall(vnode, owner).cache
+            if vnode in self._publishing:
+                caches.pop(vnode, None)
+            elif vnode in caches or not cache.is_valid:
+                caches[vnode] = cache
+
+        def time_of(vnode: int) -> float | None:
+            with suppress(BackupError, OSError):  # if it matters, the vnode's pass says so
+                if (newest := caches[vnode].read().newest) is not None:
+                    return complete_at(newest, passes_of(vnode, self._progress))
+            return None
+
+        times = dict(zip(caches, self._store.tasks.map(time_of, caches), strict=True))
+        return {it: found for it in request.unknown if (found := times.get(it)) is not None}
 
     def _is_local(self) -> bool:
-        with suppress(OSError):  # a pass explains a lost root better
+        with suppress(OSError):  # a URL is no path, and a pass explains a lost root better
             return os.stat(self._backup.path).st_dev == os.stat(self._root).st_dev
         return False
 
     def _stage(self, request: Stage) -> Staged:
-        self._identity.check(self._backup)
-        folder = self._backup.vnode(request.vnode)
-        vnode = self._recall(folder, request.owner)
-        # These come first, because they may be what makes room in a full backup.
-        if vnode.pruner.is_due:
-            self._prune(folder)
-        draft = Draft(folder, self._heartbeat)
-        if not self._has_links:
-            self._identity.check_links()
-            self._has_links = True
-        if draft.damage:
-            self._warning = self._warning or draft.damage
-            vnode.pruner.forget()
+        assert request.vnode not in self._publishing
+        vnode = self._recall(request.vnode, request.owner)
+        draft = vnode.begin_draft()
         try:
-            return self._capture(request, draft, vnode.last_resort)
+            return self._capture(request, draft, vnode)
         except BackupError:
-            if draft.has_orphans:
-                self._repeat_newest(folder)
+            vnode.clean_up(draft)
             raise
         finally:
             self._scratch.clear()
             if self._staged is None:
                 draft.discard()
 
-    def _recall(self, folder: VnodeFolder, owner: Owner) -> _Vnode:
-        known = self._vnodes.get(folder.vnode)
+    def _recall(self, vnode: int, owner: Owner) -> OwnedVnode:
+        known = self._vnodes.get(vnode)
         if known is None or known.owner != owner:
-            self._vnodes[folder.vnode] = _Vnode(
+            folder = self._backup.vnode(vnode)
+            self._vnodes[vnode] = OwnedVnode(
+                folder,
                 owner,
-                Pruner(folder, self._keep, self._clock, self._heartbeat),
-                LastResort(lambda name: self._on_last_resort(f"{folder.vnode}/{name}")),
+                Pruner(folder, self._keep, self._clock),
+                LastResort(lambda name: self._on_last_resort(f"{vnode}/{name}")),
+                lambda: self._identity.check(self._backup),
+                self._warn,
             )
-        return self._vnodes[folder.vnode]
+        return self._vnodes[vnode]
 
-    def _capture(self, request: Stage, draft: Draft, last_resort: LastResort) -> Staged:
+    def _capture(self, request: Stage, draft: Draft, vnode: OwnedVnode) -> Staged:
         source = os.path.join(self._root, str(request.vnode))
         patterns = self._opening.patterns
-        manifest = Capture(source, request, patterns, draft, self._scratch, last_resort).run()
-        if draft.previous is not None and _is_same(manifest, draft.previous):
-            draft.check_newest(draft.previous.number)
+        manifest = Capture(source, request, patterns, draft, self._scratch, vnode.last_resort).run()
+        if draft.previous is not None and not vnode.must_publish(manifest, draft.previous):
+            draft.check_basis()
             return self._describe(draft.previous, is_new=False)
         draft.stage(replace(manifest, lag=self._clock.lag()))
         self._staged = draft
         return self._describe(manifest, is_new=True)
-
-    def _repeat_newest(self, folder: VnodeFolder) -> None:
-        """Use up a killed pass's number, so that pruning can free the space of its chunks.
-
-        That changes no file of the backup, so it is safe even after the ownership has ended.
-        """
-        draft = Draft(folder, self._heartbeat)
-        if (newest := draft.previous) is not None:
-            passes = passes_of(folder.vnode, self._backup.read_progress()[0])
-            known = complete_at(newest, passes)
-            draft.stage(replace(newest, number=draft.number, complete_at=known))
-            self._publish(draft)
 
     def _describe(self, manifest: Manifest, is_new: bool) -> Staged:
         stale = (f"{name} cannot be copied: {reason}" for name, reason in manifest.stale.items())
@@ -214,29 +231,35 @@ class Copier:
         damage = describe_damage(manifest.damaged, self._opening.ring, "BACKUP", manifest.vnode)
         return Staged(manifest.number, is_new, next(stale, ""), next(damage, ""))
 
-    def _publish(self, draft: Draft) -> Done:
-        self._identity.check(self._backup)
-        self._vnodes[draft.folder.vnode].pruner.note_manifest(draft.number)
-        draft.publish()
-        self._prune(draft.folder)
-        return Done()
+    def _publish(self, draft: Draft) -> Published:
+        """In a bucket, this continues during the next vnodes' passes."""
+        vnode = draft.folder.vnode
+        publish = partial(self._vnodes[vnode].publish, draft)
+        self._publishing[vnode] = self._store.tasks.submit(publish)
+        return self._collect([it for it, future in self._publishing.items() if future.done()])
 
-    def _prune(self, folder: VnodeFolder) -> None:
-        with suppress(FileNotFoundError):
-            sync_directory(folder.path)  # the last child may have died before syncing its manifest
-        try:
-            self._vnodes[folder.vnode].pruner.prune()
-        except FileNotFoundError:
-            pass  # another worker is pruning it
-        except OSError as error:
-            self._warning = f"old manifests and chunks cannot be deleted: {error}"
+    def _collect(self, vnodes: list[int]) -> Published:
+        outcomes = dict.fromkeys(vnodes, "")
+        for vnode in vnodes:
+            try:
+                self._store.tasks.result(self._publishing.pop(vnode))
+            except (BackupError, OSError) as error:
+                outcomes[vnode] = str(error) or repr(error)
+        return Published(outcomes)
+
+    def _warn(self, text: str) -> None:
+        self._warning = self._warning or text
 
     def _heartbeat(self, holds_database: bool = False) -> None:
+        if threading.current_thread() is not self._thread:  # only that one may talk to the worker
+            return
         self._send_heartbeat(holds_database)
         # The backup's folder could hang while writers wait for the database.
         if not holds_database and time.monotonic() >= self._progress_due_at:
             with suppress(BackupError, OSError):  # pruning must still be able to free a full disk
                 self._write_progress({})
+            self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
+            self._send_heartbeat()
 
     def _write_progress(self, passes: dict[int, Pass]) -> None:
         opening = self._opening
@@ -251,13 +274,6 @@ class Copier:
         warning = self._warning
         self._warning = ""
         return Done(warning)
-
-
-def _is_same(manifest: Manifest, previous: Manifest) -> bool:
-    """A new lease always publishes, so that what an earlier process has staged can never be."""
-    if (manifest.owner, manifest.stale) != (previous.owner, previous.stale):
-        return False
-    return manifest.entries == previous.entries
 
 
 class _Heartbeat:

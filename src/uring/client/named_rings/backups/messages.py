@@ -8,7 +8,7 @@ import msgspec
 
 from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.records import Header, Owner, Pass
-from uring.core.recipes.rings import Order
+from uring.client.named_rings.orders.source import Load
 
 
 class Message(msgspec.Struct, frozen=True, tag=True):
@@ -32,6 +32,8 @@ class Open(Message, frozen=True):
     """The IDs of the backups that the ring's other workers report."""
     unknown: list[int] = []
     """The vnodes for which the worker does not know the age of the backup."""
+    owners: dict[int, Owner] = {}
+    """The served vnodes, so that the child can prepare their passes in parallel."""
 
 
 class Opened(Message, frozen=True):
@@ -64,7 +66,16 @@ class Staged(Message, frozen=True):
 
 
 class Publish(Message, frozen=True):
-    """Publishes the manifest that was staged last.  The reply is :class:`Done`."""
+    """Begins to publish the manifest that was staged last.  The reply is :class:`Published`."""
+
+
+class Flush(Message, frozen=True):
+    """Waits until nothing is being published.  The reply is :class:`Published`."""
+
+
+class Published(Message, frozen=True):
+    outcomes: dict[int, str]
+    """For each vnode whose publishing has ended since the last such reply: its error, or ""."""
 
 
 class StoreProgress(Message, frozen=True):
@@ -86,8 +97,8 @@ class Download(Message, frozen=True):
 
     ring: str
     lineages: frozenset[int]
-    vnode: int
-    order: Order
+    load: Load
+    upcoming: list[Load]
 
 
 class Done(Message, frozen=True):
@@ -110,5 +121,5 @@ class Locking(Message, frozen=True):
     path: str
 
 
-Request: TypeAlias = Open | Stage | Publish | StoreProgress | Identify | Download
-Reply: TypeAlias = Identified | Opened | Staged | Done | Failed | Working | Locking
+Request: TypeAlias = Open | Stage | Publish | Flush | StoreProgress | Identify | Download
+Reply: TypeAlias = Identified | Opened | Staged | Published | Done | Failed | Working | Locking

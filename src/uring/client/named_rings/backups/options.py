@@ -10,8 +10,11 @@ from typing import Any, NamedTuple
 from uring.client.argument_checks import check_seconds
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.named_rings.backups.patterns import Patterns
+from uring.client.named_rings.backups.stores.location import is_bucket, locate
 
 INTERVAL_SECONDS = 10
+BUCKET_INTERVAL_SECONDS = 60
+"""A bucket charges for each request."""
 KEEP_SECONDS = 86_400
 INTERVAL_SECONDS_MIN = 0.1
 INTERVAL_SECONDS_MAX = 7 * 86_400
@@ -26,7 +29,7 @@ WRAPPED = (
 
 class BackupOptions(NamedTuple):
     root: str
-    folder: str
+    location: str
     interval: float
     keep: float
     patterns: Patterns = Patterns()
@@ -36,24 +39,23 @@ def check_backup_options(
     root: str, backup: Any, interval: Any, keep: Any, patterns: Patterns
 ) -> BackupOptions | None:
     """Do not touch the backup's folder, because a hanging mount would keep the program down."""
-    interval = check_seconds(
-        "backup_interval", interval, INTERVAL_SECONDS_MIN, INTERVAL_SECONDS_MAX
-    )
+    if interval is not None:
+        interval = check_seconds(
+            "backup_interval", interval, INTERVAL_SECONDS_MIN, INTERVAL_SECONDS_MAX
+        )
     keep = check_seconds("backup_keep", keep, 0, KEEP_SECONDS_MAX)
     if backup is None:
         return None
     if not isinstance(backup, str | os.PathLike):
-        raise InvalidType(f"backup must be a string, a path or None, not {backup!r}")
-    path = os.fsdecode(backup)
-    if not path or "://" in path or "\0" in path:
-        raise InvalidValue(f"backup must name a folder that all workers share, not {path!r}")
-    folder = os.path.abspath(os.path.expanduser(path))
-    if overlap(root, folder):
+        raise InvalidType(f"backup must be a string, a path or None, not {type(backup).__name__}")
+    location = locate(os.fsdecode(backup))
+    if overlap(root, location):
         raise InvalidValue(
-            f"the backup {folder} and the storage's root {root} must not contain each other; put "
+            f"the backup {location} and the storage's root {root} must not contain each other; put "
             "the backup on another disk"
         )
-    return BackupOptions(root, folder, interval, keep, patterns)
+    default = BUCKET_INTERVAL_SECONDS if is_bucket(location) else INTERVAL_SECONDS
+    return BackupOptions(root, location, interval or default, keep, patterns)
 
 
 def overlap(one: str, other: str) -> bool:

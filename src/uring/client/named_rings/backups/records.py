@@ -83,7 +83,7 @@ class Owner(NamedTuple):
     lease: int
 
 
-class Manifest(Struct, frozen=True):
+class Manifest(Struct, frozen=True, omit_defaults=True):
     """All files of one vnode."""
 
     backup: str
@@ -107,6 +107,16 @@ class Manifest(Struct, frozen=True):
     """Why each file could not be copied.  It has its previous entry, or none."""
     lag: float = 0.0
     """How far the :class:`BackupClock` was behind ``time``."""
+    predecessors: dict[int, _Time | None] | None = None
+    """In a bucket, the numbers of the earlier manifests, with their times if those are known."""
+
+    def follows(self, number: int, time: float) -> bool:
+        """Return False for a *stray*, which a late PUT has created under a pruned number."""
+        if number == self.number:
+            return time == self.time
+        if self.predecessors is None:
+            return True
+        return number in self.predecessors and self.predecessors[number] in (None, time)
 
     @property
     def moment(self) -> float:

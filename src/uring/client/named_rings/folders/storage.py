@@ -10,7 +10,6 @@ from pathlib import Path
 
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.named_rings.backups.options import (
-    INTERVAL_SECONDS,
     KEEP_SECONDS,
     check_backup_options,
 )
@@ -36,10 +35,12 @@ class FolderStorage:
 
     :param root: The folder that contains the vnodes' folders.  It records its worker, and refuses
         any other.  It must be on the same volume as ``directory``, but must not contain it.
-    :param backup: An existing folder that all of the ring's workers share.  The worker backs up its
-        vnodes there, and ``uring ring restore`` reads them back.  The ring needs ``hold=True``, and
-        the storage must not be behind a wrapper.
-    :param backup_interval: How often the worker looks for changed files, in seconds.
+    :param backup: A bucket, as ``"s3://BUCKET/PREFIX"``, or an existing folder that all of the
+        ring's workers share.  The worker backs up its vnodes there.  A bucket needs the extra
+        ``s3``, and the usual ``AWS_`` variables.  The ring needs ``hold=True``, and the storage
+        must not be behind a wrapper.
+    :param backup_interval: How often the worker looks for changed files, in seconds.  The default
+        is 10 for a folder, and 60 for a bucket.
     :param backup_keep: How long the backup keeps earlier states, in seconds.
     :param backup_exclude: Patterns for the files that are not backed up, such as ``["*.part"]``.
         They are ``fnmatch`` patterns for the path in the vnode's folder, so ``*`` also matches
@@ -53,7 +54,7 @@ class FolderStorage:
         root: str | os.PathLike[str],
         *,
         backup: str | os.PathLike[str] | None = None,
-        backup_interval: float | timedelta = INTERVAL_SECONDS,
+        backup_interval: float | timedelta | None = None,
         backup_keep: float | timedelta = KEEP_SECONDS,
         backup_exclude: Iterable[str] = (),
         backup_independent: Iterable[str] = (),

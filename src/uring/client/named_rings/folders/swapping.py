@@ -23,6 +23,8 @@ from uring.client.named_rings.folders.tree import has_files, has_folder, remove_
 from uring.core.recipes.rings import REPLACED_NAME
 from uring.utils.system.durable_files import create_directory, sync_directory, write_new_file
 
+PREFETCHED_NAME = f"{INCOMING_PREFIX}prefetched"
+"""The folder in the root for downloads whose turn has not come yet."""
 _BEGUN_PREFIX = ".swapping-"
 _REPLACED_FOLDER = re.compile(r"([0-9]{1,5})-[0-9]{8}T[0-9]{6}Z-[0-9a-f]{8}")
 

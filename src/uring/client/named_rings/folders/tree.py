@@ -43,9 +43,13 @@ def has_folder(folder: str) -> bool:
     return True
 
 
+def is_incidental(name: str) -> bool:
+    """Return whether an entry is hidden, or belongs to a new volume."""
+    return name.startswith(".") or name == "lost+found"
+
+
 def is_vacant(folder: str) -> bool:
-    """Return whether a folder is empty, apart from hidden entries and those of a new volume."""
-    return all(name.startswith(".") or name == "lost+found" for name in os.listdir(folder))
+    return all(map(is_incidental, os.listdir(folder)))
 
 
 def walk(folder: str) -> Iterator[tuple[str, os.stat_result]]:

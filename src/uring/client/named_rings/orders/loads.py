@@ -14,6 +14,7 @@ from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.orders.closing import close_gracefully
 from uring.client.named_rings.orders.new_ring import NewRingGuard
 from uring.client.named_rings.orders.replaced_files import ReplacedFiles
+from uring.client.named_rings.orders.source import Load
 from uring.client.named_rings.orders.source_calls import SourceCalls
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.rules import Action, Situation
@@ -127,10 +128,12 @@ class Loads:
             batch = {it: each for it, each in batch.items() if self._is_due(session, it, each)}
             done = {it: each for it, each in batch.items() if not rules.must_swap(each)}
             end = resources.runtime.seconds() + BATCH_SECONDS
-            for number, situation in batch.items():
+            due = {it: each for it, each in batch.items() if it not in done}
+            loads = [Load(it, each.vnode.token, _order_of(each)) for it, each in due.items()]
+            for index, (number, situation) in enumerate(due.items()):
                 has_time = resources.runtime.seconds() < end
-                is_next = has_time and number not in done
-                if is_next and await self._try(self._download, session, number, situation):
+                download = partial(self._download, loads[index:])
+                if has_time and await self._try(download, session, number, situation):
                     downloaded[number] = situation
             done |= await self._install(session, downloaded)
             await self._commit(session, done)
@@ -170,11 +173,13 @@ class Loads:
         self._retries.fail(number, f"vnode {number}: {error}", is_certain=True, pause=pause)
         self._due[number] = self._due.pop(number, None)
 
-    async def _download(self, session: Session, number: int, situation: Situation) -> None:
-        order = _order_of(situation)
+    async def _download(
+        self, loads: Sequence[Load], session: Session, number: int, situation: Situation
+    ) -> None:
+        load, *upcoming = loads
         lineages = session.state.lineages
         await self._calls.read_backup(
-            lambda source: source.download(number, order, lineages),
+            lambda source: source.download(load, upcoming, lineages),
             partial(_is_wanted, session, number, situation),
         )
 

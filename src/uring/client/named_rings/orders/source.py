@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol
 
 from uring.core.recipes.rings import Order
+
+
+class Load(NamedTuple):
+    vnode: int
+    token: int
+    """Tells this order from an equal one, which may have found an earlier state."""
+    order: Order
 
 
 class BackupSource(Protocol):
@@ -13,8 +21,11 @@ class BackupSource(Protocol):
     def is_of_earlier_ring(self, lineages: frozenset[int]) -> bool:
         """Return whether the backup belongs to another ring of the same name."""
 
-    def download(self, vnode: int, order: Order, lineages: frozenset[int]) -> None:
-        """Store the verified files durably, but hidden.  A restart discards them."""
+    def download(self, load: Load, upcoming: Sequence[Load], lineages: frozenset[int]) -> None:
+        """Store the verified files durably, but hidden.  A restart discards them.
+
+        ``upcoming`` has the loads that will probably follow.
+        """
 
     def discard_download(self, vnode: int) -> None: ...
 

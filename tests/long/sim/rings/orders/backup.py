@@ -82,7 +82,8 @@ class Source:
             raise
         return bool(self._backup.lineages) and not self._backup.lineages & lineages
 
-    def download(self, vnode, order, lineages):
+    def download(self, load, upcoming, lineages):
+        vnode, _, order = load
         self.discard_download(vnode)
         self._reach_backup()
         if not self._backup.lineages & lineages:

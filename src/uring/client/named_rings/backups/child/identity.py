@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import secrets
-import stat
-import tempfile
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,18 +16,18 @@ from uring.client.named_rings.backups.layout import (
     BackupFolder,
     check_ring,
     read_header,
-    writing_to,
+    write_header,
 )
 from uring.client.named_rings.backups.messages import Open
 from uring.client.named_rings.backups.options import MEMORY_NAME, overlap
 from uring.client.named_rings.backups.records import FORMAT, Header
+from uring.client.named_rings.backups.stores.base import Store
 from uring.client.named_rings.errors import BackupError
-from uring.client.named_rings.folders.tree import is_vacant, shown
+from uring.client.named_rings.folders.tree import is_incidental, shown
 from uring.core.recipes.stored_json import decode
-from uring.utils.system.durable_files import STAGED_SUFFIX, replace_file, sync, sync_directory
+from uring.utils.system.durable_files import replace_file
 
 _ID_BYTES = 8
-_NO_LINKS = (errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP, errno.EMLINK, errno.EXDEV)
 
 
 class _Memory(Header, frozen=True, kw_only=True):
@@ -40,8 +37,9 @@ class _Memory(Header, frozen=True, kw_only=True):
 
 
 class Identity:
-    def __init__(self, backup: str, root: str, directory: str) -> None:
-        self._backup = backup
+    def __init__(self, store: Store, root: str, directory: str) -> None:
+        self._store = store
+        self._backup = store.location
         self._root = root
         self._directory = directory
         self._memory_path = os.path.join(directory, MEMORY_NAME)
@@ -50,7 +48,7 @@ class Identity:
     def open(self, request: Open) -> BackupFolder:
         """Return the ring's backup.  Raises BackupError if the folder has anything else."""
         memory = self._read_memory()
-        header = read_header(self._backup)
+        header = read_header(self._store)
         found = None if header is None else header.id
         if memory is None or memory.folder != os.fsencode(self._backup):
             self._check_place()
@@ -63,22 +61,22 @@ class Identity:
             raise BackupError(
                 f"{shown(self._backup)} is the backup of an earlier ring named {header.ring!r}; "
                 "load it with uring ring recover --everything, or keep it for restores, and give "
-                "this ring a new, empty folder"
+                "this ring a new, empty folder or prefix"
             )
         if header.cluster != request.cluster:
             is_remembered = memory is not None and memory.id == header.id
-            self._claim.check(BackupFolder(self._backup, header), request, is_remembered)
+            self._claim.check(BackupFolder(self._store, header), request, is_remembered)
             # If two clusters do this together, the first one's next check fails.
             header = msgspec.structs.replace(header, cluster=request.cluster)
-            write_header(self._backup, header, os.replace)
+            write_header(self._store, header)
         current = _Memory(**msgspec.structs.asdict(header), folder=os.fsencode(self._backup))
         if memory != current:
             replace_file(self._memory_path, msgspec.json.encode(current))
-        return BackupFolder(self._backup, header)
+        return BackupFolder(self._store, header)
 
     def check(self, backup: BackupFolder) -> None:
         """Raise BackupError unless the folder still has the backup that was opened."""
-        header = read_header(self._backup)
+        header = read_header(self._store)
         if header is None or header.id != backup.header.id:
             raise self._lost()
         if header != backup.header:
@@ -90,17 +88,6 @@ class Identity:
         if memory is not None and memory.id != header.id:
             os.unlink(self._memory_path)
 
-    def check_links(self) -> None:
-        """Raise BackupError unless the folder has hard links, before a pass stores anything."""
-        with writing_to(self._backup):
-            descriptor, staged = tempfile.mkstemp(STAGED_SUFFIX, ".", self._backup)
-            os.close(descriptor)
-            try:
-                self._link(staged, staged + STAGED_SUFFIX)
-                os.unlink(staged + STAGED_SUFFIX)
-            finally:
-                os.unlink(staged)
-
     def _read_memory(self) -> _Memory | None:
         with suppress(FileNotFoundError):
             return decode(_Memory, Path(self._memory_path).read_bytes())
@@ -108,12 +95,14 @@ class Identity:
 
     def _lost(self) -> BackupError:
         return BackupError(
-            f"{shown(self._backup)} no longer has this ring's backup; check that it is mounted.  "
+            f"{shown(self._backup)} no longer has this ring's backup; {self._store.advice}.  "
             f"To begin a new backup there, empty it, and delete {shown(self._memory_path)} on "
             "each worker"
         )
 
     def _check_place(self) -> None:
+        if self._store.is_remote:
+            return
         backup = os.path.realpath(self._backup)
         for own in (self._root, self._directory):
             if overlap(backup, os.path.realpath(own)):
@@ -126,51 +115,21 @@ class Identity:
         if peer_ids and found not in peer_ids:
             raise BackupError(
                 f"{shown(self._backup)} does not have the backup that the other workers write to; "
-                "mount the same folder on all of them"
+                f"{self._store.advice}, and that all of them have the same backup="
             )
 
     def _begin(self, request: Open) -> Header:
-        if is_vacant(self._backup):
+        if all(map(is_incidental, self._store.list())):
+            self._store.check_publishing()
             new_id = secrets.token_hex(_ID_BYTES)
             header = Header(
                 FORMAT, new_id, request.ring, request.size, request.lineages, request.cluster
             )
-            write_header(self._backup, header, self._link)
-        found = read_header(self._backup)  # another worker may have been faster
+            self._store.create(HEADER_NAME, msgspec.json.encode(header))
+        found = read_header(self._store)  # another worker may have been faster
         if found is None:
             raise BackupError(
                 f"{shown(self._backup)} has files, but no {HEADER_NAME}; a new backup needs an "
-                "empty folder"
+                "empty folder or prefix"
             )
         return found
-
-    def _link(self, source: str, target: str) -> None:
-        try:
-            os.link(source, target)
-        except FileExistsError:
-            pass
-        except OSError as error:
-            if error.errno not in _NO_LINKS:
-                raise
-            raise BackupError(
-                f"{shown(self._backup)} has no hard links ({error.strerror}); use a file system "
-                "that has them, such as NFS or ext4"
-            ) from error
-
-
-def write_header(backup: str, header: Header, publish: Callable[[str, str], None]) -> None:
-    with writing_to(backup):
-        descriptor, staged = tempfile.mkstemp(STAGED_SUFFIX, ".", backup)
-        try:
-            with open(descriptor, "wb") as file:
-                with suppress(OSError):  # a command may run as root, unlike the workers
-                    previous = os.stat(os.path.join(backup, HEADER_NAME))
-                    os.fchmod(descriptor, stat.S_IMODE(previous.st_mode))
-                    os.fchown(descriptor, previous.st_uid, previous.st_gid)
-                file.write(msgspec.json.encode(header))
-                file.flush()
-                sync(descriptor)
-            publish(staged, os.path.join(backup, HEADER_NAME))
-        finally:
-            Path(staged).unlink(missing_ok=True)
-        sync_directory(backup)

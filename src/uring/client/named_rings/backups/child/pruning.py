@@ -8,19 +8,15 @@ manifest from the chunk's own number on decides whether it is needed.
 from __future__ import annotations
 
 import math
-import os
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from uring.client.named_rings.backups.child.backup_clock import BackupClock
-from uring.client.named_rings.backups.child.scratch import Heartbeat
-from uring.client.named_rings.backups.layout import Listed, VnodeFolder
+from uring.client.named_rings.backups.layout import Listed, VnodeFolder, manifest_name
 from uring.client.named_rings.backups.records import Owner
 from uring.client.named_rings.errors import DamagedBackup
-from uring.utils.system.durable_files import sync_directory
 
 TENURE_KEEP_SECONDS = 30 * 86_400
 """How long a tenure's last manifest stays at least, because the next may have begun by mistake."""
@@ -38,6 +34,7 @@ class _Summary(NamedTuple):
     owned_since: float
     files: int
     is_complete: bool
+    names_predecessors: bool = False
 
     @property
     def period(self) -> tuple[Owner, float, float]:
@@ -45,51 +42,83 @@ class _Summary(NamedTuple):
 
 
 class Pruner:
-    """Remembers what it has read, so that the cost of a pass does not grow with the kept states."""
+    """Remembers what it has read, so that the cost of a pass does not grow with the kept states.
 
-    def __init__(
-        self, folder: VnodeFolder, keep: float, clock: BackupClock, heartbeat: Heartbeat
-    ) -> None:
+    :meth:`prune` can run in another thread, so the other methods only set flags.
+    """
+
+    def __init__(self, folder: VnodeFolder, keep: float, clock: BackupClock) -> None:
         self._folder = folder
         self._keep = keep
         self._clock = clock
-        self._heartbeat = heartbeat
-        self.forget()
-
-    def forget(self) -> None:
         self._due_at = -math.inf
+        self._has_new_manifest = False
+        self._is_outdated = False
         self._summaries: dict[int, _Summary] = {}
         self._swept: set[tuple[int, int]] = set()
         """The pairs of neighbouring kept manifests that have no unused chunks between them."""
 
     @property
     def is_due(self) -> bool:
-        return self._clock.now() >= self._due_at
+        return self._has_new_manifest or self._is_outdated or self._clock.now() >= self._due_at
+
+    def forget(self) -> None:
+        self._is_outdated = True
 
     def note_manifest(self, number: int) -> None:
         """Call it before publishing."""
-        self._due_at = -math.inf
+        self._has_new_manifest = True
         if number <= max(self._summaries, default=0):  # somebody has deleted manifests
             self.forget()
 
     def prune(self) -> None:
-        """Raises OSError."""
+        """Raises BackupError or OSError, and FileNotFoundError if another pruning was faster."""
         folder = self._folder
-        listed = folder.list()
-        known = self._summaries
-        self._summaries = {it: known.get(it) or self._summarize(it) for it in listed.manifests}
+        self._due_at = -math.inf
+        self._has_new_manifest = False
+        if self._is_outdated:
+            self._is_outdated = False
+            self._summaries = {}
+            self._swept = set()
+        if not (newest := folder.list().newest):
+            return
+        folder.sync()  # the last child may have died before syncing its manifest
+        listed = self._read_history(newest)
         kept = {number: seconds for number, seconds in self._seconds_left() if seconds > 0}
         gaps = list(pairwise([0, *kept]))
         unused = self._find_unused(listed, gaps)
         # A paused worker could publish what it has staged under a number that is about to be free.
-        staged = [name for name, number in folder.list().staged.items() if number <= listed.newest]
-        expired = [folder.manifest_path(it) for it in listed.manifests if it not in kept]
-        folder.delete([*staged, *expired], self._heartbeat)
+        staged = [name for name, number in listed.staged.items() if number <= newest]
+        expired = [manifest_name(it) for it in listed.manifests if it < newest and it not in kept]
+        folder.delete([*staged, *expired])
         if unused:
-            sync_directory(folder.path)  # or a power cut could bring back a manifest that uses them
-            folder.delete(unused, self._heartbeat)
+            folder.sync()  # or a power cut could bring back a manifest that uses them
+            folder.delete(unused)
         self._swept = set(gaps)
-        self._due_at = self._clock.now() + min(kept.values(), default=math.inf)
+        self._due_at = self._clock.now() + min(kept.values())
+
+    def _read_history(self, newest: int) -> Listed:
+        """Summarize the manifests up to ``newest``, without the strays."""
+        folder = self._folder
+        last = self._summary_of(newest)
+        # Only a listing that begins after a manifest's creation has all of its predecessors.
+        listed = folder.list()
+        earlier = [number for number in listed.manifests if number < newest]
+        summaries = [*folder.store.transfers.map(self._summary_of, earlier), last]
+        if last.names_predecessors:
+            latest = folder.read_manifest(listed.newest)
+            # A damaged manifest has no owner, and its time is only an estimate.
+            summaries = [
+                it for it in summaries if latest.follows(it.number, it.time) or not it.owner.worker
+            ]
+        if last not in summaries or newest not in listed.manifests:
+            raise self._overtaken()
+        self._summaries = {each.number: each for each in summaries}
+        return listed
+
+    def _overtaken(self) -> FileNotFoundError:
+        self.forget()
+        return FileNotFoundError()
 
     def _seconds_left(self) -> Iterator[tuple[int, float]]:
         """A manifest's age counts from its replacement, so that an idle vnode's state stays."""
@@ -116,17 +145,24 @@ class Pruner:
         for newest in summaries[-1:]:
             yield newest.number, math.inf
 
-    def _summarize(self, number: int) -> _Summary:
-        self._heartbeat()
+    def _summary_of(self, number: int) -> _Summary:
+        if number in self._summaries:
+            return self._summaries[number]
         try:
             found = self._folder.read_manifest(number)
         except DamagedBackup:
             # It counts as a tenure of its own, in case somebody can repair it.
-            time = os.path.getmtime(self._folder.manifest_path(number))
+            time = self._folder.stored_at(number)
             return _Summary(number, Owner("", 0, 0), time, 0, time, 0, is_complete=False)
-        files = len(found.files)
         return _Summary(
-            number, found.owner, found.time, found.lag, found.owned_since, files, not found.stale
+            number,
+            found.owner,
+            found.time,
+            found.lag,
+            found.owned_since,
+            len(found.files),
+            is_complete=not found.stale,
+            names_predecessors=found.predecessors is not None,
         )
 
     def _find_unused(self, listed: Listed, gaps: Sequence[tuple[int, int]]) -> set[str]:
@@ -136,12 +172,17 @@ class Pruner:
             index = bisect_left(kept, number)
             if index < len(kept) and gaps[index] not in self._swept:
                 candidates.setdefault(kept[index], set()).add(name)
-        unused: set[str] = set()
-        for number, names in candidates.items():
-            with suppress(DamagedBackup):  # it could use any of them
-                unused |= names - self._folder.read_manifest(number).chunks
-            self._heartbeat()
-        return unused
+
+        def unused_by(number: int) -> set[str]:
+            try:
+                manifest = self._folder.read_manifest(number)
+            except DamagedBackup:  # it could use any of them
+                return set()
+            if manifest.time != self._summaries[number].time:  # a stray has taken its place
+                raise self._overtaken()
+            return candidates[number] - manifest.chunks
+
+        return set[str]().union(*self._folder.store.transfers.map(unused_by, candidates))
 
 
 def _lifetime_within_hour(summary: _Summary, later: _Summary) -> float:

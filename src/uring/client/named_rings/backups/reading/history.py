@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from datetime import datetime
 from itertools import pairwise
 from typing import NamedTuple
@@ -50,31 +49,56 @@ class Choice(NamedTuple):
     unchecked_databases: int
 
 
-def choose(
-    folder: VnodeFolder, passes: Sequence[Pass], before: float | None
-) -> tuple[Manifest, Choice]:
-    """Return the newest manifest, or the last one from ``before``.
+def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
+    """Yield the kept manifests or their damage, newest first, and without the strays."""
 
-    ``passes`` must have been read first.  Raises BackupError.
-    """
+    def read(number: int) -> Manifest | DamagedBackup | None:
+        try:
+            return folder.read_manifest(number)
+        except FileNotFoundError:
+            return None  # with many states, one is always being pruned
+        except DamagedBackup as error:
+            return error
+
     for _ in range(ATTEMPTS):
-        with suppress(FileNotFoundError):  # pruning has overtaken the listing
-            return _choose(folder, passes, before)
-    raise overtaken()
+        # A listing is no snapshot: it can miss both a new manifest, and the one that it replaces.
+        numbers = sorted({*folder.list().manifests, *folder.list().manifests}, reverse=True)
+        if not numbers:
+            return
+        if (newest := read(numbers[0])) is not None:
+            break
+    else:
+        raise overtaken()
+    yield newest
+    for found in folder.store.transfers.map(read, numbers[1:]):
+        if found is None:
+            continue
+        if isinstance(newest, DamagedBackup):
+            newest = found
+        elif isinstance(found, Manifest) and not newest.follows(found.number, found.time):
+            continue
+        yield found
+
+
+def read_newest(folder: VnodeFolder, passes: Sequence[Pass]) -> Manifest:
+    """Like :func:`choose`, without reading the earlier states."""
+    found = next(read_states(folder), _no_manifest(folder))
+    if isinstance(found, DamagedBackup):
+        raise found
+    _check_newest(folder, found, passes)
+    return found
 
 
 def list_states(folder: VnodeFolder, passes: Sequence[Pass]) -> tuple[list[Choice], list[str]]:
     """Return the kept states, oldest first, and the errors of the damaged manifests."""
     states = []
     damage = []
-    for number in folder.list().manifests:
-        try:
-            states.append(_describe(folder.read_manifest(number), passes, [], []))
-        except FileNotFoundError:
-            pass  # it was pruned
-        except DamagedBackup as error:
-            damage.append(str(error))
-    return states, damage
+    for found in read_states(folder):
+        if isinstance(found, DamagedBackup):
+            damage.append(str(found))
+        else:
+            states.append(_describe(found, passes, [], []))
+    return states[::-1], damage[::-1]
 
 
 def before_argument(moment: float) -> str:
@@ -99,28 +123,23 @@ def overtaken() -> BackupError:
     return BackupError("its backup changes faster than it can be read; raise backup_interval")
 
 
-def _choose(
+def choose(
     folder: VnodeFolder, passes: Sequence[Pass], before: float | None
 ) -> tuple[Manifest, Choice]:
-    numbers = folder.list().manifests
-    if not numbers:
-        raise DamagedBackup(f"{shown(folder.path)} has no manifest")
+    """Return the newest manifest, or the last one from ``before``.
+
+    ``passes`` must have been read first.  Raises BackupError.
+    """
     limit = math.inf if before is None else before
     chosen = None
     earliest = None
     earlier: list[_Summary] = []
     damage = []
-    for number in reversed(numbers):
-        try:
-            found = folder.read_manifest(number)
-        except FileNotFoundError:
-            if number == numbers[-1]:
-                raise
-            continue  # with many states, one is always being pruned
-        except DamagedBackup as error:
+    for found in read_states(folder):
+        if isinstance(found, DamagedBackup):
             if before is None and chosen is None:
-                raise
-            damage.append(str(error))
+                raise found
+            damage.append(str(found))
             continue
         earliest = found.moment
         if chosen is None and earliest < limit:
@@ -128,13 +147,17 @@ def _choose(
         if chosen is not None:
             earlier.append(_Summary(found.time, found.owned_since, found.lost_files))
     if earliest is None:
-        raise DamagedBackup(damage[0])
+        raise DamagedBackup(damage[0]) if damage else _no_manifest(folder)
     if chosen is None:
         moment = datetime.fromtimestamp(earliest + 1).astimezone().isoformat(timespec="seconds")
         raise BackupError(f"no state is kept from before that time; the earliest needs {moment}")
     if before is None:
         _check_newest(folder, chosen, passes)
     return chosen, _describe(chosen, passes, _find_losses(earlier[::-1]), damage)
+
+
+def _no_manifest(folder: VnodeFolder) -> DamagedBackup:
+    return DamagedBackup(f"{shown(folder.path)} has no manifest")
 
 
 def _check_newest(folder: VnodeFolder, manifest: Manifest, passes: Sequence[Pass]) -> None:

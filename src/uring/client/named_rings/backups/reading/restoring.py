@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from concurrent.futures import Future, wait
+from contextlib import closing
+from functools import partial
+from itertools import takewhile
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -23,6 +27,8 @@ from uring.client.named_rings.backups.reading.history import (
     choose,
     list_states,
     overtaken,
+    read_newest,
+    read_states,
 )
 from uring.client.named_rings.backups.reading.silence import activity_of
 from uring.client.named_rings.backups.records import (
@@ -32,7 +38,9 @@ from uring.client.named_rings.backups.records import (
     Manifest,
     decode_name,
 )
-from uring.client.named_rings.errors import BackupError, DamagedBackup, UnreadableChunk
+from uring.client.named_rings.backups.stores.base import Store
+from uring.client.named_rings.backups.stores.location import open_store
+from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.pieces import path_within
 from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.space import Reservation
@@ -41,23 +49,59 @@ from uring.client.named_rings.folders.writing import create_subfolder, set_attri
 from uring.core.recipes.rings import Order
 from uring.utils.system.durable_files import replace_file, sync, sync_directory
 
+T = TypeVar("T")
+
 
 class Reader:
     """Reads a backup, which workers may be changing.  The methods raise BackupError."""
 
-    def __init__(self, path: str, ring: str, before: float | None) -> None:
-        header = read_header(path)
+    def __init__(self, backup: str | Store, ring: str, before: float | None) -> None:
+        store = open_store(backup) if isinstance(backup, str) else backup
+        header = read_header(store)
         if header is None:
             raise BackupError(
-                f"{shown(path)} has no ring's backup; check that it is mounted, and that it is the "
-                f"folder of the workers' backup=.  If only its {HEADER_NAME} is lost, copy that "
-                "file from a worker's directory"
+                f"{shown(store.location)} has no ring's backup; {store.advice}, and that it is the "
+                f"workers' backup=.  If only its {HEADER_NAME} is lost, copy that file from a "
+                "worker's directory"
             )
-        check_ring(path, header, ring)
-        self.backup = BackupFolder(path, header)
+        check_ring(store.location, header, ring)
+        self.backup = BackupFolder(store, header)
+        self._is_stopped = False
         self.on_progress: Callable[[int], None] = lambda size: None
         self._before = before
         self._progress, self.damaged_progress = self.backup.read_progress()
+
+    @property
+    def interval(self) -> float:
+        """The workers' longest ``backup_interval``, or 0 if it is unknown."""
+        return max((each.interval for each in self._progress), default=0)
+
+    def for_each(self, work: Callable[[int], T], vnodes: Collection[int]) -> dict[int, T]:
+        """Work on several vnodes at a time, if the store is remote.  An error stops them all."""
+        tasks = self.backup.store.tasks
+        futures: dict[int, Future[T]] = {}
+        errors: list[Exception] = []
+
+        def run(vnode: int) -> T:
+            try:
+                return work(vnode)
+            except Exception as error:
+                errors.append(error)
+                self._is_stopped = True
+                raise
+
+        try:
+            for vnode in takewhile(lambda _: not errors, vnodes):
+                futures[vnode] = tasks.submit(partial(run, vnode))
+            wait(futures.values())
+        finally:
+            # After Ctrl-C, nothing may keep writing to a target that is being removed.
+            self._is_stopped = True
+            wait([each for each in futures.values() if not each.cancel()])
+            self._is_stopped = False
+        if errors:
+            raise errors[0]
+        return {vnode: future.result() for vnode, future in futures.items()}
 
     def choose(self, vnode: int) -> tuple[Manifest, Choice]:
         return choose(self.backup.vnode(vnode), passes_of(vnode, self._progress), self._before)
@@ -88,31 +132,38 @@ class Reader:
         raise overtaken()
 
     def download(self, vnode: int, order: Order, target: str) -> None:
+        self.write_ordered(self.read_ordered(vnode, order), order, target)
+
+    def write_ordered(self, manifest: Manifest, order: Order, target: str) -> None:
         """Write the files of an order into an empty folder, within the disk's reserve."""
-        folder = self.backup.vnode(vnode)
-        manifest = self._ordered(vnode, order)
+        folder = self.backup.vnode(manifest.vnode)
         entries = manifest.entries.values()
         size = sum(min(each.size, len(each.chunks) * CHUNK_BYTES) for each in entries)
-        Reservation(target, is_exact=True).require(size, len(entries))
-        damaged = self._write(folder, manifest, target, order.skips_damaged)
+        reservation = Reservation(target, is_exact=True)
+        try:
+            reservation.require(size, len(entries))
+            damaged = self._write(folder, manifest, target, order.skips_damaged)
+        finally:
+            reservation.release()
         if damaged and _was_pruned(folder, manifest):
             raise overtaken()
-        for name, error in damaged.items():
-            # Nobody reviews these files before they are served.
-            if isinstance(error, UnreadableChunk) or not order.skips_damaged:
-                raise DamagedBackup(f"{name}: {error}")
+        if damaged and not order.skips_damaged:
+            name, error = damaged.popitem()
+            raise DamagedBackup(f"{name}: {error}")
 
     def check_order(self, vnode: int, order: Order) -> list[str]:
         """Return the damage that :meth:`download` would find."""
-        return list(self._find_damage(self.backup.vnode(vnode), self._ordered(vnode, order), {}))
+        manifest = self.read_ordered(vnode, order)
+        return list(self._find_damage(self.backup.vnode(vnode), manifest, {}))
 
-    def _ordered(self, vnode: int, order: Order) -> Manifest:
+    def read_ordered(self, vnode: int, order: Order) -> Manifest:
+        folder = self.backup.vnode(vnode)
         if not order.manifest:
-            return self.choose(vnode)[0]
-        try:
-            manifest = self.backup.vnode(vnode).read_manifest(order.manifest)
-        except FileNotFoundError:
-            raise BackupError("the chosen state is no longer kept; choose another one") from None
+            return read_newest(folder, passes_of(vnode, self._progress))
+        intact = (each for each in read_states(folder) if isinstance(each, Manifest))
+        manifest = next((each for each in intact if each.number == order.manifest), None)
+        if manifest is None:
+            raise BackupError("the chosen state is no longer kept, or damaged; choose another one")
         paths = paths_in(manifest)
         names = {paths[each] for each in select_files(paths.keys(), order.files)}
         names.update([parent for name in names for parent in parents_of(name)])
@@ -145,12 +196,12 @@ class Reader:
     def _find_earlier_damage(
         self, folder: VnodeFolder, newest: int, faults: dict[str, str]
     ) -> Iterator[tuple[int, str]]:
-        for number in folder.list().manifests:
-            with suppress(FileNotFoundError, DamagedBackup):  # the choice has that damage
-                if number < newest:
-                    manifest = folder.read_manifest(number)
-                    damage = [(number, it) for it in self._find_damage(folder, manifest, faults)]
-                    yield from () if _was_pruned(folder, manifest) else damage
+        for manifest in read_states(folder):
+            # The choice already has the damaged manifests.
+            if isinstance(manifest, Manifest) and manifest.number < newest:
+                damage = list(self._find_damage(folder, manifest, faults))
+                if damage and not _was_pruned(folder, manifest):
+                    yield from ((manifest.number, text) for text in damage)
 
     def _find_damage(
         self, folder: VnodeFolder, manifest: Manifest, faults: dict[str, str]
@@ -160,19 +211,32 @@ class Reader:
             _paths_of(folder, manifest, os.path.realpath(folder.path))
         except DamagedBackup as error:
             yield str(error)
-        for name, chunk in _newest_first(manifest.entries):
-            if chunk.name not in faults:
-                try:
-                    self.on_progress(len(folder.read_chunk(chunk)))
-                    faults[chunk.name] = ""
-                except DamagedBackup as error:
-                    faults[chunk.name] = str(error)
+        chunks = _newest_first(manifest.entries)
+        unread = {chunk.name: chunk for _, chunk in chunks if chunk.name not in faults}
+        results = folder.store.transfers.map(partial(self._transfer, folder), unread.values())
+        faults.update(zip(unread, results, strict=True))
+        for name, chunk in chunks:
             if faults[chunk.name]:
                 yield f"{name}: {faults[chunk.name]}"
 
+    def _transfer(self, folder: VnodeFolder, chunk: Chunk, path: str | None = None) -> str:
+        """Verify a chunk, and write it to its file, if there is one.  Return its damage, or ""."""
+        if self._is_stopped:
+            raise BackupError("the command was interrupted")
+        try:
+            data = folder.read_chunk(chunk)
+        except DamagedBackup as error:
+            return str(error)
+        if path is not None:
+            with open(path, "r+b") as file:
+                file.seek(chunk.offset)
+                file.write(data)
+        self.on_progress(len(data))
+        return ""
+
     def _write(
         self, folder: VnodeFolder, manifest: Manifest, target: str, skips_damaged: bool
-    ) -> dict[str, DamagedBackup]:
+    ) -> dict[str, str]:
         """Return the damage by file.  Unless ``skips_damaged``, stop at the first."""
         damaged = {}
         paths = _paths_of(folder, manifest, target)
@@ -183,18 +247,16 @@ class Reader:
                 create_subfolder(paths[name], entry.mode)
             else:
                 os.close(os.open(paths[name], os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
-        for name, chunk in _newest_first(files):
-            try:
-                data = folder.read_chunk(chunk)
-            except DamagedBackup as error:
-                damaged[name] = error.with_traceback(None)  # which would keep the chunk
-                if skips_damaged:
-                    continue
-                return damaged
-            with open(paths[name], "r+b") as file:
-                file.seek(chunk.offset)
-                file.write(data)
-            self.on_progress(len(data))
+        chunks = _newest_first(files)
+        results = folder.store.transfers.map(
+            lambda each: self._transfer(folder, each[1], paths[each[0]]), chunks
+        )
+        with closing(results):
+            for (name, _), damage in zip(chunks, results, strict=True):
+                if damage:
+                    damaged[name] = damage
+                    if not skips_damaged:
+                        return damaged
         for name in damaged:
             os.unlink(paths[name])
             del files[name]
@@ -203,7 +265,7 @@ class Reader:
                 file.truncate(entry.size)
                 set_attributes(file.fileno(), entry.mode, entry.modified_ns)
                 sync(file.fileno())
-            self.on_progress(0)
+            folder.store.heartbeat()
         for path, _, _ in os.walk(target):
             sync_directory(path)
         return damaged
@@ -214,11 +276,11 @@ def paths_in(manifest: Manifest) -> dict[str, str]:
     return {os.fsdecode(decode_name(name)): name for name in manifest.entries}
 
 
-def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, DamagedBackup]) -> Choice:
+def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, str]) -> Choice:
     return choice._replace(
         files=choice.files - len(damaged),
         size=choice.size - sum(manifest.entries[name].size for name in damaged),
-        missing={**choice.missing, **{name: str(error) for name, error in damaged.items()}},
+        missing={**choice.missing, **damaged},
     )
 
 
@@ -237,4 +299,7 @@ def _paths_of(folder: VnodeFolder, manifest: Manifest, target: str) -> dict[str,
 
 
 def _was_pruned(folder: VnodeFolder, manifest: Manifest) -> bool:
-    return manifest.number not in folder.list().manifests
+    try:
+        return folder.read_manifest(manifest.number).time != manifest.time
+    except FileNotFoundError:
+        return True

@@ -18,6 +18,7 @@ from uring.client.named_rings.backups.messages import (
     Working,
 )
 from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.stores.location import is_bucket
 from uring.client.named_rings.backups.worker.process import Process
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.tree import shown
@@ -53,7 +54,7 @@ class Child:
         if self._has_process():
             raise self._hanging()  # each further process would hang in the kernel, too
         options = self._options
-        arguments = os.getpid(), options.root, self._directory, options.folder, options.keep
+        arguments = os.getpid(), options.root, self._directory, options.location, options.keep
         own, other = socket.socketpair()
         self._socket_and_replies = own, own.makefile("rb")
         self._is_killed = False
@@ -108,7 +109,8 @@ class Child:
         return self._process is not None and not self._process.has_exited()
 
     def _hanging(self) -> BackupError:
+        location = self._options.location
+        place = "the connection to" if is_bucket(location) else "the volume of"
         return BackupError(
-            f"its child process hangs; check the volume of {shown(self._options.folder)}, and the "
-            "worker's own disk"
+            f"its child process hangs; check {place} {shown(location)}, and the worker's own disk"
         )

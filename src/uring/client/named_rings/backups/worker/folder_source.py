@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
+from contextlib import suppress
 
 from uring.client.named_rings.backups.messages import Done, Download, Identified, Identify
 from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.backups.worker.child import Child
 from uring.client.named_rings.folders.root import Root
-from uring.client.named_rings.folders.swapping import Swap, list_replaced
+from uring.client.named_rings.folders.swapping import PREFETCHED_NAME, Swap, list_replaced
 from uring.client.named_rings.folders.tree import UnsupportedFile, remove_folder
+from uring.client.named_rings.orders.source import Load
 from uring.core.recipes.rings import REPLACED_NAME, Order
 
 
@@ -23,11 +26,11 @@ class FolderSource:
         header = self._running_child().call(Identify(), Identified).header
         return header is not None and header.ring == self._ring and not header.lineages & lineages
 
-    def download(self, vnode: int, order: Order, lineages: frozenset[int]) -> None:
-        swap = self._swap(vnode)
+    def download(self, load: Load, upcoming: Sequence[Load], lineages: frozenset[int]) -> None:
+        swap = self._swap(load.vnode)
         try:
             swap.prepare()
-            self._running_child().call(Download(self._ring, lineages, vnode, order), Done)
+            self._running_child().call(Download(self._ring, lineages, load, list(upcoming)), Done)
         except Exception:
             swap.discard()
             raise
@@ -58,6 +61,8 @@ class FolderSource:
 
     def close(self) -> None:
         self._child.close()
+        with suppress(OSError):  # the next start tries again
+            remove_folder(os.path.join(self._root.path, PREFETCHED_NAME))
 
     def _swap(self, vnode: int) -> Swap:
         self._root.check()
@@ -65,5 +70,6 @@ class FolderSource:
 
     def _running_child(self) -> Child:
         if not self._child.is_running:
+            self.close()
             self._child.start()
         return self._child

@@ -34,6 +34,10 @@ class Inbox:
                 return vnode
         return None
 
+    def clear_arrivals(self) -> None:
+        while self.next_arrival() is not None:
+            pass
+
     def take_new_folders(self) -> Iterator[tuple[int, int]]:
         while not self.new_folders.empty():
             yield self.new_folders.get()

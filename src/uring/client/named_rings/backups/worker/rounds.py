@@ -10,14 +10,17 @@ import math
 import os
 import time
 from collections.abc import Callable
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from uring.client.named_rings.backups.messages import (
     Done,
+    Flush,
     Open,
     Opened,
     Publish,
+    Published,
     Stage,
     Staged,
     StoreProgress,
@@ -44,6 +47,14 @@ PAUSE_SECONDS = 0.1
 """The shortest pause between two rounds."""
 
 
+class _Outcome(NamedTuple):
+    """What a pass has achieved, provided that its manifest is published."""
+
+    request: Stage
+    staged: Staged
+    coverage: Coverage
+
+
 class Rounds:
     """Only the thread writes this object's fields, once it has started.
 
@@ -63,6 +74,9 @@ class Rounds:
         self._view = StatusView(self._results)
         self._cluster = ""
         """The cluster for which the child has opened the backup."""
+        self._opened: dict[int, Owner] = {}
+        """The ownerships that the child was told of then."""
+        self._publishing: dict[int, _Outcome] = {}
         self._unstored: dict[int, tuple[Pass, Coverage]] = {}
         self._new_folders: dict[int, int] = {}
         """The token of each served vnode whose folder was created since its last pass."""
@@ -104,18 +118,28 @@ class Rounds:
 
     def run(self) -> None:
         due_at = self._seconds()
+        vnodes = self._take_changed_first()
         try:
             while not self.inbox.is_finishing:
                 now = self._seconds()
                 if now >= due_at:
-                    self.run_round(sorted(self._resources.gates.served()))
+                    self.run_round(vnodes or sorted(self._resources.gates.served()))
+                    vnodes = []
                     due_at = max(now + self._options.interval, self._seconds() + PAUSE_SECONDS)
                 elif (vnode := self.inbox.wait_for_arrival(due_at - now)) is not None:
                     self.run_round([vnode])
             if not self.inbox.is_stopped:
-                self.run_round(sorted(self._resources.gates.served()))
+                self.run_round(self._take_changed_first())
         finally:
             self._child.close()
+
+    def _take_changed_first(self) -> list[int]:
+        """Order the vnodes for a long first round, or for a last one that can be cut off."""
+        self.inbox.clear_arrivals()
+        served = sorted(self._resources.gates.served())
+        return sorted(
+            served, key=lambda it: -_changed_at(os.path.join(self._options.root, str(it)))
+        )
 
     def run_round(self, vnodes: list[int]) -> None:
         """Back up ``vnodes``, and before them, the vnodes that have arrived or still arrive."""
@@ -141,8 +165,7 @@ class Rounds:
             self._results.failure = self._recover_from(error)
             self._unstored.clear()
             self._log(self._results.failure)
-            while self.inbox.next_arrival() is not None:  # the next round has them all
-                pass
+            self.inbox.clear_arrivals()  # the next round has them all
         self.on_round()
 
     def _find_mapped(self) -> dict[str, list[str]]:
@@ -160,36 +183,44 @@ class Rounds:
         if self.inbox.is_stopped:
             raise BackupError("the worker has stopped")
         opening = self.inbox.opening
-        unknown = {
-            vnode: ownership.token
-            for vnode in self._resources.gates.served()
-            if (ownership := self._ownership(vnode)) is not None
-            and self._results.coverage_of(vnode, ownership.token) is None
-        }
+        served = self._resources.gates.served()
+        owners = {it: owner for it in served if (owner := self._owner_of(self._ownership(it)))}
+        unknown = [it for it in owners if self._results.coverage_of(it, owners[it].token) is None]
         try:
             if not self._child.is_running:
+                self._abandon_publishing()
                 self._child.start()
-            opened = self._child.call(replace(opening, unknown=list(unknown)), Opened)
+            opened = self._child.call(replace(opening, unknown=unknown, owners=owners), Opened)
         except BackupError:
             self._results.id = ""
             raise
         self._results.id = opened.id
         self._results.is_local = opened.is_local
         self._cluster = opening.cluster
+        self._opened = owners
         for vnode, complete_at in opened.complete_at.items():
             age = max(0.0, time.time() - complete_at)
-            self._results.coverage[vnode] = Coverage(unknown[vnode], self._seconds() - age)
+            self._results.coverage[vnode] = Coverage(owners[vnode].token, self._seconds() - age)
 
     def _try_pass(self, vnode: int) -> None:
-        if not self._child.is_running or self.inbox.opening.cluster != self._cluster:
+        is_open = self._child.is_running and self.inbox.opening.cluster == self._cluster
+        owner = self._owner_of(self._ownership(vnode))
+        if not is_open or owner not in (None, self._opened.get(vnode)):
             self._open()
         try:
+            if vnode in self._publishing:
+                self._note_published(self._child.call(Flush(), Published))
             self._run_pass(vnode)
         except Exception as error:
-            reason = self._recover_from(error)
-            if self._ownership(vnode) is not None:  # or its move has interrupted the pass
-                self._results.failures[vnode] = reason
-                self._log(f"vnode {vnode}: {reason}")
+            self._note_failure(vnode, self._recover_from(error))
+            if self._ownership(vnode) is None and not self._child.is_running:
+                for other in self._publishing:  # the move has ended their passes, too
+                    self.inbox.arrivals.put(other)
+
+    def _note_failure(self, vnode: int, reason: str) -> None:
+        if self._ownership(vnode) is not None:  # or its move has interrupted the pass
+            self._results.failures[vnode] = reason
+            self._log(f"vnode {vnode}: {reason}")
 
     def _recover_from(self, error: Exception) -> str:
         """Prepare for the next attempt, and return the reason to report."""
@@ -206,13 +237,13 @@ class Rounds:
         self._results.reading = Reading(vnode, began)
         try:
             ownership = self._ownership(vnode)
-            if ownership is None:
+            if (owner := self._owner_of(ownership)) is None:
                 return
-            token = ownership.token
-            owner = Owner(resources.name, token, ownership.lease.id)
+            token = owner.token
             began_empty = self._has_new_folder(vnode, token)
             mapped = self._mapped.get(str(vnode), [])
-            staged = self._child.call(Stage(vnode, owner, began_at, began_empty, mapped), Staged)
+            request = Stage(vnode, owner, began_at, began_empty, mapped)
+            staged = self._child.call(request, Staged)
         finally:
             self._results.reading = None
             # The files of a lost root were not deleted.  That also explains any other failure.
@@ -223,14 +254,43 @@ class Rounds:
             # The pass may have taken the folder's loss for deletions.
             self.inbox.arrivals.put(vnode)
             return
-        if staged.is_new:
-            self._child.call(Publish(), Done)
         if began_empty:
             del self._new_folders[vnode]
-        self._results.damage[vnode] = staged.damage
-        self._results.failures[vnode] = staged.stale
+        outcome = _Outcome(request, staged, Coverage(token, began))
+        if staged.is_new:
+            self._publishing[vnode] = outcome
+            self._note_published(self._child.call(Publish(), Published))
+        else:
+            self._count(outcome)
+
+    def _note_published(self, published: Published) -> None:
+        for vnode, error in published.outcomes.items():
+            if error:
+                self._abandon(vnode)
+                self._note_failure(vnode, error)
+            else:
+                self._count(self._publishing.pop(vnode))
+
+    def _count(self, outcome: _Outcome) -> None:
+        request, staged, coverage = outcome
+        self._results.damage[request.vnode] = staged.damage
+        self._results.failures[request.vnode] = staged.stale
         if not staged.stale:
-            self._unstored[vnode] = Pass(staged.number, began_at), Coverage(token, began)
+            self._unstored[request.vnode] = Pass(staged.number, request.began), coverage
+
+    def _abandon(self, vnode: int) -> None:
+        request = self._publishing.pop(vnode).request
+        if request.began_empty:
+            self._new_folders.setdefault(vnode, request.owner.token)
+
+    def _abandon_publishing(self) -> None:
+        for vnode in list(self._publishing):
+            self._abandon(vnode)
+
+    def _owner_of(self, ownership: Ownership | None) -> Owner | None:
+        if ownership is None:
+            return None
+        return Owner(self._resources.name, ownership.token, ownership.lease.id)
 
     def _has_new_folder(self, vnode: int, token: int) -> bool:
         self._new_folders.update(self.inbox.take_new_folders())
@@ -243,6 +303,8 @@ class Rounds:
         """Passes count only from here on, so that the age is the one that a restore would print."""
         if not self._child.is_running:
             self._open()
+        if self._publishing:
+            self._note_published(self._child.call(Flush(), Published))
         passes = {vnode: found for vnode, (found, _) in self._unstored.items()}
         done = self._child.call(StoreProgress(passes), Done)
         for vnode, (_, coverage) in self._unstored.items():
@@ -267,3 +329,12 @@ class Rounds:
             self._logged_at = self._seconds()
             message = "{subject} has a problem with its backup: {text}"
             resources.runtime.log.warn(message, subject=resources.subject, text=text)
+
+
+def _changed_at(folder: str) -> float:
+    """Estimate when a vnode has last changed, without descending into its folders."""
+    try:
+        with os.scandir(folder) as entries:
+            return max((it.stat(follow_symlinks=False).st_ctime for it in entries), default=0)
+    except OSError as error:
+        return 0 if error.filename == folder else math.inf  # one of its files has just vanished

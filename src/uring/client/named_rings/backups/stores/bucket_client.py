@@ -1,0 +1,100 @@
+"""Makes S3's requests with obstore, which only this module imports."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import timedelta
+from functools import cached_property
+from typing import TYPE_CHECKING, Literal
+
+from obstore.store import S3Store
+
+from uring.client.named_rings.backups.stores.bucket_errors import explain
+from uring.client.named_rings.backups.stores.bucket_settings import read_client_options
+from uring.client.named_rings.errors import BucketError
+
+if TYPE_CHECKING:
+    from obstore.store import RetryConfig
+
+SILENCE_SECONDS = 10
+"""Two such timeouts must end before a worker takes its child for hanging."""
+UPLOAD_SECONDS = 60
+"""A store sends nothing during an upload, and all parallel uploads share the link."""
+SMALL_BYTES = 1 << 16
+TRANSFER_SECONDS = 300
+RETRIES: RetryConfig = {
+    "max_retries": 8,
+    "retry_timeout": timedelta(seconds=12),
+    "backoff": {
+        "init_backoff": timedelta(milliseconds=50),
+        "max_backoff": timedelta(seconds=1),
+        "base": 3,
+    },
+}
+
+
+class BucketClient:
+    """The methods raise BucketError or FileNotFoundError."""
+
+    def __init__(self, location: str) -> None:
+        self._location = location
+
+    def list(self, folder: str) -> list[str]:
+        with self._needing("s3:ListBucket"):
+            found = self._connection.list_with_delimiter(folder or None)
+        paths = [*found["common_prefixes"], *(each["path"] for each in found["objects"])]
+        # Consoles and some tools store the folder itself as an empty object.
+        return [each.rpartition("/")[2] for each in paths if each != folder]
+
+    def get(self, name: str) -> tuple[bytes, float]:
+        """Return the content, and the time of the upload."""
+        # Without the second permission, S3 answers for a missing object with 403.
+        with self._needing("s3:GetObject, and s3:ListBucket"):
+            reply = self._connection.get(name)
+            modified_at = reply.meta["last_modified"].timestamp()
+            return bytes(reply.bytes()), modified_at
+
+    def put(self, name: str, data: bytes, mode: Literal["create", "overwrite"]) -> None:
+        with self._needing("s3:PutObject"):
+            connection = self._connection if len(data) <= SMALL_BYTES else self._upload_connection
+            connection.put(name, data, mode=mode, use_multipart=False)
+
+    def delete(self, name: str) -> None:
+        with self._needing("s3:DeleteObject"):
+            self._connection.delete(name)
+
+    @cached_property
+    def _connection(self) -> S3Store:
+        return self._connect(SILENCE_SECONDS)
+
+    @cached_property
+    def _upload_connection(self) -> S3Store:
+        return self._connect(UPLOAD_SECONDS)
+
+    def _connect(self, silence: float) -> S3Store:
+        bucket, _, prefix = self._location.partition("//")[2].partition("/")
+        options = read_client_options()
+        options["read_timeout"] = timedelta(seconds=silence)
+        options["timeout"] = timedelta(seconds=TRANSFER_SECONDS)
+        return S3Store(
+            bucket,
+            prefix=prefix or None,
+            disable_bulk_delete=True,  # some stores lack it
+            client_options=options,
+            retry_config=RETRIES,
+        )
+
+    @contextmanager
+    def _needing(self, permission: str) -> Iterator[None]:
+        try:
+            yield
+        except BucketError:
+            raise
+        except Exception as error:
+            explained = explain(error, self._location, permission)
+            # A missing bucket, or a proxy without its store, also answers with 404.
+            if explained.code == "NoSuchKey":
+                raise FileNotFoundError(errno.ENOENT, "No such object") from None
+            raise explained from None

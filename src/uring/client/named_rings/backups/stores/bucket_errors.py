@@ -1,0 +1,93 @@
+"""Names the cause of a failed request.
+
+obstore's messages include the store's reply, which can repeat keys and tokens.  So this takes only
+the status, the error's code and a region from them.
+"""
+
+from __future__ import annotations
+
+import re
+from http import HTTPStatus
+
+from uring.client.named_rings.backups.stores.bucket_settings import SET_KEYS, has_keys
+from uring.client.named_rings.errors import BucketError
+from uring.client.named_rings.folders.tree import shown
+
+_REGION = "it is in another region; correct AWS_REGION"
+_EXPIRED = "the keys have expired; restart with new ones, or use a role, which renews them"
+_FULL = "it is full; raise its quota, or lower backup_keep"
+_BY_CODE = {
+    "NoSuchBucket": "the bucket does not exist; create it, or correct the URL or AWS_ENDPOINT_URL",
+    "InvalidBucketName": "the store rejects the bucket's name; correct the URL",
+    "AuthorizationHeaderMalformed": _REGION,
+    "IllegalLocationConstraintException": _REGION,
+    "InvalidRegion": _REGION,
+    "InvalidRegionName": _REGION,
+    "InvalidAccessKeyId": "the access key is unknown; check AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL",
+    "SignatureDoesNotMatch": "the secret key is wrong; check AWS_SECRET_ACCESS_KEY",
+    "InvalidToken": "the token is wrong; check AWS_SESSION_TOKEN",
+    "ExpiredToken": _EXPIRED,
+    "TokenRefreshRequired": _EXPIRED,
+    "RequestTimeTooSkewed": "this machine's clock differs from the store's; correct it",
+    "InvalidObjectState": "an object is archived; restore it, and remove that lifecycle rule",
+    "QuotaExceeded": _FULL,
+    "XMinioAdminBucketQuotaExceeded": _FULL,
+    "XMinioStorageFull": _FULL,
+}
+_BY_SETUP_FAULT = {
+    "redirect without LOCATION": _REGION,
+    "InvalidCertificate": "its certificate is not valid here; check the host in AWS_ENDPOINT_URL, "
+    "and name a private CA in AWS_CA_BUNDLE",
+    "InvalidContentType": "the store does not use TLS; check AWS_ENDPOINT_URL",
+}
+_BY_NETWORK_FAULT = {
+    "dns error": "its host's name is not found; check AWS_ENDPOINT_URL and AWS_REGION",
+    "ConnectionRefused": "the connection is refused; check the store and AWS_ENDPOINT_URL",
+    "TimedOut": "the request has timed out; check the store and the network",
+    "HttpError": "the connection has failed; check the store and the network",
+}
+_CHECK_ENDPOINT = "check AWS_ENDPOINT_URL and the other AWS_ variables"
+_FETCHING_KEYS = re.compile(r"/latest/(api|meta-data)/|/v[12]/credentials|AssumeRole|token file")
+
+
+def explain(error: Exception, location: str, permission: str) -> BucketError:
+    text = str(error)
+    status = int(_find(r"status code: (\d{3})", text) or 0)
+    code = _find(r"<Code>([A-Za-z]{1,50})</Code>", text)
+    is_temporary = False
+    if not has_keys() and _FETCHING_KEYS.search(text):
+        cause = f"no keys were found, and ~/.aws is not read; {SET_KEYS}"
+    elif code in _BY_CODE:
+        cause = _BY_CODE[code]
+        if cause == _REGION and (region := _find(r"<Region>([a-z0-9-]{1,30})</Region>", text)):
+            cause += f" to {region}"
+    elif status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+        cause = f"access is denied; check the keys, and give them the permission {permission}"
+    elif _is_temporary(status, code):
+        is_temporary = True
+        cause = "the store is failing or overloaded"
+    elif status:
+        cause = f"the store has rejected a request; {_CHECK_ENDPOINT}"
+    elif not (cause := _look_up(_BY_SETUP_FAULT, text)):
+        cause = _look_up(_BY_NETWORK_FAULT, text)
+        is_temporary = bool(cause)
+    cause = cause or f"its settings or its reply are invalid; {_CHECK_ENDPOINT}"
+    reply = f" ({f'{status} {code}'.strip()})" if status else ""
+    message = f"{shown(location)} cannot be used{reply}: {cause}"
+    return BucketError(message, status, code, is_temporary)
+
+
+def _is_temporary(status: int, code: str) -> bool:
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return status != HTTPStatus.NOT_IMPLEMENTED
+    busy = HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.CONFLICT, HTTPStatus.TOO_MANY_REQUESTS
+    return status in busy or code == "RequestTimeout"
+
+
+def _find(pattern: str, text: str) -> str:
+    found = re.search(pattern, text)
+    return found[1] if found else ""
+
+
+def _look_up(causes: dict[str, str], text: str) -> str:
+    return next((cause for sign, cause in causes.items() if sign in text), "")
