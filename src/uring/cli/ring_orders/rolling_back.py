@@ -80,8 +80,9 @@ def roll_back(
     generation = previous.generation + (0 if previous.order else ORDER_STEP)
     state = wait_for(ring, [vnode])
     current = state.vnodes[vnode]
-    is_done = (vnode, generation) in state.record.rolled_back
     is_open = (current.generation, current.order) == (generation, order)
+    completed = state.record.rolled_back
+    is_done = not is_open if completed is None else (vnode, generation) in completed
     if not (is_done or is_open):
         raise Stop(
             exit_codes.CONFLICT,

@@ -97,6 +97,7 @@ def roll_back(draft: Draft, number: int, order: Order, token: int) -> None:
     if vnode.token != token:
         raise Conflict(f"vnode {number} has just moved or been loaded; check it, and try again")
     draft.order(number, vnode.owner, order)
+    draft.rolled_back = draft.rolled_back or ()
 
 
 def give_up(draft: Draft, numbers: Collection[int]) -> list[int]:
@@ -128,8 +129,8 @@ def commit(draft: Draft, name: str, lease: int, loaded: Collection[tuple[int, in
             if vnode.order is not None and (vnode.owner, vnode.token) == (slot, token):
                 draft.give(number, slot, vnode.generation, has_data=True)
                 if vnode.order.kind == "rollback" and not vnode.order.is_cancelled:
-                    ended = number, vnode.generation
-                    draft.rolled_back = (*draft.rolled_back, ended)[-ROLLED_BACK_MAX:]
+                    ended = *(draft.rolled_back or ()), (number, vnode.generation)
+                    draft.rolled_back = ended[-ROLLED_BACK_MAX:]
 
 
 def discard_replaced(draft: Draft, name: str, folders: Collection[str]) -> list[int]:

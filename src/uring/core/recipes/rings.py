@@ -377,8 +377,11 @@ class Record(Struct, frozen=True):
     """The workers that orders have removed, so that the command can be repeated."""
     superseded: tuple[int, ...] = ()
     """The lost rings whose backup this one has taken over.  Their directories must not join."""
-    rolled_back: tuple[tuple[int, int], ...] = ()
-    """The vnode and generation of the last rollbacks that have ended without being cancelled."""
+    rolled_back: tuple[tuple[int, int], ...] | None = None
+    """The vnode and generation of the last rollbacks that have ended without being cancelled.
+
+    It is None before the first rollback, and after any change by 0.14.0, which does not know it.
+    """
 
 
 class RingState(Struct, frozen=True, dict=True):
