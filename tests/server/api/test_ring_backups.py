@@ -112,13 +112,25 @@ class UnprotectedFilesTests(BackupTestCase):
         self.assertEqual(await self.failures(), {})
 
 
+class MoveTests(BackupTestCase):
+    async def test_a_worker_that_still_uses_the_original_of_a_copied_backup_is_named(self):
+        await self.start("a", "b", "c")
+        self.report("a", bucket="s3://new")
+        self.report("b", bucket="s3://new")
+        for bucket in ("", "s3://old"):
+            self.report("c", bucket=bucket)
+            self.assertIn("writes to another backup", (await self.failures())["c"])
+        self.report("c", bucket="s3://new")
+        self.assertEqual(await self.failures(), {})
+
+
 class AgeTests(BackupTestCase):
     async def test_each_worker_has_its_own_age(self):
         await self.start("a", "b")
         self.report("a")
         self.report("b", age=0)
         expected = {"id": "one", "age": 5, "interval": 10, "failing": False, "cause": ""}
-        expected |= {"damage": "", "locked": "", "local": False}
+        expected |= {"damage": "", "locked": "", "local": False, "bucket": ""}
         self.assertEqual(await self.backups(), {"a": expected, "b": expected | {"age": 0}})
         self.assertEqual(await self.failures(), {})
         self.assertEqual(await self.metrics(), ({"a": 5, "b": 0}, {"r": 0}))

@@ -39,7 +39,7 @@ def _unprotected_files(ring: Mapping[str, Any]) -> Iterator[Finding]:
     if backups:  # a worker without one then fails the doctor
         names = [name for name, backup in backups.items() if backup.get("local")]
         text = "they are on the same file system as their backup, so a lost disk loses both"
-        advice = f"move the backup to a mount that outlives the machine; see {GUIDE}#back-up"
+        advice = f"move the backup to a bucket, or a shared mount; see {GUIDE}#move-the-backup"
     else:
         names = [each["name"] for each in ring["workers"] if each.get("lacks_backup")]
         text = "they have no backup, so a lost disk loses them"
@@ -56,8 +56,10 @@ def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, s
     backups = {each["name"]: each["backup"] for each in running if each.get("backup")}
     if not backups:
         return {}
-    ids = Counter(each["id"] for each in backups.values() if each["id"])
-    usual_id = max(ids, key=ids.__getitem__, default="")
+    # A copy has the same ID, so only the bucket shows a worker that has missed the backup's move.
+    places = {name: (it["id"], it.get("bucket", "")) for name, it in backups.items() if it["id"]}
+    counts = Counter(places.values())
+    usual = max(counts, key=counts.__getitem__, default=None)
     failing = {}
     for name in (each["name"] for each in running):
         backup = backups.get(name)
@@ -66,8 +68,8 @@ def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, s
                 failing[name] = _without_backup(next(iter(backups)))
         elif backup["failing"]:
             failing[name] = _overdue(backup)
-        elif backup["id"] and backup["id"] != usual_id:
-            peer = next(it for it, each in backups.items() if each["id"] == usual_id)
+        elif places.get(name, usual) != usual:
+            peer = next(it for it, place in places.items() if place == usual)
             failing[name] = _separate(peer)
         elif backup.get("damage"):
             failing[name] = _damaged(backup)

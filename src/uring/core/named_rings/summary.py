@@ -33,7 +33,7 @@ FEW_ENTRIES = 500
 
 class BackupSummary(TypedDict):
     id: str
-    """It is empty while the worker cannot use the backup's folder."""
+    """It is empty while the worker cannot use the backup."""
     age: float | None
     """The age of the oldest vnode's backup in seconds, or None if one has no known backup."""
     interval: float
@@ -42,6 +42,7 @@ class BackupSummary(TypedDict):
     damage: str
     locked: str
     local: bool
+    bucket: str
 
 
 class WorkerSummary(TypedDict):
@@ -260,6 +261,7 @@ def _backup(report: BackupReport | None) -> BackupSummary | None:
         "damage": report.damage,
         "locked": report.locked,
         "local": report.is_local,
+        "bucket": report.bucket,
     }
 
 

@@ -65,7 +65,7 @@ class BackupReport(Stored, frozen=True):
     is_known: bool
     """Whether each vnode is known to have a complete backup."""
     id: Annotated[str, Meta(max_length=64)] = ""
-    """The ID of the backup, unless the worker cannot use its folder."""
+    """The ID of the backup, unless the worker cannot use it."""
     cause: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
     """The cause of the backup's delay, if there is one."""
     damage: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
@@ -74,6 +74,8 @@ class BackupReport(Stored, frozen=True):
     """The databases with WAL that the backup has recently had to lock."""
     is_local: bool = False
     """Whether the backup is on the same file system as the worker's files."""
+    bucket: Annotated[str, Meta(max_length=1024)] = ""
+    """The backup's URL.  A folder has none, because each machine can mount it elsewhere."""
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""

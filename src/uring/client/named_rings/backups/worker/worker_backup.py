@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from uring.client.named_rings.backups.messages import Open
 from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.stores.location import is_bucket
 from uring.client.named_rings.backups.worker.child import Child
 from uring.client.named_rings.backups.worker.rounds import Rounds
 from uring.client.named_rings.backups.worker.status import Status
@@ -152,6 +153,7 @@ class WorkerBackup:
             await self._find_backup(session)
 
     def _report_of(self, status: Status, now: float) -> BackupReport:
+        location = self._options.location
         return BackupReport(
             interval=self._options.interval,
             reported_at=time.time(),
@@ -162,6 +164,7 @@ class WorkerBackup:
             damage=status.damage[:TEXT_LENGTH],
             locked=status.locked[:TEXT_LENGTH],
             is_local=status.is_local,
+            bucket=location if is_bucket(location) else "",
         )
 
     async def _find_backup(self, session: Session) -> None:
