@@ -32,10 +32,15 @@ NOT_NIGHTLY = {
 """The tox environments and long runs that the nightly workflow leaves out, with the reasons."""
 
 
-def tox_commands():
-    """Return the commands of each environment, by its name."""
+def read_tox():
     tox = ConfigParser(interpolation=None)
     tox.read(ROOT / "tox.ini")
+    return tox
+
+
+def tox_commands():
+    """Return the commands of each environment, by its name."""
+    tox = read_tox()
     commands = dict.fromkeys(tox["tox"]["env_list"].split(", "), tox["testenv"]["commands"])
     for section in tox:
         if section.startswith("testenv:"):
@@ -44,9 +49,13 @@ def tox_commands():
     return commands
 
 
-def nightly_matrix():
+def nightly_job():
     workflow = yaml.safe_load((ROOT / ".github" / "workflows" / "nightly.yml").read_text())
-    return workflow["jobs"]["tox"]["strategy"]["matrix"]
+    return workflow["jobs"]["tox"]
+
+
+def nightly_matrix():
+    return nightly_job()["strategy"]["matrix"]
 
 
 class NightlyTests(SynchronousTestCase):
@@ -63,6 +72,11 @@ class NightlyTests(SynchronousTestCase):
         extended = {each["run"] for each in matrix["include"] if "run" in each}
         self.assertEqual(extended - set(matrix["run"]), set())
         self.assertEqual(set(matrix["run"]) - set(RUNS), set())
+
+    def test_seaweedfs_reaches_the_run_that_would_otherwise_skip_it(self):
+        (step,) = [each for each in nightly_job()["steps"] if "WEED=" in each.get("run", "")]
+        self.assertIn(step["if"], [f"matrix.run == '{run}'" for run in nightly_matrix()["run"]])
+        self.assertIn("WEED", read_tox()["testenv:long"]["pass_env"].split(", "))
 
 
 class ToxTests(SynchronousTestCase):

@@ -21,6 +21,7 @@ jobs:
         run:
           - assignments
           - backups
+          - buckets
           - etcd-faults
           - examples
           - failover
@@ -66,6 +67,8 @@ jobs:
           - run: backups
             arguments: --first-seed ${{ github.run_number }}00
             root: true
+          - run: buckets
+            arguments: --first-seed ${{ github.run_number }}00
           - run: faults
             root: true
           - run: protections
@@ -108,6 +111,13 @@ jobs:
         run: |
           sudo .ci/install
           python -m pip install tox
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.run == 'buckets'
+      - name: Install SeaweedFS, which Ubuntu does not package
+        if: matrix.run == 'buckets'
+        run: |
+          micromamba create --yes --prefix "$RUNNER_TEMP/seaweedfs" --channel conda-forge 'seaweedfs>=4.18'
+          echo "WEED=$RUNNER_TEMP/seaweedfs/bin/weed" >>"$GITHUB_ENV"
       - name: Run tox
         run: >-
           ${{ matrix.root && 'sudo' || '' }} "$(command -v tox)"

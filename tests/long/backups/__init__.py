@@ -23,12 +23,17 @@ had, with every write from before the time that this restore, or any earlier one
 - ``orders``: one command recovers a machine, a site or a tenant, despite further faults.  To run
   single cases: ``python -m tests.long.backups.orders.cases CASE...``.
 
+These use a folder.  The package ``buckets`` is a run of its own, which reuses them with a bucket.
+
 ``worker.py`` and ``asgi_worker.py`` are the service, ``tenants.py`` has its files, and
 ``breakpoints.py`` pauses it at chosen steps.  ``site.py`` starts the processes, ``load.py`` has the
-clients, and ``restores.py`` compares restored files with ``history.py``.
+clients, and ``restores.py`` compares restored files with ``history.py``.  ``edits.py`` changes a
+copy of the source.
 """
 
 RING = "tenants"
 VNODES = 6
 RELEASE = "0.13.0"
 """The release whose backups belong to no cluster, and whose workers connect to live databases."""
+LONG_TTL_SECONDS = 30
+"""For the steps in which no lease may expire."""

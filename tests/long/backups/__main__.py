@@ -6,9 +6,11 @@ from contextlib import ExitStack
 from contrib import sandbox
 from contrib.disks import Ext4
 from tests.long import backups
+from tests.long.backups import LONG_TTL_SECONDS
 from tests.long.backups.claims import CASES, run_case
 from tests.long.backups.disks import FAULTS
-from tests.long.backups.drill import Drill
+from tests.long.backups.drill import Drill, describe
+from tests.long.backups.edits import edited_source
 from tests.long.backups.mixed import mixed_releases, only_worker_upgraded
 from tests.long.backups.orders import cases as order_cases
 from tests.long.backups.overlapping import run_overlapping
@@ -17,9 +19,6 @@ from tests.long.backups.site import running_site
 from tests.long.backups.situations import SITUATIONS
 from tests.long.backups.uploads import STORAGE_OPTIONS, Uploading
 from tests.long.runner import Parser, Report
-
-LONG_TTL_SECONDS = 30
-"""For the steps in which no lease may expire."""
 
 
 def _run_steps(report, steps, **options):
@@ -43,20 +42,18 @@ def drill(report, seeds, first_seed):
             finally:
                 report.check(site.check_end())
                 totals.update(run.counts)
-    print("in all:", ", ".join(f"{count} {what}" for what, count in sorted(totals.items())))
+    print("in all:", describe(totals))
 
 
 def planted(report):
     for steps in dict.fromkeys(bug.steps for bug in BUGS.values()):
         _run_steps(report, steps)
     for name, bug in BUGS.items():
-        with report.scenario(f"bug-{name}") as directory:
-            bug.plant(directory / "source")
-            with running_site(directory, source=directory / "source") as site:
-                bug.steps(site)
-            faults = site.restores.faults
-            first = f", such as {faults[0][:300]}" if faults else ""
-            report.check([(f"if {bug.description}: {len(faults)} faults{first}", bool(faults))])
+        with (
+            report.scenario(f"bug-{name}") as directory,
+            running_site(directory, source=edited_source(directory, bug.edits)) as site,
+        ):
+            report.check(bug.check_found(site))
 
 
 def power(report):

@@ -14,6 +14,10 @@ from tests.support.waiting import wait_until
 NAMES = ("a", "b", "c")
 
 
+def describe(counts):
+    return ", ".join(f"{count} {what}" for what, count in sorted(counts.items()))
+
+
 class Drill:
     def __init__(self, site, seed):
         self.counts = Counter()

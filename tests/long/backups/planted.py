@@ -2,14 +2,13 @@
 
 import re
 import shlex
-import shutil
 import time
 from collections.abc import Callable
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from contrib import SOURCE
 from tests.long.backups import RING
+from tests.long.backups.edits import Edit
 from tests.long.backups.history import Journal
 from tests.long.backups.load import repeating, send_all
 from tests.long.backups.situations import long_read
@@ -76,60 +75,62 @@ def busy_set(site):
 class Bug(NamedTuple):
     description: str
     steps: Callable
-    module: str
-    right: str
-    wrong: str
+    edits: list[Edit]
 
-    def plant(self, source):
-        """Copy uring to the folder ``source``, and edit it."""
-        shutil.copytree(SOURCE / "uring", source / "uring")
-        path = source / "uring/client/named_rings/backups" / self.module
-        text = path.read_text()
-        assert text.count(self.right) == 1, f"{self.module} must have {self.right!r} exactly once"
-        path.write_text(text.replace(self.right, self.wrong))
+    def check_found(self, site):
+        self.steps(site)
+        faults = site.restores.faults
+        first = f", such as {faults[0][:300]}" if faults else ""
+        yield f"if {self.description}: {len(faults)} faults{first}", bool(faults)
 
 
 BUGS = {
     "ownership": Bug(
         "a pass does not check its ownership again",
         replaced_owner_wakes_up,
-        "worker/rounds.py",
-        "if self._ownership(vnode) is not ownership:",
-        "if False:",
+        [Edit("worker/rounds.py", "if self._ownership(vnode) is not ownership:", "if False:")],
     ),
     "sqlite": Bug(
         "a database is copied like any other file",
         long_read,
-        "child/databases.py",
-        "self._last_resort.copy(name, path, contents.scratch)",
-        "contents.scratch.copy_file(path)",
+        [
+            Edit(
+                "child/databases.py",
+                "self._last_resort.copy(name, path, contents.scratch)",
+                "contents.scratch.copy_file(path)",
+            )
+        ],
     ),
     "skipping": Bug(
         "a database is skipped although its WAL has changed",
         long_read,
-        "child/contents.py",
-        "(entry.status, entry.log) != (status_text(status), log)",
-        "entry.status != status_text(status)",
+        [
+            Edit(
+                "child/contents.py",
+                "(entry.status, entry.log) != (status_text(status), log)",
+                "entry.status != status_text(status)",
+            )
+        ],
     ),
     "pruning": Bug(
         "pruning deletes chunks that a kept manifest uses",
         mistaken_abandon,
-        "child/pruning.py",
-        "read_manifest(number).chunks",
-        "read_manifest(listed.newest).chunks",
+        [
+            Edit(
+                "child/pruning.py",
+                "candidates[number] - manifest.chunks",
+                "candidates[number] - self._folder.read_manifest(listed.newest).chunks",
+            )
+        ],
     ),
     "mistake": Bug(
         "a previous owner's last manifest stays only for backup_keep",
         mistaken_abandon,
-        "child/pruning.py",
-        "max(keep, TENURE_KEEP_SECONDS)",
-        "keep",
+        [Edit("child/pruning.py", "max(keep, TENURE_KEEP_SECONDS)", "keep")],
     ),
     "set": Bug(
         "a set of files is stored although it has changed during the copy",
         busy_set,
-        "child/file_set.py",
-        "before.find_change(after)",
-        "None",
+        [Edit("child/file_set.py", "before.find_change(after)", "None")],
     ),
 }

@@ -13,6 +13,7 @@ from pathlib import Path
 from tests.long.backups import RING, VNODES
 from tests.long.backups.tenants import ABSENT, TENANTS, Corrupt
 from tests.support.waiting import wait_until
+from uring.client.named_rings.backups.layout import passes_of
 from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.named_rings.errors import BackupError
 
@@ -26,9 +27,12 @@ class Restores:
         self._promised = dict.fromkeys(range(VNODES), 0.0)
         """The latest time that was reported for each vnode.  No later restore may fall behind."""
 
+    def reader(self):
+        return Reader(self._site.store, RING, None)
+
     def complete_at(self):
         """Return the time that a restore would report for each vnode."""
-        reader = Reader(str(self._site.backup), RING, None)
+        reader = self.reader()
         return [reader.choose(vnode)[1].complete_at or 0.0 for vnode in range(VNODES)]
 
     def wait_until_current(self):
@@ -41,6 +45,19 @@ class Restores:
 
     def expect_every_write(self):
         now = self.wait_until_current()
+        self._promise(dict.fromkeys(range(VNODES), now))
+        self.restore()
+
+    def expect_recorded_writes(self):
+        """Like ``expect_every_write``, but take the workers' word, on which the doctor relies."""
+
+        def have_passed():
+            progress, _ = self.reader().backup.read_progress()
+            passes = (passes_of(vnode, progress) for vnode in range(VNODES))
+            return all(any(it.began > now for it in each) for each in passes)
+
+        now = time.time()
+        wait_until(have_passed, "a pass of each vnode", interval=0.1)
         self._promise(dict.fromkeys(range(VNODES), now))
         self.restore()
 
@@ -69,7 +86,7 @@ class Restores:
         promised = self._promised.copy()
         with self._target() as target:
             try:
-                choice = Reader(str(self._site.backup), RING, None).restore(vnode, str(target))
+                choice = self.reader().restore(vnode, str(target))
             except BackupError as error:
                 self.faults.append(f"vnode {vnode} cannot be restored: {error}")
                 return {}

@@ -22,6 +22,7 @@ from tests.support.nodes import running_nodes
 from tests.support.programs import Program, python
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.internal import ring_state_of
+from uring.client.named_rings.backups.stores.location import open_store
 from uring.client.sync import UringError
 
 TTL_SECONDS = 3
@@ -92,7 +93,10 @@ class Site(Deployment):
             **storage_options,
         }
         self.backup = self.storage_options["backup"]
-        self.backup.mkdir(exist_ok=True)
+        self.store = open_store(str(self.backup))
+        """For this process's own reads."""
+        if not self.store.is_remote:
+            self.backup.mkdir(exist_ok=True)
         self.ring = self.client.ring(RING)
         self.history = History(directory)
         self.restores = Restores(self)
@@ -144,6 +148,10 @@ class Site(Deployment):
         """Unlike ``owners``, this also works for a worker that is down."""
         state = ring_state_of(self.ring)
         return [it for it in range(VNODES) if state.names.get(state.vnodes[it].owner) == name]
+
+    def stored(self, vnodes=range(VNODES)):
+        """Return the names of the backup's manifests and chunks, such as ``0/1.json``."""
+        return {f"{vnode}/{name}" for vnode in vnodes for name in self.store.list(str(vnode))}
 
     def wait_until_balanced(self):
         def is_balanced():
@@ -207,7 +215,7 @@ class Site(Deployment):
 
 
 @contextmanager
-def running_site(directory, node_count=1, **options):
-    with running_nodes(directory, node_count) as nodes, Site(directory, nodes, **options) as site:
+def running_site(directory, node_count=1, kind=Site, **options):
+    with running_nodes(directory, node_count) as nodes, kind(directory, nodes, **options) as site:
         site.ring.create(VNODES)
         yield site

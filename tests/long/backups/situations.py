@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.long.backups import VNODES
 from tests.long.backups.load import repeating, send_all
-from tests.long.backups.tenants import of_kinds
+from tests.long.backups.tenants import TENANTS, of_kinds
 from tests.support.waiting import wait_until
 from uring.client.named_rings.backups.child.contents import SETTLED_SECONDS
 
@@ -15,7 +15,7 @@ def _write_and_restore(site, **options):
     site.restores.expect_every_write()
 
 
-def _let_timestamps_settle(site):
+def let_timestamps_settle(site):
     """Afterwards, a pass skips the files that look unchanged."""
     time.sleep(SETTLED_SECONDS)
     site.restores.wait_until_current()
@@ -25,6 +25,20 @@ def _move_all(site, sender, receiver):
     site.add(receiver)
     site.remove(sender)
     assert site.owners() == [receiver] * VNODES
+
+
+def write_until_pruned(site, names, tenants=TENANTS):
+    """A bucket is pruned only after some of its new manifests."""
+
+    def is_pruned():
+        if site.stored().isdisjoint(names):
+            return True
+        send_all(site, "write", tenants)
+        site.restores.wait_until_current()
+        return False
+
+    assert names, "there is nothing to prune"
+    wait_until(is_pruned, "pruning")
 
 
 def long_transactions(site):
@@ -39,7 +53,7 @@ def long_transactions(site):
 def returning_vnodes(site):
     site.add("a")
     _write_and_restore(site, commits=3)
-    _let_timestamps_settle(site)
+    let_timestamps_settle(site)
     _move_all(site, "a", "b")
     _write_and_restore(site, commits=3)
     _move_all(site, "b", "a")
@@ -52,12 +66,14 @@ def returning_after_pruning(site):
     site.add("a")
     send_all(site, "write", commits=2)
     site.restores.wait_until_current()
-    first_manifests = list(site.backup.glob("*/*.json"))
+    first_manifests = [name for name in site.stored() if name.endswith(".json")]
     _write_and_restore(site)
     _move_all(site, "a", "b")
     for _ in range(2):
         _write_and_restore(site, commits=25)
-    assert not any(each.exists() for each in first_manifests), "nothing was pruned"
+    if site.store.is_remote:
+        write_until_pruned(site, first_manifests)
+    assert site.stored().isdisjoint(first_manifests), "nothing was pruned"
     _move_all(site, "b", "a")
     _write_and_restore(site, commits=2)
 
@@ -72,7 +88,7 @@ def long_read(site):
         worker = site.workers["a"]
         wait_until(lambda: all(f"reading {it}." in worker.output for it in databases), "the reads")
         for _ in range(2):
-            _let_timestamps_settle(site)
+            let_timestamps_settle(site)
             # Without WAL, SQLite itself makes writers wait for readers.
             _write_and_restore(site, tenants=of_kinds("wal", "wal-open", "file", "set"))
         send_all(site, "end_read", databases)
@@ -86,7 +102,7 @@ def deleted_tenants(site):
     send_all(site, "delete")
     site.restores.expect_every_write()
     _write_and_restore(site, commits=3)
-    _let_timestamps_settle(site)
+    let_timestamps_settle(site)
     send_all(site, "delete")  # this time, hardly any pass sees that they are gone
     _write_and_restore(site, commits=3)
 

@@ -50,12 +50,16 @@ DISK_CASES = {"loader-power-cuts": disks.power_cuts, "loader-full-disk": disks.f
 """The scenario ``power`` runs these."""
 
 
+def check_case(site, name):
+    yield from (CASES | DISK_CASES)[name](site)
+    send_all(site, "write")
+    site.restores.expect_every_write()
+    yield from site.check_end()
+
+
 def run_case(report, name):
     with report.scenario(name) as directory, running_site(directory, **OPTIONS) as site:
-        report.check((CASES | DISK_CASES)[name](site))
-        send_all(site, "write")
-        site.restores.expect_every_write()
-        report.check(site.check_end())
+        report.check(check_case(site, name))
 
 
 if __name__ == "__main__":

@@ -43,7 +43,7 @@ def refused(site, text, *arguments):
 
 
 def _ring_and_claim(site):
-    header = read_header(str(site.backup))
+    header = read_header(site.store)
     try:
         state = ring_state_of(site.ring)
     except NotFound:

@@ -1,6 +1,5 @@
 """Commands that must fail clearly, and change nothing."""
 
-import os
 import shutil
 import time
 
@@ -15,14 +14,14 @@ from tests.support.older_release import older_source
 from tests.support.programs import killed
 from tests.support.waiting import wait_until
 from uring.client.internal import ring_state_of
-from uring.client.named_rings.backups.child.identity import write_header
-from uring.client.named_rings.backups.layout import read_header
+from uring.client.named_rings.backups.layout import read_header, write_header
+from uring.client.named_rings.backups.stores.location import open_store
 
 
 def _other_backup(site, **changes):
     folder = site.directory / f"other-{'-'.join(changes)}"
     shutil.copytree(site.backup / "1", folder / "1")
-    write_header(str(folder), replace(read_header(str(site.backup)), **changes), os.replace)
+    write_header(open_store(str(folder)), replace(read_header(site.store), **changes))
     return folder
 
 
