@@ -40,8 +40,8 @@ def check_size(header: Header, state: RingState) -> None:
     if header.size == len(state.vnodes):
         return
     text = (
-        f"the backup has {header.size} vnodes, but the ring has {len(state.vnodes)}; check the "
-        "folder and the cluster"
+        f"the backup has {header.size} vnodes, but the ring has {len(state.vnodes)}; check "
+        "BACKUP and the cluster"
     )
     if state.is_unused:
         command = ring_command("delete", state.name)

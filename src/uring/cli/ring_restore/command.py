@@ -185,7 +185,7 @@ def _vnodes_of(worker: str, state: RingState, reader: Reader) -> list[int]:
     header = reader.backup.header
     if header.size != len(state.vnodes) or not header.lineages & state.lineages:
         raise BackupError(
-            f"this is the backup of another ring named {state.name!r}; check the folder and the "
+            f"this is the backup of another ring named {state.name!r}; check BACKUP and the "
             "cluster.  To adopt its files in a new ring, restore all vnodes, without --worker"
         )
     if worker not in state.members:

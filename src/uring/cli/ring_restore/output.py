@@ -173,7 +173,7 @@ def describe_excess_age(choices: Mapping[int, Choice], max_age: float, now: floa
     age = "has never been complete" if oldest == math.inf else f"is up to {oldest:,.0f} s old"
     return (
         f"the backup of {describe_vnodes(old)} {age}, but --max-age allows {max_age:,.0f} s.  "
-        "Check that the workers are running and use this folder, and run: uring doctor"
+        "Check that the workers are running and use this backup, and run: uring doctor"
     )
 
 

@@ -217,10 +217,20 @@ class BackupTestCase(FolderTestCase):
         ):
             self.patch(module, "time", fake_time)
         self.patch(snapshot, "TICK_SECONDS", 0.005)
-        self.backup = self.base / "backup"
-        self.backup.mkdir()
+        self.backup = self.create_backup()
         self.a = Machine(self, "a", token=1)
         self.b = Machine(self, "b", token=2)
+
+    def create_backup(self):
+        (self.base / "backup").mkdir()
+        return self.base / "backup"
+
+    def empty(self, folder):
+        for each in sorted(folder.rglob("*"), reverse=True):
+            if each.is_file():
+                each.unlink()
+            else:
+                each.rmdir()
 
     def keep_no_recent_states(self):
         """Let a test of another rule see its effect within a few passes."""

@@ -5,6 +5,7 @@ import shutil
 
 from msgspec.structs import replace
 
+from tests.client.named_rings.backups.both_stores import for_both_stores
 from tests.client.named_rings.backups.support import HOUR, BackupTestCase
 from tests.client.named_rings.folders.support import content, fill
 from uring.client.named_rings.backups.child.scratch import Scratch
@@ -12,6 +13,7 @@ from uring.client.named_rings.backups.records import Pass, Progress
 from uring.client.named_rings.errors import BackupError
 
 
+@for_both_stores
 class ClaimTests(BackupTestCase):
     """The worker a belongs to the original cluster, and b to a restored one."""
 

@@ -6,6 +6,7 @@ from contextlib import closing
 
 from msgspec.structs import replace
 
+from tests.client.named_rings.backups.both_stores import for_both_stores
 from tests.client.named_rings.backups.support import (
     DAY,
     Application,
@@ -20,6 +21,7 @@ from uring.client.named_rings.backups.child import copied_database
 from uring.client.named_rings.errors import BackupError
 
 
+@for_both_stores
 class DamageTests(BackupTestCase):
     def setUp(self):
         super().setUp()

@@ -2,44 +2,42 @@
 
 import errno
 import os
-import shutil
 from datetime import timedelta
 from types import SimpleNamespace
 
+from tests.client.named_rings.backups.both_stores import folder_only, for_both_stores
 from tests.client.named_rings.backups.support import BackupTestCase, failing
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
 from uring.client.named_rings.backups.messages import StoreProgress
 from uring.client.named_rings.backups.options import backup_of
-from uring.client.named_rings.backups.stores.folder import FolderStore
 from uring.client.named_rings.errors import BackupError
 from uring.client.sync import Client, FolderStorage
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage
 
 
-class FolderTests(BackupTestCase):
+@for_both_stores
+class IdentityTests(BackupTestCase):
     def assert_refuses(self, text, function, **arguments):
-        before = content(self.base)
+        before = content(self.base), content(self.backup)
         self.assert_fails(BackupError, text, lambda: function(**arguments))
-        self.assertEqual(content(self.base), before)
+        self.assertEqual((content(self.base), content(self.backup)), before)
 
-    def empty_the_folder(self):
-        shutil.rmtree(self.backup)
-        self.backup.mkdir()
-
+    @folder_only
     def test_a_missing_folder_is_not_created(self):
         self.backup.rmdir()
         self.assert_refuses("does not exist", self.a.open)
 
     def test_a_folder_with_other_files_is_refused(self):
-        fill(self.backup, {"photos/1.jpg": b"x"})
+        (self.backup / "1.jpg").write_bytes(b"x")
         self.assert_refuses("needs an empty folder", self.a.open)
 
+    @folder_only
     def test_a_new_volume_counts_as_empty(self):
         fill(self.backup, {"lost+found": None, ".snapshot": None})
         self.assertEqual(self.a.open().id, self.b.open().id)
 
     def test_of_two_workers_that_begin_a_backup_only_one_wins(self):
-        self.after_first(FolderStore, "list", self.b.open)
+        self.after_first(self.a.copier._store, "list", self.b.open)
         self.assertEqual(self.a.open().id, self.b.open().id)
 
     def test_another_rings_backup_is_refused(self):
@@ -51,7 +49,7 @@ class FolderTests(BackupTestCase):
 
     def test_an_empty_mount_point_is_refused_even_after_a_restart(self):
         self.a.back_up({"x": b"1"})
-        self.empty_the_folder()
+        self.empty(self.backup)
         text = "no longer has this ring's backup"
         self.assert_refuses(text, self.a.stage)
         self.assert_refuses(text, self.a.ask, request=StoreProgress({}))
@@ -61,7 +59,7 @@ class FolderTests(BackupTestCase):
     def test_a_new_backup_begins_once_the_worker_has_forgotten_the_old_one(self):
         self.a.back_up({"x": b"1"})
         self.b.open()
-        self.empty_the_folder()
+        self.empty(self.backup)
         (self.a.directory / "backup.json").unlink()
         self.a.open()
         self.a.back_up()
@@ -80,6 +78,7 @@ class FolderTests(BackupTestCase):
         self.assert_refuses("the other workers write to", self.b.open, peer_ids={"other"})
         self.b.open(peer_ids={found})
 
+    @folder_only
     def test_a_link_into_the_root_or_the_directory_is_refused(self):
         for number, inner in enumerate((self.a.folder, self.a.directory)):
             link = self.base / f"link{number}"
@@ -87,6 +86,7 @@ class FolderTests(BackupTestCase):
             self.a.restart(link)
             self.assert_refuses("must not contain each other", self.a.open)
 
+    @folder_only
     def test_a_folder_without_hard_links_is_refused_before_anything_is_stored(self):
         fill(self.a.folder, {"x": b"1"})
         patch = self.patch(os, "link", failing(errno.EPERM))
@@ -97,24 +97,26 @@ class FolderTests(BackupTestCase):
         patch.patch()
         self.assert_refuses("has no hard links", self.a.stage)
 
+    @folder_only
     def test_a_read_only_folder_is_named(self):
         self.patch(os, "link", failing(errno.EROFS))
         self.assert_refuses("Read-only file system; mount it for writing", self.a.open)
 
+    @folder_only
     def test_progress_that_cannot_be_stored_fails(self):
         self.a.open()
         self.patch(os, "replace", failing(errno.EACCES))
         self.assert_refuses("let the workers' user", self.a.ask, request=StoreProgress({}))
 
     def test_a_newer_format_is_refused(self):
-        fill(self.backup, {"backup.json": b'{"format": 2}'})
+        (self.backup / "backup.json").write_text('{"format": 2}')
         self.assert_refuses("newer uring", self.a.open)
 
     def test_a_workers_copy_replaces_a_damaged_header(self):
         self.a.back_up({"x": b"1"})
-        fill(self.backup, {"backup.json": b"{"})
+        (self.backup / "backup.json").write_text("{")
         self.assert_refuses("backup.json is damaged", self.reader)
-        shutil.copy(self.a.directory / "backup.json", self.backup)
+        (self.backup / "backup.json").write_bytes((self.a.directory / "backup.json").read_bytes())
         self.a.back_up()
         self.assert_restores({"x": b"1"})
 

@@ -4,6 +4,7 @@ import errno
 import os
 import sys
 
+from tests.client.named_rings.backups.both_stores import folder_only, for_both_stores
 from tests.client.named_rings.backups.support import (
     DAY,
     HOUR,
@@ -24,6 +25,7 @@ from uring.client.named_rings.errors import BackupError
 OVERTAKEN = "another process has changed its backup"
 
 
+@for_both_stores
 class CompetitionTests(BackupTestCase):
     def setUp(self):
         super().setUp()
@@ -43,6 +45,7 @@ class CompetitionTests(BackupTestCase):
         self.assert_fails(BackupError, OVERTAKEN, self.a.publish)
         self.assert_restores({"x": b"first"})
 
+    @folder_only
     def test_a_paused_owner_cannot_publish_under_a_pruned_number(self):
         (self.a.folder / "x").unlink()
         self.a.stage()
@@ -50,16 +53,19 @@ class CompetitionTests(BackupTestCase):
         self.assert_fails(BackupError, OVERTAKEN, self.a.publish)
         self.assertEqual(self.manifests(), [1, 3])
 
+    @folder_only
     def test_a_slow_owner_cannot_stage_under_a_pruned_number(self):
         (self.a.folder / "x").unlink()
         self.after_first(Capture, "run", self.take_over_twice)
         self.assert_fails(BackupError, OVERTAKEN, self.a.stage)
         self.assertEqual(list(self.backup.glob("1/*.tmp")), [])
 
+    @folder_only
     def test_an_unchanged_pass_does_not_count_if_its_manifest_is_not_the_highest(self):
         self.after_first(Capture, "run", self.take_over_twice)
         self.assert_fails(BackupError, OVERTAKEN, self.a.stage)
 
+    @folder_only
     def test_a_published_pass_does_not_count_if_its_manifest_is_not_the_highest(self):
         fill(self.a.folder, {"x": b"stale!"})
         self.a.stage()
@@ -73,6 +79,7 @@ class CompetitionTests(BackupTestCase):
         self.assert_restores({"x": b"second"})
         self.assertEqual(self.choice.complete_at, self.b.began)
 
+    @folder_only
     def test_what_is_staged_but_not_published_is_deleted(self):
         before = content(self.backup)
         fill(self.a.folder, {"x": b"second"})
@@ -80,6 +87,7 @@ class CompetitionTests(BackupTestCase):
         self.a.open()
         self.assertEqual(content(self.backup), before)
 
+    @folder_only
     def test_a_full_backup_stays_as_it_was(self):
         before = content(self.backup)
         self.patch(folder_store, "sync", NO_SPACE)
@@ -87,6 +95,7 @@ class CompetitionTests(BackupTestCase):
         self.assertIn("lower backup_keep", str(error))
         self.assertEqual(content(self.backup), before)
 
+    @folder_only
     def test_chunks_and_their_names_are_synced_before_the_manifest_appears(self):
         steps = []
         self.patch(folder_store, "sync", lambda descriptor: steps.append("file"))
@@ -109,6 +118,7 @@ class CompetitionTests(BackupTestCase):
         self.assertEqual(self.a.warning, "")
 
 
+@for_both_stores
 class PruningTests(BackupTestCase):
     def setUp(self):
         super().setUp()
@@ -167,6 +177,7 @@ class PruningTests(BackupTestCase):
         patient.back_up({"y": b"2"})
         self.assertEqual(self.manifests()[0], 1)
 
+    @folder_only
     def test_the_files_of_a_pass_in_progress_are_spared(self):
         self.a.back_up({"x": b"1"})
         fill(self.b.folder, {"x": b"22"})
@@ -195,6 +206,7 @@ class PruningTests(BackupTestCase):
         self.a.back_up({"x": b"22"})
         self.assertEqual((self.manifests(), len(self.chunks())), ([1, 2], 2))
 
+    @folder_only
     def test_a_full_backup_is_still_pruned(self):
         self.a.back_up({"x": b"1"})
         self.clock.advance(HOUR)
@@ -258,6 +270,7 @@ class KilledPassTests(BackupTestCase):
         self.assert_restores({"x": b"333"})
 
 
+@for_both_stores
 class RecentStateTests(BackupTestCase):
     def change(self, count, seconds):
         for _ in range(count):
@@ -321,6 +334,7 @@ class RecentStateTests(BackupTestCase):
         self.a.back_up()
         self.assertEqual(self.manifests(), [1, 2, 3])
 
+    @folder_only
     def test_a_pass_reads_few_of_a_days_manifests(self):
         self.change(26, seconds=HOUR)
         reads = []
@@ -336,6 +350,7 @@ class RecentStateTests(BackupTestCase):
         self.assertEqual(self.manifests(), [1, 2, 3])
 
 
+@for_both_stores
 class TimeTests(BackupTestCase):
     def test_an_unchanged_pass_advances_the_time(self):
         self.a.back_up({"x": b"1"})

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 from click.testing import CliRunner
 
+from tests.client.named_rings.backups.both_stores import folder_only, for_both_stores
 from tests.client.named_rings.backups.support import (
     DAY,
     HOUR,
@@ -58,13 +59,14 @@ class CommandTestCase(BackupTestCase):
         return result.output
 
     def assert_refuses(self, code, text, *words):
-        before = content(self.base)
+        before = content(self.base), content(self.backup)
         result = self.restore(*words)
         self.assertIn(text, result.output)
         self.assertEqual(result.exit_code, code)
-        self.assertEqual(content(self.base), before)
+        self.assertEqual((content(self.base), content(self.backup)), before)
 
 
+@for_both_stores
 class MaxAgeTests(CommandTestCase):
     def setUp(self):
         super().setUp()
@@ -84,6 +86,7 @@ class MaxAgeTests(CommandTestCase):
             self.assert_refuses(exit_codes.BAD_USE, "--max-age needs", "--max-age=5m", *words)
 
 
+@for_both_stores
 class SelectionTests(CommandTestCase):
     def test_all_vnodes_are_restored_with_the_oldest_time(self):
         result = json.loads(self.restore(self.root, form="--json").stdout)
@@ -126,6 +129,7 @@ class SelectionTests(CommandTestCase):
         ):
             self.assert_refuses(exit_codes.BAD_USE, text, *words)
 
+    @folder_only
     def test_a_missing_empty_or_foreign_backup_is_refused(self):
         self.assert_refuses(exit_codes.FAILED, "not of 'other'", self.root, "--ring=other")
         shutil.rmtree(self.backup)
@@ -149,7 +153,7 @@ class SelectionTests(CommandTestCase):
         self.assert_succeeds("--check", "--vnode=0")
 
     def test_a_vnode_that_was_never_complete_fails_the_check_and_has_no_time(self):
-        shutil.rmtree(self.backup / "1")
+        self.empty(self.backup / "1")
         for progress in self.backup.glob("worker-*"):
             progress.unlink()
         self.a.back_up(mapped=["x"])
@@ -157,6 +161,7 @@ class SelectionTests(CommandTestCase):
         self.assertIn("any write may be missing", self.assert_succeeds(self.root))
 
 
+@for_both_stores
 class ListTests(CommandTestCase):
     def states(self, *words):
         return json.loads(self.restore("--list", "--vnode=1", *words, form="--json").stdout)
@@ -179,6 +184,7 @@ class ListTests(CommandTestCase):
         self.assertIn("1 stale", output)
 
 
+@for_both_stores
 class DamagedDatabaseTests(CommandTestCase):
     def test_the_check_fails_with_the_command_that_restores_the_last_good_state(self):
         add_note(self.a.folder / "db", "one")
@@ -197,6 +203,7 @@ class DamagedDatabaseTests(CommandTestCase):
         self.assertIn("only the checksums were verified for 1 ", self.assert_succeeds("--check"))
 
 
+@for_both_stores
 class LossTests(CommandTestCase):
     def follow_the_warnings(self):
         output = self.assert_succeeds("--check")
@@ -237,6 +244,7 @@ class LossTests(CommandTestCase):
         self.assertNotIn("warning", self.assert_succeeds("--check"))
 
 
+@for_both_stores
 class DamageTests(CommandTestCase):
     def check_is_found(self, text):
         self.assert_refuses(exit_codes.FAILED, text, self.root)
@@ -272,11 +280,12 @@ class DamageTests(CommandTestCase):
         self.check_is_found("1.json is damaged")
 
     def test_another_vnodes_manifest_is_found(self):
-        shutil.copytree(self.backup / "2", self.backup / "1", dirs_exist_ok=True)
+        for each in self.backup.glob("2/*"):
+            (self.backup / "1" / each.name).write_bytes(each.read_bytes())
         self.check_is_found("belongs to another backup or place")
 
     def test_a_vnode_without_a_manifest_is_an_error(self):
-        shutil.rmtree(self.backup / "1")
+        self.empty(self.backup / "1")
         self.check_is_found("has no manifest")
 
     def test_a_deleted_newest_manifest_is_found(self):
@@ -287,7 +296,7 @@ class DamageTests(CommandTestCase):
 
     def test_a_vnode_that_was_backed_up_again_from_the_start_is_intact(self):
         self.a.back_up({"x": b"later"})
-        shutil.rmtree(self.backup / "1")
+        self.empty(self.backup / "1")
         self.b.back_up({"x": b"latest"})
         self.assert_restores({"x": b"latest"})
 
@@ -326,6 +335,7 @@ class DamageTests(CommandTestCase):
         self.assert_refuses(exit_codes.FAILED, "and 10 more", "--check")
 
 
+@for_both_stores
 class PruningTests(CommandTestCase):
     def overtake(self):
         self.keep_no_recent_states()

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from msgspec.structs import replace
 from twisted.logger import Logger
 
+from tests.client.named_rings.backups.both_stores import folder_only, for_both_stores
 from tests.client.named_rings.backups.support import (
     DAY,
     NO_SPACE,
@@ -56,6 +57,7 @@ class InlineChild:
     close = kill
 
 
+@for_both_stores
 class RoundTests(BackupTestCase):
     def setUp(self):
         super().setUp()
@@ -205,6 +207,7 @@ class RoundTests(BackupTestCase):
         self.assert_time(self.run_round())
         self.assertEqual(self.rounds.status().cause, "")
 
+    @folder_only
     def test_progress_that_is_not_stored_does_not_advance_the_time(self):
         began = self.run_round()
         full = self.patch(os, "replace", NO_SPACE)
@@ -216,6 +219,22 @@ class RoundTests(BackupTestCase):
         full.restore()
         self.run_round()
         self.assertEqual(self.rounds.status().cause, "")
+
+    def test_a_manifest_that_a_killed_child_may_still_publish_is_overtaken(self):
+        def kill(draft):
+            self.child.kill()
+            raise BackupError("its child process has exited")
+
+        self.run_round()
+        fill(self.a.folder, {"y": b"temporary"})
+        killing = self.patch(Draft, "publish", kill)
+        self.run_round()
+        killing.restore()
+        (self.a.folder / "y").unlink()
+        self.run_round()
+        self.run_round()
+        self.assertEqual(self.manifests(), [1, 2])
+        self.assert_restores({"x": b"1"})
 
     def test_a_move_or_a_restart_does_not_advance_the_time(self):
         began = self.run_round()
@@ -247,6 +266,7 @@ class RoundTests(BackupTestCase):
         self.run_round()
         self.assertFalse(self.rounds.status().is_known)
 
+    @folder_only
     def test_a_lost_folder_has_no_id_but_a_cause(self):
         self.run_round()
         self.assertNotEqual(self.rounds.status().id, "")

@@ -11,6 +11,7 @@ import sys
 
 from msgspec.structs import replace
 
+from tests.client.named_rings.backups.both_stores import InBucket
 from tests.client.named_rings.backups.support import (
     RING,
     SIZE,
@@ -22,6 +23,7 @@ from tests.client.named_rings.backups.support import (
 from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders import worker_program
 from tests.client.named_rings.folders.support import fill
+from tests.support.buckets.faults import refusal
 from tests.support.older_release import older_source
 from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -242,6 +244,35 @@ class ReportTests(WorkerTestCase):
             self.wait_for_notice("no longer makes a backup")
             (self.base / "a/ring/backup.json").unlink()
             wait_until(lambda: not self.client.health().notices, "the problem's end")
+
+
+class BucketTests(InBucket, WorkerTestCase):
+    def test_a_failing_bucket_is_named_and_stops_no_request_and_no_move(self):
+        self.patch(worker_reports, "OVERDUE_SECONDS_MIN", 0.5)
+        with self.join("a") as a:
+            wait_until(lambda: self.report_of("a").get("age") is not None, "the first round")
+            self.assertEqual(self.report_of("a")["bucket"], str(self.backup))
+            self.proxy.handle = lambda request: refusal(400, "ExpiredToken")
+            self.wait_for_notice("the keys have expired")
+            self.write(a, 3, "one")
+            with self.join("b") as b:
+                self.assertTrue(self.ring.wait(WAIT_SECONDS))
+                self.write(b, 3, "two")
+                self.proxy.handle = self.proxy.forward
+                wait_until(lambda: not self.client.health().notices, "the problem's end")
+        self.restore("all")
+        self.assertEqual(notes(self.base / "all/3/db"), ["one", "two"])
+
+    def test_another_worker_loads_a_lost_ones_last_writes(self):
+        with self.join("a", backup_interval=3600) as a:
+            wait_until(lambda: self.report_of("a").get("age") is not None, "the first round")
+            for vnode in range(SIZE):
+                self.write(a, vnode, "last")
+        with self.join("b"):
+            result = self.uring("recover", "--from", self.backup, "--lost", "a", "--yes")
+            self.assertEqual(result.exit_code, exit_codes.OK, result.output)
+        found = [notes(self.base / f"b/vnodes/{vnode}/db") for vnode in range(SIZE)]
+        self.assertEqual(found, [["last"]] * SIZE)
 
 
 class RecoveryTests(WorkerTestCase):

@@ -34,12 +34,15 @@ class WorkerTestCase(FolderTestCase):
         self.client = self.enterContext(Client(self.endpoint, timeout=WAIT_SECONDS))
         self.ring = self.client.ring(RING)
         self.ring.create(SIZE)
-        self.backup = self.base / "backup"
-        self.backup.mkdir()
+        self.backup = self.create_backup()
         self.addCleanup(self.flushLoggedErrors)
 
+    def create_backup(self):
+        (self.base / "backup").mkdir()
+        return self.base / "backup"
+
     def join(self, name, kind=FolderStorage, ring=None, **options):
-        options = {"backup": self.backup, "backup_interval": 0.1} | options
+        options = {"backup": str(self.backup), "backup_interval": 0.1} | options
         storage = kind(self.base / name / "vnodes", **options)
         directory = self.base / name / "ring"
         return (ring or self.ring).join(storage, worker=name, directory=directory, ttl=WAIT_SECONDS)

@@ -8,4 +8,5 @@ defines the format, and ``layout.py``, which finds and reads its files.
 - ``copier.py`` is the worker's child process, which answers the requests of ``messages.py`` with
   the help of ``child``.
 - ``reading`` restores and verifies, for that process and for the commands.
+- ``stores`` has the folder and the bucket, behind one interface.
 """

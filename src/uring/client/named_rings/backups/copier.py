@@ -218,7 +218,7 @@ class Copier:
         source = os.path.join(self._root, str(request.vnode))
         patterns = self._opening.patterns
         manifest = Capture(source, request, patterns, draft, self._scratch, vnode.last_resort).run()
-        if draft.previous is not None and not vnode.must_publish(manifest, draft.previous):
+        if draft.previous is not None and not _must_publish(request, manifest, draft.previous):
             draft.check_basis()
             return self._describe(draft.previous, is_new=False)
         draft.stage(replace(manifest, lag=self._clock.lag()))
@@ -274,6 +274,13 @@ class Copier:
         warning = self._warning
         self._warning = ""
         return Done(warning)
+
+
+def _must_publish(request: Stage, manifest: Manifest, previous: Manifest) -> bool:
+    """A new lease always does, so that what an earlier process has staged can never count."""
+    if request.is_in_doubt or manifest.owner != previous.owner:
+        return True
+    return (manifest.stale, manifest.entries) != (previous.stale, previous.entries)
 
 
 class _Heartbeat:

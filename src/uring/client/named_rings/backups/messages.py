@@ -53,6 +53,8 @@ class Stage(Message, frozen=True):
     """Whether the vnode's folder is new, as after an abandon or a mistaken deletion."""
     mapped: list[str]
     """The names of the files that the worker can change through a mapping."""
+    is_in_doubt: bool = False
+    """Whether the vnode's last manifest has failed to be published, but could still appear."""
 
 
 class Staged(Message, frozen=True):

@@ -22,7 +22,7 @@ class NewRingGuard:
         return (
             "this new ring stays closed, because its backup belongs to an earlier ring of that "
             f"name.  If that is gone for good, load its files with: {command}.  To start empty, "
-            "pass an empty folder as backup="
+            "give backup= an empty folder or prefix"
         )
 
     async def check(self, session: Session) -> None:

@@ -5,7 +5,8 @@
   ``contents.py``.
 - ``live_database.py`` copies a database, with ``sqlite_locks.py``.  ``copied_database.py`` recovers
   and checks the copy.
-- ``draft.py`` stores the copies, and publishes their manifest.  ``pruning.py`` deletes old ones, by
+- ``owned_vnode.py`` keeps what one ownership knows.  ``basis.py`` reads the newest manifest, and
+  ``draft.py`` stores the copies, and publishes its successor.  ``pruning.py`` deletes old ones, by
   the time of ``backup_clock.py``.
 - ``identity.py`` makes sure that this is the right backup, and ``claim.py`` that no other cluster
   uses it.

@@ -54,5 +54,5 @@ def _refusal(backup: BackupFolder, advice: str) -> BackupError:
     belongs = "belongs" if backup.header.cluster else "may belong"
     return BackupError(
         f"{shown(backup.path)} {belongs} to another cluster, as after a restore or a copy of the "
-        f"cluster; {advice}.  For a drill or a staging copy, pass a new, empty folder as backup="
+        f"cluster; {advice}.  For a drill or a staging copy, give backup= an empty folder or prefix"
     )

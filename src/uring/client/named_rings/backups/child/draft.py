@@ -12,7 +12,7 @@ from uring.client.named_rings.backups.child.basis import Basis
 from uring.client.named_rings.backups.child.scratch import Copy, split_into_chunks
 from uring.client.named_rings.backups.layout import Listed, VnodeFolder, manifest_name
 from uring.client.named_rings.backups.records import Chunk, Entry, Manifest, seal
-from uring.client.named_rings.errors import Overtaken
+from uring.client.named_rings.errors import BackupError, Overtaken
 
 
 class Draft:
@@ -78,7 +78,13 @@ class Draft:
     def publish(self) -> Basis:
         """Make the staged manifest the backup.  Raises Overtaken if another worker was faster."""
         self._staging.publish()
-        return Basis(self._list_expecting(self.number), self.manifest)
+        listed = self._list_expecting(self.number)
+        if (self.manifest.chunks & self._listed.chunks.keys()) - listed.chunks.keys():
+            raise BackupError(
+                "something has deleted chunks from its backup, so the next pass stores them again; "
+                "make sure that no lifecycle rule or cleanup job removes current files there"
+            )
+        return Basis(listed, self.manifest)
 
     def discard(self) -> None:
         self._staging.discard()

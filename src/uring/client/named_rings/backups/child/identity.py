@@ -46,7 +46,7 @@ class Identity:
         self._claim = Claim(root)
 
     def open(self, request: Open) -> BackupFolder:
-        """Return the ring's backup.  Raises BackupError if the folder has anything else."""
+        """Return the ring's backup.  Raises BackupError if the store has anything else."""
         memory = self._read_memory()
         header = read_header(self._store)
         found = None if header is None else header.id
@@ -75,7 +75,7 @@ class Identity:
         return BackupFolder(self._store, header)
 
     def check(self, backup: BackupFolder) -> None:
-        """Raise BackupError unless the folder still has the backup that was opened."""
+        """Raise BackupError unless the store still has the backup that was opened."""
         header = read_header(self._store)
         if header is None or header.id != backup.header.id:
             raise self._lost()

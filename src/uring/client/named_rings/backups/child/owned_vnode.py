@@ -13,7 +13,7 @@ from uring.client.named_rings.backups.child.databases import LastResort
 from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.child.pruning import Pruner
 from uring.client.named_rings.backups.layout import VnodeFolder, complete_at, passes_of
-from uring.client.named_rings.backups.records import Manifest, Owner
+from uring.client.named_rings.backups.records import Owner
 
 
 class OwnedVnode:
@@ -39,8 +39,6 @@ class OwnedVnode:
         self._pruning: Future[None] | None = None
         self._prune_at = next_look_at(folder)
         """When pruning may run without a new manifest."""
-        self._is_in_doubt = False
-        """Whether a manifest that has failed could still appear."""
 
     def begin_draft(self) -> Draft:
         is_known = self.cache.is_valid
@@ -57,22 +55,14 @@ class OwnedVnode:
             self._pruner.forget()
         return draft
 
-    def must_publish(self, manifest: Manifest, previous: Manifest) -> bool:
-        """A new lease always does, so that what an earlier process has staged can never count."""
-        if self._is_in_doubt or manifest.owner != previous.owner:
-            return True
-        return (manifest.stale, manifest.entries) != (previous.stale, previous.entries)
-
     def publish(self, draft: Draft) -> None:
         self.cache.forget()
-        self._is_in_doubt = True
         try:
             self._check_identity()
             self._pruner.note_manifest(draft.number)
             self.cache.remember(draft.publish())
         finally:
             draft.discard()
-        self._is_in_doubt = False
         if self._begins_period(draft):
             self._start_pruning()
 

@@ -14,6 +14,7 @@ from obstore.store import S3Store
 from uring.client.named_rings.backups.stores.bucket_errors import explain
 from uring.client.named_rings.backups.stores.bucket_settings import read_client_options
 from uring.client.named_rings.errors import BucketError
+from uring.client.named_rings.folders.tree import shown
 
 if TYPE_CHECKING:
     from obstore.store import RetryConfig
@@ -53,6 +54,12 @@ class BucketClient:
         # Without the second permission, S3 answers for a missing object with 403.
         with self._needing("s3:GetObject, and s3:ListBucket"):
             reply = self._connection.get(name)
+            # That would otherwise look like a damaged object.
+            if not reply.meta["e_tag"] and "html" in reply.attributes.get("Content-Type", ""):
+                raise BucketError(
+                    f"{shown(self._location)} cannot be used: the reply is a web page; check that "
+                    "AWS_ENDPOINT_URL names the store's API, and not its console"
+                )
             modified_at = reply.meta["last_modified"].timestamp()
             return bytes(reply.bytes()), modified_at
 

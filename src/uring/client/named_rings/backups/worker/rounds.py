@@ -77,6 +77,8 @@ class Rounds:
         self._opened: dict[int, Owner] = {}
         """The ownerships that the child was told of then."""
         self._publishing: dict[int, _Outcome] = {}
+        self._in_doubt: set[int] = set()
+        """The vnodes whose last manifest was not confirmed.  In a bucket, it can still arrive."""
         self._unstored: dict[int, tuple[Pass, Coverage]] = {}
         self._new_folders: dict[int, int] = {}
         """The token of each served vnode whose folder was created since its last pass."""
@@ -242,7 +244,7 @@ class Rounds:
             token = owner.token
             began_empty = self._has_new_folder(vnode, token)
             mapped = self._mapped.get(str(vnode), [])
-            request = Stage(vnode, owner, began_at, began_empty, mapped)
+            request = Stage(vnode, owner, began_at, began_empty, mapped, vnode in self._in_doubt)
             staged = self._child.call(request, Staged)
         finally:
             self._results.reading = None
@@ -273,6 +275,7 @@ class Rounds:
 
     def _count(self, outcome: _Outcome) -> None:
         request, staged, coverage = outcome
+        self._in_doubt.discard(request.vnode)
         self._results.damage[request.vnode] = staged.damage
         self._results.failures[request.vnode] = staged.stale
         if not staged.stale:
@@ -280,6 +283,7 @@ class Rounds:
 
     def _abandon(self, vnode: int) -> None:
         request = self._publishing.pop(vnode).request
+        self._in_doubt.add(vnode)
         if request.began_empty:
             self._new_folders.setdefault(vnode, request.owner.token)
 

@@ -1,0 +1,199 @@
+"""Each mistake with a bucket gets a message that names its cause, and that repeats no secret."""
+
+import os
+import traceback
+from datetime import timedelta
+from pathlib import Path
+from threading import Event
+
+from click.testing import CliRunner
+
+from contrib.cluster import free_ports
+from tests.client.named_rings.folders.support import FolderTestCase
+from tests.support.buckets.endpoints import ACCESS_KEY, SECRET_KEY, Endpoint
+from tests.support.buckets.faults import SLOW_DOWN, refusal
+from tests.support.buckets.proxy import Reply, running_proxy
+from uring.cli import exit_codes
+from uring.cli.main import main
+from uring.client.named_rings.backups.options import backup_of
+from uring.client.named_rings.backups.stores import bucket, bucket_client, location
+from uring.client.named_rings.backups.stores.bucket_errors import explain
+from uring.client.named_rings.backups.stores.bucket_settings import read_client_options
+from uring.client.named_rings.backups.stores.location import open_store
+from uring.client.named_rings.errors import BucketError
+from uring.client.sync import FolderStorage
+from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage
+
+URL = "s3://bucket/prefix"
+TOKEN = "dummy-session-token"
+
+
+class MessageTestCase(FolderTestCase):
+    """There is no store behind the proxy."""
+
+    def setUp(self):
+        super().setUp()
+        self.proxy = self.enterContext(running_proxy(None))
+        self.proxy.handle = lambda request: refusal(404, "NoSuchKey")
+        self.enterContext(self.proxy.endpoint.selected())
+        os.environ["AWS_SESSION_TOKEN"] = TOKEN
+        self.patch(bucket, "PAUSES", ())
+        self.patch(bucket_client, "RETRIES", {**bucket_client.RETRIES, "max_retries": 0})
+
+    def assert_no_secret(self, text):
+        self.assertEqual([it for it in (ACCESS_KEY, SECRET_KEY, TOKEN) if it in text], [])
+
+    def assert_names(self, cause, method="read", *arguments):
+        call = getattr(open_store(URL), method)
+        error = self.assert_fails(BucketError, cause, call, "name", *arguments)
+        self.assert_no_secret("".join(traceback.format_exception(error)))
+        return error
+
+
+class ReplyTests(MessageTestCase):
+    def refuse(self, status, code, details=""):
+        """Like S3, repeat the request's headers."""
+        self.proxy.handle = lambda it: refusal(status, code, f"{details}<Sent>{it.headers}</Sent>")
+
+    def test_each_refusal_is_explained_and_is_not_retried(self):
+        for cause, *reply in (
+            ("the bucket does not exist", 404, "NoSuchBucket"),
+            ("another region", 301, "PermanentRedirect"),
+            ("to eu-west-1", 400, "AuthorizationHeaderMalformed", "<Region>eu-west-1</Region>"),
+            ("the access key is unknown", 403, "InvalidAccessKeyId"),
+            ("the secret key is wrong", 403, "SignatureDoesNotMatch"),
+            ("the keys have expired", 400, "ExpiredToken"),
+            ("clock differs", 403, "RequestTimeTooSkewed"),
+            ("lifecycle rule", 403, "InvalidObjectState"),
+            ("has rejected a request", 400, "SomethingNew"),
+        ):
+            self.refuse(*reply)
+            self.assertFalse(self.assert_names(cause).is_temporary)
+
+    def test_each_kind_of_request_names_its_permission(self):
+        self.refuse(403, "AccessDenied")
+        self.assert_names("s3:GetObject, and s3:ListBucket")
+        self.assert_names("s3:ListBucket", "list")
+        self.assert_names("s3:PutObject", "write", b"")
+        self.assert_names("s3:DeleteObject", "delete")
+
+    def test_a_404_from_something_other_than_a_store_is_no_missing_object(self):
+        self.proxy.handle = lambda request: Reply(404, {}, b"404 page not found")
+        self.assert_names("AWS_ENDPOINT_URL")
+
+    def test_a_web_page_is_not_taken_for_a_damaged_object(self):
+        self.proxy.handle = lambda request: Reply(200, {"content-type": "text/html"}, b"Log in")
+        self.assert_names("not its console")
+
+    def test_outages_are_temporary(self):
+        for cause, reply in (("overloaded", SLOW_DOWN), ("the connection has failed", None)):
+            self.proxy.handle = lambda request, reply=reply: reply
+            self.assertTrue(self.assert_names(cause).is_temporary)
+
+    def test_a_silent_store_times_out(self):
+        ended = Event()
+        self.addCleanup(ended.set)
+        self.proxy.handle = lambda request: ended.wait() and None
+        self.patch(bucket_client, "SILENCE_SECONDS", 0.05)
+        self.assertTrue(self.assert_names("timed out").is_temporary)
+
+    def test_a_closed_port_is_named(self):
+        with Endpoint(*free_ports(1)).selected():
+            self.assert_names("the connection is refused")
+
+    def test_a_private_ca_must_be_named(self):
+        with running_proxy(None, self.base / "ca") as proxy, proxy.endpoint.selected():
+            proxy.handle = self.proxy.handle
+            self.assertRaises(FileNotFoundError, open_store(URL).read, "name")
+            del os.environ["AWS_CA_BUNDLE"]
+            self.assert_names("name a private CA in AWS_CA_BUNDLE")
+
+    def test_every_command_accepts_the_url_and_prints_the_cause(self):
+        self.refuse(400, "ExpiredToken")
+        for words in (
+            ["restore", URL, str(self.base / "new")],
+            ["restore", URL, "--check"],
+            ["restore", URL, "--list"],
+            ["recover", "--from", URL, "--everything"],
+            ["rollback", "--from", URL, "--vnode=1", "--before=2030-01-31T08:00"],
+        ):
+            result = CliRunner().invoke(main, ["-e", "127.0.0.1:1", "ring", *words, "--ring=r"])
+            self.assertEqual(result.exit_code, exit_codes.FAILED, result.output)
+            self.assertIn("the keys have expired", result.output)
+            self.assert_no_secret(result.output)
+
+
+class SettingTests(MessageTestCase):
+    """Those without keys make no request."""
+
+    def assert_refused(self, text, **variables):
+        with self.proxy.endpoint.selected():
+            os.environ.update(variables)
+            self.assert_no_secret(str(self.assert_fails(BucketError, text, read_client_options)))
+
+    def test_invalid_variables_are_named(self):
+        self.assert_refused("AWS_SECRET_ACCESS_KEY has", AWS_SECRET_ACCESS_KEY=f"{SECRET_KEY}\r")
+        self.assert_refused("AWS_ACCESS_KEY_ID has quotes", AWS_ACCESS_KEY_ID=f'"{ACCESS_KEY}"')
+        self.assert_refused("a region's code", AWS_REGION="EU (Ireland)")
+        self.assert_refused("set AWS_ALLOW_HTTP=true", AWS_ALLOW_HTTP="false")
+        self.assert_refused("AWS_CA_BUNDLE cannot be read", AWS_CA_BUNDLE=str(self.base / "none"))
+        for endpoint in ("127.0.0.1:1", f"http://a:{SECRET_KEY}@127.0.0.1", "http://127.0.0.1:x"):
+            self.assert_refused("must be a URL without keys", AWS_ENDPOINT_URL=endpoint)
+
+    def test_missing_keys_and_a_profile_are_named(self):
+        no_keys = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}
+        self.assert_refused("set both", AWS_ACCESS_KEY_ID="")
+        self.assert_refused("does not read AWS_PROFILE", AWS_PROFILE="work", **no_keys)
+        self.assert_refused("there are no keys", AWS_EC2_METADATA_DISABLED="true", **no_keys)
+
+    def test_a_machine_without_a_role_is_told_to_set_keys(self):
+        del os.environ["AWS_ACCESS_KEY_ID"]
+        error = explain(Exception("Error performing PUT http://host/latest/api/token"), URL, "")
+        self.assertIn("no keys were found", str(error))
+
+    def test_an_empty_variable_counts_as_unset(self):
+        os.environ["AWS_ENDPOINT_URL_S3"] = ""
+        os.environ["AWS_SESSION_TOKEN"] = ""
+        seen = {}
+        self.proxy.handle = lambda it: seen.update(it.headers) or refusal(404, "NoSuchKey")
+        self.assertRaises(FileNotFoundError, open_store(URL).read, "name")
+        self.assertNotIn("x-amz-security-token", seen)
+
+
+class UrlTests(MessageTestCase):
+    def options_of(self, backup, kind=FolderStorage, **options):
+        return backup_of(kind(self.base / "root", backup=backup, **options))
+
+    def test_a_bad_url_is_refused_by_the_storage_and_the_commands(self):
+        for text, url in (
+            ("without keys", f"s3://{ACCESS_KEY}:{SECRET_KEY}@bucket/prefix"),
+            ("without keys", f"s3://{ACCESS_KEY}:a/{SECRET_KEY}@bucket"),
+            ("without keys", f"s3://bucket/prefix?secret={SECRET_KEY}"),
+            ("a host", "s3://127.0.0.1:9000/bucket"),
+            ("belongs in AWS_ENDPOINT_URL", f"https://a:{SECRET_KEY}@127.0.0.1/bucket"),
+            ("not a bucket's name", "s3://"),
+            ("not a bucket's name", "s3://my bucket"),
+            ("no empty part", "s3://bucket//prefix"),
+            ("no empty part", "s3://bucket/../other"),
+            ("at most 900 bytes", f"s3://bucket/{'x' * 1000}"),
+            ("two slashes", Path(URL)),
+        ):
+            error = self.assert_fails(ValueError, text, self.options_of, url)
+            result = CliRunner().invoke(main, ["ring", "restore", str(url), "--check", "--ring=r"])
+            self.assertEqual(result.exit_code, exit_codes.BAD_USE)
+            self.assertIn(text, " ".join(result.output.split()))
+            self.assert_no_secret(f"{error}{result.output}")
+
+    def test_a_missing_extra_is_named(self):
+        self.patch(location, "find_spec", lambda name: None)
+        self.assert_fails(ValueError, "uring[s3]", self.options_of, URL)
+
+    def test_other_spellings_name_the_same_backup(self):
+        for url in (f"{URL}/", f" {URL}\n", URL.replace("s3", "S3")):
+            self.assertEqual(self.options_of(url).location, URL)
+
+    def test_only_a_buckets_default_interval_is_a_minute(self):
+        for kind in (FolderStorage, AsyncioFolderStorage):
+            self.assertEqual(self.options_of(URL, kind).interval, 60)
+            self.assertEqual(self.options_of(self.base / "backup", kind).interval, 10)
+        self.assertEqual(self.options_of(URL, backup_interval=timedelta(seconds=5)).interval, 5)

@@ -1,0 +1,314 @@
+"""In a bucket, a pass relies on what it remembers, and any PUT can take effect much later."""
+
+import os
+import re
+import tarfile
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from msgspec.structs import replace
+
+from tests.client.named_rings.backups.both_stores import InBucket
+from tests.client.named_rings.backups.support import (
+    DAY,
+    HOUR,
+    SIZE,
+    BackupTestCase,
+    Machine,
+    notes,
+)
+from tests.client.named_rings.folders.support import content, fill
+from tests.selection import slow
+from tests.support.buckets.faults import refusal
+from tests.support.buckets.proxy import Reply
+from uring.client.named_rings.backups.messages import Done, Download, Identify
+from uring.client.named_rings.backups.stores.bucket import PRUNE_SECONDS
+from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.folders.swapping import PREFETCHED_NAME, Swap
+from uring.client.named_rings.orders.source import Load
+from uring.core.recipes.rings import Order
+
+DENIED = refusal(403, "AccessDenied")
+
+
+class BucketTestCase(InBucket, BackupTestCase):
+    def setUp(self):
+        self.prune_in_the_calling_thread()
+        super().setUp()
+
+    def intercept(self, matches, reply):
+        """Keep the matching requests from the store, and return the list that collects them."""
+        caught = []
+
+        def handle(request):
+            if not matches(request):
+                return self.proxy.forward(request)
+            caught.append(request)
+            return reply
+
+        self.proxy.handle = handle
+        return caught
+
+    def record(self):
+        requests = []
+        self.proxy.handle = lambda it: requests.append(it) or self.proxy.forward(it)
+        return requests
+
+    def run_round(self, machine, vnodes=range(SIZE)):
+        machine.open(owners=dict.fromkeys(vnodes, machine.owner))
+        for vnode in vnodes:
+            if machine.stage(vnode).is_new:
+                machine.publish()
+
+
+@slow
+class LatePutTests(BucketTestCase):
+    """The first owner's second manifest is on its way, and has no files."""
+
+    def setUp(self):
+        super().setUp()
+        self.keep_no_recent_states()
+        self.a.back_up({"x": b"first"})
+        (self.a.folder / "x").unlink()
+        caught = self.intercept(lambda it: it.path.endswith("/2.json"), DENIED)
+        self.assertRaises(BackupError, self.a.back_up)
+        self.late_put = caught[0]
+        self.proxy.handle = self.proxy.forward
+
+    def back_up_and_prune(self, machine, files):
+        self.clock.advance(PRUNE_SECONDS)
+        machine.back_up(files)
+
+    def arrive_under_a_pruned_number(self):
+        self.b.back_up({"x": b"second"})
+        self.back_up_and_prune(self.b, {"x": b"the third"})
+        self.assertEqual(self.manifests(), [1, 3])
+        self.assertEqual(self.proxy.forward(self.late_put).status, 200)
+
+    def test_no_reader_uses_it(self):
+        self.arrive_under_a_pruned_number()
+        self.assertEqual([each.number for each in self.reader().list_states(1)[0]], [1, 3])
+        self.assert_restores({"x": b"first"}, before=self.b.began)
+        self.assertEqual(self.reader().check(1)[1], [])
+        order = Order("", "rollback", 2)
+        self.assert_fails(BackupError, "no longer kept", self.reader().check_order, 1, order)
+
+    def test_pruning_deletes_it_and_not_the_state_that_stays_for_30_days(self):
+        self.arrive_under_a_pruned_number()
+        before = self.b.began
+        self.b.restart()
+        self.back_up_and_prune(self.b, {"x": b"the fourth"})
+        self.clock.advance(2 * DAY)
+        self.back_up_and_prune(self.b, {"x": b"the fifth one"})
+        self.assertNotIn(2, self.manifests())
+        self.assert_restores({"x": b"first"}, before)
+
+    def test_a_paused_owner_does_not_count_a_manifest_under_a_pruned_number(self):
+        self.a.stage()
+        self.b.back_up({"x": b"second"})
+        self.back_up_and_prune(self.b, {"x": b"the third"})
+        self.assert_fails(BackupError, "another process has changed", self.a.publish)
+        self.assert_restores({"x": b"the third"})
+
+    def test_an_owner_that_it_has_overtaken_continues_after_it(self):
+        self.b.open(owners={1: self.b.owner})
+        self.proxy.forward(self.late_put)
+        self.assertRaises(BackupError, self.b.back_up, {"x": b"second"})
+        self.b.back_up()
+        self.assertEqual(self.manifests()[-1], 3)
+        self.assert_restores({"x": b"second"})
+
+
+class MemoryTests(BucketTestCase):
+    def test_an_idle_vnode_makes_no_request_until_its_hourly_look(self):
+        self.run_round(self.a)
+        requests = self.record()
+        self.clock.advance(HOUR / 2)
+        self.run_round(self.a)
+        self.assertEqual([each.path.rpartition("/")[2] for each in requests], ["backup.json"])
+        self.clock.advance(HOUR / 2)
+        self.run_round(self.a)
+        listed = {
+            re.search(r"prefix=backup%2F(\d*)", it.target)[1] for it in requests if it.is_listing
+        }
+        self.assertEqual(listed, {"", *map(str, range(SIZE))})
+
+    @slow
+    def test_a_busy_vnode_is_pruned_every_ten_minutes(self):
+        self.a.keep = 0
+        self.a.restart()
+        counts = []
+        for _ in range(21):
+            self.clock.advance(59)
+            self.a.back_up({"x": os.urandom(8)})
+            counts.append(len(self.manifests()))
+        self.assertEqual((max(counts), counts[1:].count(1)), (10, 2))
+
+    @slow
+    def test_an_idle_vnodes_earlier_states_expire(self):
+        self.a.back_up({"x": b"1"})
+        self.a.back_up({"x": b"22"})
+        self.clock.advance(DAY)
+        self.a.back_up()
+        self.assertEqual((self.manifests(), len(self.chunks())), ([2], 1))
+
+    @slow
+    def test_a_new_ownership_stores_a_remembered_but_pruned_chunk_again(self):
+        self.keep_no_recent_states()
+        self.a.back_up({"x": b"1"})
+        self.a.back_up()
+        (chunk,) = self.chunks()
+        self.b.back_up({"x": b"22"})
+        chunk.unlink()
+        self.a.owner = self.a.owner._replace(token=3)
+        self.a.back_up()
+        self.assert_restores({"x": b"1"})
+
+    @slow
+    def test_a_chunk_that_has_expired_is_stored_again_within_an_hour(self):
+        self.a.back_up({"x": b"1"})
+        self.chunks()[0].unlink()
+        self.clock.advance(HOUR)
+        self.a.back_up()
+        self.assert_restores({"x": b"1"})
+
+    @slow
+    def test_a_pass_that_has_relied_on_an_expired_chunk_does_not_count(self):
+        self.a.back_up({"x": b"1"})
+        self.chunks()[0].unlink()
+        self.assert_fails(BackupError, "lifecycle rule", self.a.back_up, {"y": b"22"})
+        self.a.back_up()
+        self.assert_restores({"x": b"1", "y": b"22"})
+
+    @slow
+    def test_a_failed_upload_continues_with_its_finished_chunks(self):
+        self.a.back_up()
+        self.intercept(lambda it: it.is_conditional, DENIED)
+        self.assertRaises(BackupError, self.a.back_up, {"x": b"large"})
+        requests = self.record()
+        self.a.back_up()
+        self.assertNotIn(b"large", [each.body for each in requests])
+        self.assert_restores({"x": b"large"})
+
+
+@slow
+class FaultTests(BucketTestCase):
+    def test_a_missing_permission_to_delete_is_a_warning_from_the_first_round(self):
+        self.intercept(lambda it: it.method == "DELETE", DENIED)
+        self.a.back_up({"x": b"1"})
+        self.assertIn("s3:DeleteObject", self.a.warning)
+        self.assert_restores({"x": b"1"})
+
+    def test_a_copy_of_a_backup_is_refused_in_a_store_without_conditional_put(self):
+        self.a.back_up({"x": b"1"})
+        self.intercept(lambda it: it.is_conditional, Reply(200, {"etag": "0"}, b""))
+        self.assert_fails(BackupError, "ignores a conditional PUT", self.b.open)
+
+    def test_a_failing_request_is_never_skipped_as_damage(self):
+        self.a.back_up({"x": b"1"})
+        for reply in (DENIED, refusal(404, "NoSuchBucket"), Reply(404, {}, b"")):
+            self.intercept(lambda it: "/1/1-" in it.path, reply)
+            with TemporaryDirectory() as target:
+                restore = self.reader().restore
+                self.assert_fails(BackupError, "cannot be used", restore, 1, target, True)
+
+    def test_a_restore_finds_the_manifest_that_one_listing_has_missed(self):
+        def hide_once(request):
+            reply = self.proxy.forward(request)
+            if b"2.json</Key>" not in reply.body:
+                return reply
+            self.proxy.handle = self.proxy.forward
+            return reply._replace(body=reply.body.replace(b"2.json</Key>", b"2.other</Key>"))
+
+        self.a.back_up({"x": b"1"})
+        self.a.back_up({"x": b"22"})
+        self.proxy.handle = hide_once
+        self.assert_restores({"x": b"22"})
+
+    def test_a_new_ring_outlasts_a_short_outage_to_look_for_its_predecessor(self):
+        self.a.back_up()
+        failures = iter(range(8))
+        self.intercept(lambda it: next(failures, None) is not None, refusal(409, "Busy"))
+        self.assertEqual(self.b.ask(Identify()).header, self.reader().backup.header)
+
+
+@slow
+class LoadTests(BucketTestCase):
+    def setUp(self):
+        super().setUp()
+        for vnode in range(SIZE):
+            self.a.back_up({"x": b"%d" % vnode}, vnode)
+        order = Order(self.reader().backup.header.id)
+        self.loads = [Load(vnode, 1, order) for vnode in range(SIZE)]
+
+    def download(self, load, *upcoming):
+        swap = Swap(str(self.b.root), load.vnode)
+        swap.prepare()
+        opening = self.b.opening
+        self.assertIsInstance(
+            self.b.ask(Download(opening.ring, opening.lineages, load, upcoming)), Done
+        )
+        return content(swap.new_files)
+
+    def wait_for_prefetches(self):
+        for each in self.b.copier._downloader._prefetches.values():
+            each.result()
+
+    def test_upcoming_vnodes_are_fetched_early_and_only_once(self):
+        self.assertEqual(self.download(*self.loads), {"x": b"0"})
+        self.wait_for_prefetches()
+        requests = self.record()
+        for vnode in range(1, SIZE):
+            self.assertEqual(self.download(*self.loads[vnode:]), {"x": b"%d" % vnode})
+        self.assertEqual((requests, os.listdir(self.b.root / PREFETCHED_NAME)), ([], []))
+
+    def test_a_later_order_does_not_get_the_files_of_an_earlier_one(self):
+        self.download(*self.loads[:2])
+        self.wait_for_prefetches()
+        self.a.back_up({"x": b"later"})
+        self.assertEqual(self.download(self.loads[1]._replace(token=2)), {"x": b"later"})
+        self.assertEqual(os.listdir(self.b.root / PREFETCHED_NAME), [])
+
+    def test_a_damaged_upcoming_vnode_fails_only_its_own_download(self):
+        self.chunks()[0].write_bytes(b"damaged")
+        self.assertEqual(self.download(*self.loads), {"x": b"0"})
+        self.assert_fails(BackupError, "is damaged", self.download, *self.loads[1:])
+        self.assertEqual(self.download(*self.loads[2:]), {"x": b"2"})
+
+
+@slow
+class FormatTests(BucketTestCase):
+    def upload(self, sample):
+        with tarfile.open(Path(__file__).with_name(sample)) as archive:
+            for member in filter(tarfile.TarInfo.isfile, archive):
+                name = member.name.removeprefix("backup/")
+                (self.backup / name).write_bytes(archive.extractfile(member).read())
+
+    def continue_backup(self):
+        self.keep_no_recent_states()
+        self.a.opening = replace(self.a.opening, lineages=self.reader().backup.header.lineages)
+        self.a.back_up({"x": b"1"}, vnode=0)
+        self.assertEqual(content(self.restored(vnode=0)), {"x": b"1"})
+        self.assertEqual(notes(self.restored(self.a.began, 0) / "wal.sqlite3"), ["one", "two"])
+        self.assertEqual(self.reader().check(0)[1], [])
+
+    def test_a_folders_backup_continues_in_a_bucket(self):
+        self.upload("format_1.tar.gz")
+        self.continue_backup()
+
+    def test_the_sample_of_a_bucket_is_restored_without_its_stray_and_continued(self):
+        """The sample was written by 0.15.0.  It must never change."""
+        self.upload("bucket_format_1.tar.gz")
+        self.assertEqual(self.manifests(), [1, 2, 3])
+        self.assertEqual([each.number for each in self.reader().list_states(1)[0]], [1, 3])
+        self.assert_restores({"x": b"the third"})
+        self.continue_backup()
+
+    def test_a_buckets_backup_continues_in_a_folder(self):
+        self.a.back_up({"x": b"1"})
+        self.a.back_up({"x": b"22"})
+        fill(self.base / "folder", content(self.backup))
+        self.backup = self.base / "folder"
+        Machine(self, "c", token=3).back_up({"x": b"333"})
+        self.assertEqual(len(self.reader().list_states(1)[0]), 3)
+        self.assert_restores({"x": b"333"})
