@@ -13,6 +13,7 @@ from tests.manual.base import WEB_PORT, ReaderTestCase
 from tests.manual.pages import ROOT, Block, WrongPage, blocks, guide
 from tests.manual.reader import Reader
 from tests.selection import slow
+from tests.support.buckets.servers import shared_moto
 from tests.support.waiting import WAIT_SECONDS
 from uring.cli.commands.watch import watch
 from uring.request_handlers.encoding.watch_events import CHANNELS
@@ -25,7 +26,7 @@ silence.SILENT_SECONDS = 0
 runpy.run_module("uring", run_name="__main__")
 """
 AWAIT_BACKUP = (
-    "now=$(date +%s); until uring ring restore backup --ring tenants --check --json | python -c "
+    "now=$(date +%s); until uring ring restore $BACKUP --ring tenants --check --json | python -c "
     "\"import json, sys; sys.exit((json.loads(sys.stdin.read() or '{}').get('complete_at') or 0) "
     '< $now + 1)"; do sleep 0.5; done'
 )
@@ -37,12 +38,23 @@ def one_node_section(title):
     return section
 
 
+def in_test_bucket(page):
+    """Lead the guide's workers to a new bucket on loopback, and shorten their interval."""
+    moto = shared_moto()
+    variables = " ".join(f"{name}={value}" for name, value in moto.variables().items())
+    page, count = re.subn("export AWS_.*", f"export {variables}", page)
+    if count != 1:
+        raise WrongPage("the page must set its AWS_ variables in one line")
+    page = page.replace("s3://my-backups", f"s3://{moto.create_bucket()}")
+    return page.replace('["BACKUP"])', '["BACKUP"], backup_interval=1)')
+
+
 @slow
 class PageTests(ReaderTestCase):
     """Each guide without a method of its own gets one below."""
 
-    def read(self, path, has_node=True, prepare=lambda reader: None):
-        page = (ROOT / path).read_text("utf-8")
+    def read(self, path, has_node=True, prepare=lambda reader: None, adapt=lambda page: page):
+        page = adapt((ROOT / path).read_text("utf-8"))
         if "$ curl" in page and shutil.which("curl") is None:
             raise SkipTest("curl is not installed")
         reader = self.reader(has_node)
@@ -127,7 +139,7 @@ class PageTests(ReaderTestCase):
         def copy_script(reader):
             shutil.copy(ROOT / "examples/adopt.py", reader.folder)
 
-        self.read("docs/guides/ring-files.md", prepare=copy_script)
+        self.read("docs/guides/ring-files.md", prepare=copy_script, adapt=in_test_bucket)
 
     def test_ring_recovery(self):
         """The backup's interval and the silence before a takeover are shortened."""
@@ -136,11 +148,11 @@ class PageTests(ReaderTestCase):
         reader = self.reader()
         (reader.folder / "hurried.py").write_text(HURRIED_COMMAND)
         setup = (ROOT / "docs/guides/ring-files.md").read_text("utf-8").partition("<!-- retry")[0]
-        self.follow(reader, setup.replace('backup="backup"', 'backup="backup", backup_interval=1'))
+        self.follow(reader, in_test_bucket(setup))
         page = (ROOT / "docs/guides/ring-recovery.md").read_text("utf-8")
         page = re.sub(r"\$ uring (?=.*--everything)", "$ python hurried.py ", page)
         page = page.replace("$ kill", f"$ {AWAIT_BACKUP}; kill")
-        self.follow(reader, page.replace("sleep 15", f"{AWAIT_BACKUP}; sleep 1"))
+        self.follow(reader, page.replace("sleep 90", f"{AWAIT_BACKUP}; sleep 1"))
 
     def test_fastapi(self):
         """Orders at the same time take turns, and all workers end properly."""

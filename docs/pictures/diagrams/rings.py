@@ -43,10 +43,10 @@ def backup() -> Drawing:
     )
     for x in (130, 400):
         it.arrow((x, 78), (x, 178))
-        it.note(x + 8, 112, "changed files,", "about every ten seconds")
+        it.note(x + 8, 112, "changed files,", "in each round")
     it.frame(20, 164, 490, 122)
     for x, name in ((36, "vnodes 0-3"), (306, "vnodes 4-7")):
         it.box(x, 180, 188, 68, "disk", name, "the newest state,", "and some earlier ones")
-    it.text(265, 272, "the backup: one folder that all machines share")
+    it.text(265, 272, "the backup: a bucket, or a shared folder")
     it.arrow((494, 214), (670, 214), (670, 80), words="uring ring recover")
     return it

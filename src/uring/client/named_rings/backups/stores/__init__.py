@@ -1,6 +1,6 @@
 """The places that can hold a backup.  Nothing else calls the file system or S3 for it.
 
-Start with the interface in ``base.py``, which ``folder.py`` and ``bucket.py`` implement.
+Start with ``base.py``, the interface that ``folder.py`` and ``bucket.py`` implement.
 ``location.py`` chooses between them.  ``bucket_client.py`` makes the requests, with
 ``bucket_settings.py`` and ``bucket_errors.py``, and ``pool.py`` runs them in parallel.
 """

@@ -44,7 +44,7 @@ class BucketClient:
 
     def list(self, folder: str) -> list[str]:
         with self._needing("s3:ListBucket"):
-            found = self._connection.list_with_delimiter(folder or None)
+            found = self._s3.list_with_delimiter(folder or None)
         paths = [*found["common_prefixes"], *(each["path"] for each in found["objects"])]
         # Consoles and some tools store the folder itself as an empty object.
         return [each.rpartition("/")[2] for each in paths if each != folder]
@@ -53,7 +53,7 @@ class BucketClient:
         """Return the content, and the time of the upload."""
         # Without the second permission, S3 answers for a missing object with 403.
         with self._needing("s3:GetObject, and s3:ListBucket"):
-            reply = self._connection.get(name)
+            reply = self._s3.get(name)
             # That would otherwise look like a damaged object.
             if not reply.meta["e_tag"] and "html" in reply.attributes.get("Content-Type", ""):
                 raise BucketError(
@@ -65,19 +65,19 @@ class BucketClient:
 
     def put(self, name: str, data: bytes, mode: Literal["create", "overwrite"]) -> None:
         with self._needing("s3:PutObject"):
-            connection = self._connection if len(data) <= SMALL_BYTES else self._upload_connection
+            connection = self._s3 if len(data) <= SMALL_BYTES else self._s3_for_uploads
             connection.put(name, data, mode=mode, use_multipart=False)
 
     def delete(self, name: str) -> None:
         with self._needing("s3:DeleteObject"):
-            self._connection.delete(name)
+            self._s3.delete(name)
 
     @cached_property
-    def _connection(self) -> S3Store:
+    def _s3(self) -> S3Store:
         return self._connect(SILENCE_SECONDS)
 
     @cached_property
-    def _upload_connection(self) -> S3Store:
+    def _s3_for_uploads(self) -> S3Store:
         return self._connect(UPLOAD_SECONDS)
 
     def _connect(self, silence: float) -> S3Store:
