@@ -12,11 +12,15 @@ from tests.support.package_index import NO_INDEX
 from tests.support.shared_folders import built_once
 
 PROJECT = ROOT / "uring-client"
-_ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+
+
+def environment():
+    """Return this process's variables, without the path that leads to the checkout."""
+    return {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
 
 
 def run(*words):
-    done = subprocess.run(words, env=_ENVIRONMENT, cwd="/", capture_output=True, text=True)
+    done = subprocess.run(words, env=environment(), cwd="/", capture_output=True, text=True)
     if done.returncode and any(sign in done.stderr for sign in NO_INDEX):
         raise SkipTest(f"pip cannot fetch packages here: {done.stderr.splitlines()[-1]}")
     assert done.returncode == 0, done.stdout + done.stderr

@@ -20,8 +20,8 @@ PROGRAM = Path(__file__).parent / "program.py"
 FOR_SCHEDULES = ("cronsim", "tzdata")
 
 
-def dependencies(project):
-    return tomllib.loads((project / "pyproject.toml").read_text())["project"]["dependencies"]
+def dependencies(project, kind="dependencies"):
+    return tomllib.loads((project / "pyproject.toml").read_text())["project"][kind]
 
 
 def files(project):
@@ -36,6 +36,12 @@ class DependencyTests(SynchronousTestCase):
         others = [each for each in needed if not each.startswith(FOR_SCHEDULES)]
         self.assertLessEqual(len(others), 4)
         self.assertEqual([each for each in dependencies(ROOT) if "uring" in each], [])
+
+    def test_extras_for_applications_are_the_same_in_both_packages(self):
+        whole = dependencies(ROOT, "optional-dependencies")
+        for_developers = {"bench", "contrib", "dev", "docs", "examples", "lint", "test", "types"}
+        expected = {name: whole[name] for name in whole.keys() - for_developers}
+        self.assertEqual(dependencies(PROJECT, "optional-dependencies"), expected)
 
 
 @slow
