@@ -16,7 +16,7 @@ def run_overlapping(report, run_case, names, processes):
         results = pool.map(partial(_capture, run_case), names)
         for name, (output, failures, result) in zip(names, results, strict=True):
             print(output, end="", flush=True)
-            report.check([(f"{name} has passed", not failures)])
+            report.check([(f"the case {name} has passed", not failures)])
             returned.append(result)
     return returned
 

@@ -7,7 +7,8 @@ directly to the server, so that they see more states.
 - ``situations``: vnodes return to a restarted or a running worker, and one is rolled back, while
   their earlier chunks are pruned.
 - ``drill``: the folders' drill on moto.  The proxy delays each request by 50 ms, and adds 503s,
-  409s, lost replies, late PUTs and short pages.  Each kind must occur, and each seed must prune.
+  409s, lost replies, late PUTs and short pages.  Each kind must occur, some late PUTs must leave
+  strays, and each seed must prune.
 - ``recoveries``: with the same faults and three nodes, one command recovers a machine, a tenant, a
   vnode and the site.
 - ``seaweedfs``: the drill on a real SeaweedFS, and its first seed over TLS.  It needs conda-forge's

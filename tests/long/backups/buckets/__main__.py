@@ -6,7 +6,7 @@ from unittest import SkipTest
 
 from tests.long.backups import buckets
 from tests.long.backups.buckets import cases
-from tests.long.backups.buckets.disturbance import FAULTS, check_counts
+from tests.long.backups.buckets.disturbance import FAULTS, STRAYS, check_counts
 from tests.long.backups.buckets.planted import BUGS
 from tests.long.backups.buckets.situations import SITUATIONS
 from tests.long.backups.drill import describe
@@ -21,7 +21,7 @@ def _run_seeds(report, asked, count, **options):
     results = run_overlapping(report, partial(cases.run_seed, **options), seeds, asked.parallel)
     totals = sum(results, Counter())
     print("in all:", describe(totals))
-    report.check(check_counts(totals, FAULTS))
+    report.check(check_counts(totals, [*FAULTS, STRAYS]))
 
 
 def situations(report, asked):

@@ -11,9 +11,10 @@ from http import HTTPStatus
 from tests.support.buckets.faults import CONFLICT, SLOW_DOWN, handling, with_short_page
 
 LATENCY_SECONDS = 0.05
-LATE_SECONDS = (1, 12)
-"""Long enough for some manifests' numbers to be pruned meanwhile."""
+LATE_SECONDS = (1, 5)
 FAULTS = ("503s", "409s", "lost replies", "late PUTs", "short pages")
+STRAYS = "strays"
+"""The late PUTs that have created a manifest under a pruned number."""
 PRUNED = {"pruned manifests": r"/\d+\.json$", "pruned chunks": r"/\d+-[0-9a-f]{64}$"}
 
 
@@ -31,6 +32,8 @@ class _Disturbance:
         self._counts = counts
         self._lock = threading.Lock()
         self._timers = []
+        self._until_pruned = {}
+        """Late PUTs by path.  After a random delay, hardly any would find its number free."""
 
     def handle(self, request):
         time.sleep(LATENCY_SECONDS)
@@ -41,14 +44,17 @@ class _Disturbance:
             self._count("409s")
             return CONFLICT
         if request.method == "PUT" and self._happens(0.08 if request.is_conditional else 0.02):
-            timer = threading.Timer(self._chance.uniform(*LATE_SECONDS), self._put_late, [request])
-            timer.start()
-            self._timers.append(timer)
+            if request.is_conditional and self._happens(0.7):
+                self._until_pruned[request.path] = request
+            else:
+                self._delay(request)
             return None
         if request.is_listing and self._happens(0.3):
             request = with_short_page(request, self._chance.randint(1, 10))
         reply = self._forward(request)
         self._observe(request, reply)
+        if request.method == "DELETE" and (late := self._until_pruned.pop(request.path, None)):
+            self._delay(late, is_pruned=True)
         if self._happens(0.08 if request.is_conditional else 0.02):
             self._count("lost replies")
             return None
@@ -60,11 +66,16 @@ class _Disturbance:
         for timer in self._timers:
             timer.join()
 
-    def _put_late(self, request):
-        reply = self._forward(request)
-        self._count("late PUTs")
-        if request.is_conditional and reply.status == HTTPStatus.OK:
-            self._count("late PUTs that created a manifest")
+    def _delay(self, request, is_pruned=False):
+        def put():
+            reply = self._forward(request)
+            self._count("late PUTs")
+            if is_pruned and reply.status == HTTPStatus.OK:
+                self._count(STRAYS)
+
+        timer = threading.Timer(self._chance.uniform(*LATE_SECONDS), put)
+        timer.start()
+        self._timers.append(timer)
 
     def _observe(self, request, reply):
         self._count("requests")
