@@ -11,6 +11,8 @@
     bench/run ring-move ring-join --baseline DIR       some of them, also with another checkout
     bench/run ring-backup --rounds 1 --shared-disk     the age and the cost of a ring's backup
     bench/run ring-recovery --shared-disk              a lost worker's recovery, beside a restore
+    bench/run ring-bucket --shared-disk                a backup in SeaweedFS, with 50 ms of latency
+    bench/run ring-bucket-load --shared-disk           loading from it, beside rclone copy
     bench/run routing                                  a router's CPU time, beside uvicorn and nginx
     bench/run routing --baseline DIR                   also beside the router of another checkout
     bench/run routing-growth                           a router with 500 and 5,000 keys or sockets
@@ -35,6 +37,7 @@ from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
+from unittest import SkipTest
 
 from bench.clients.workloads import CLIENT_WORKLOADS, OWN_CLIENTS, PEERS, Client, warm_up
 from bench.cluster import ClusterFailed
@@ -69,6 +72,7 @@ from bench.workloads import LARGE, WORKLOADS, Figures, Settings, fill, number_of
 from bench.zookeeper import ZooKeeper, class_path
 from contrib import disks, sandbox
 from tests.support.postgres import find_programs, running_postgres
+from tests.support.programs import find
 from uring.utils.system import open_files
 
 System = Uring | Etcd | ZooKeeper
@@ -94,6 +98,7 @@ GROUPS = (
     "routing",
     "routing-growth",
 )
+BUCKET_PROGRAMS = {"ring-bucket": ("weed",), "ring-bucket-load": ("weed", "rclone")}
 
 
 def note(text: str) -> None:
@@ -162,6 +167,7 @@ def parse_options() -> argparse.Namespace:
     if "ring-backup" in names:
         names = [*names, *BACKUP_WORKLOADS]
     options.of_rings = [name for name in RING_WORKLOADS if {name, "ring"} & set(names)]
+    options.of_rings = [name for name in options.of_rings if can_run(name, options.workload)]
     options.of_routing = [name for name in ROUTING_WORKLOADS if {name, "routing"} & set(names)]
     options.of_growth = [name for name in GROWTH_WORKLOADS if {name, "routing-growth"} & set(names)]
     options.no_redis |= "ring-move" not in options.of_rings
@@ -177,6 +183,20 @@ def parse_options() -> argparse.Namespace:
     if options.of_growth:
         prepare_growth(options)
     return options
+
+
+def can_run(workload: str, named: Sequence[str]) -> bool:
+    """Return False if a bucket's workload lacks a program.  If it was asked for by name, exit."""
+    try:
+        for name in BUCKET_PROGRAMS.get(workload, ()):
+            find(name)
+    except SkipTest as problem:
+        text = f"{workload} cannot run (conda-forge: seaweedfs, rclone): {problem}"
+        if workload in named:
+            parser().error(text)
+        print(text, file=sys.stderr)
+        return False
+    return True
 
 
 def find_valkey(name: str) -> str:

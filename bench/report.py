@@ -109,6 +109,22 @@ METRICS = {
     "recovery_first_seconds": "Seconds from the command's start until the first vnode opens",
     "recovery_mb": "Peak memory that a recovery adds to a worker and its children, in MB",
     "recovery_growth": "Time of a recovery, compared with a tenth of the files (10 is linear)",
+    "bucket_restart_seconds": "Time of a restarted worker's first round, in seconds",
+    "bucket_restart_requests": "Requests of a restarted worker's first round",
+    "bucket_saved_light": "Vnodes of 20 that are fully backed up after one write each and a stop",
+    "bucket_saved_busy": "Vnodes of 20 that are fully backed up after constant writes and a stop",
+    "bucket_stop_seconds": "Time of a worker's stop after constant writes, in seconds",
+    "bucket_idle_requests": "Requests of an idle worker's round",
+    "bucket_idle_puts": "PUT and LIST requests of an idle worker's round",
+    "bucket_idle_gets": "GET and DELETE requests of an idle worker's round",
+    "bucket_pass_puts": "PUT and LIST requests for a vnode with one changed row",
+    "bucket_pass_gets": "GET and DELETE requests for a vnode with one changed row",
+    "rclone_seconds": "Time of rclone copy with 16 transfers, in seconds",
+    "restore_per_rclone": "Time of a restore, compared with rclone copy with 16 transfers",
+    "recovery_per_rclone": "Time of a recovery, compared with rclone copy with 16 transfers",
+    "rclone_requests": "Requests of rclone copy",
+    "restore_requests": "Requests of a restore",
+    "recovery_requests": "Requests during a recovery, with the new owner's backup",
     "wal_plain_p99_ms": "99th percentile of writes with WAL and no backup, in ms",
     "wal_backup_p99_ms": "99th percentile of writes with WAL and a backup, in ms",
     "journal_plain_p99_ms": "99th percentile of writes without WAL and with no backup, in ms",
@@ -138,7 +154,13 @@ METRICS = {
     "socket_kb": "Memory of a forwarded WebSocket in both workers, in kB",
     "socket_descriptors": "File descriptors of a forwarded WebSocket in both workers",
 }
-GOOD_AT_ZERO = {"backup_renewals", "blocked_writes", "turn_spread"}
+GOOD_AT_ZERO = {
+    "backup_renewals",
+    "blocked_writes",
+    "bucket_saved_busy",
+    "bucket_saved_light",
+    "turn_spread",
+}
 """The metrics that are shown even if they are always 0."""
 
 

@@ -6,19 +6,18 @@ import os
 import sqlite3
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 
 from bench.cluster import ClusterFailed, cpu_seconds_of, megabytes_of
-from bench.ring.tenants import ROW_BYTES
+from bench.ring.tenants import INTERVAL_SECONDS, ROW_BYTES
 from bench.ring.workers import MOVE_SECONDS_MAX, Library
 from bench.routing.servers import Server, Servers
 from bench.workloads import Figures
 from uring.client.named_rings.backups.layout import HEADER_NAME
-from uring.client.named_rings.backups.options import INTERVAL_SECONDS
 from uring.client.named_rings.backups.worker.child import PROGRAM
 from uring.client.sync import Client
 
@@ -57,13 +56,25 @@ def create_database(path: Path, rows: int, journal_mode: str) -> None:
         """)
 
 
+def poll(what: str, is_done: Callable[[], bool], interval: float) -> None:
+    deadline = time.monotonic() + MOVE_SECONDS_MAX
+    while not is_done():
+        if time.monotonic() > deadline:
+            raise ClusterFailed(f"{what} takes more than {MOVE_SECONDS_MAX:g} s")
+        time.sleep(interval)
+
+
+def send_write(server: Server, path: str) -> None:
+    if server.header(path, "x-process") is None:
+        raise ClusterFailed("a tenant's write has failed")
+
+
 def _send_writes(server: Server, path: str, due: float, end: float, interval: float) -> list[float]:
     """Send requests at a fixed rate.  Each time counts from when the request was due."""
     latencies = []
     while due < end:
         time.sleep(max(0.0, due - time.monotonic()))
-        if server.header(path, "x-process") is None:
-            raise ClusterFailed("a tenant's write has failed")
+        send_write(server, path)
         latencies.append(time.monotonic() - due)
         due += interval
     return latencies
@@ -77,7 +88,7 @@ def find_children(worker: Server) -> Iterator[int]:
                 yield int(process.name)
 
 
-def _find_child(worker: Server) -> int:
+def find_child(worker: Server) -> int:
     for child in find_children(worker):
         return child
     raise ClusterFailed("the worker's backup has no child process")
@@ -89,7 +100,7 @@ def _idle_percent(seconds: float, *processes: int) -> float:
     return 100 * (sum(map(cpu_seconds_of, processes)) - before) / seconds
 
 
-class _Site(ExitStack):
+class Site(ExitStack):
     """A new ring, and the files of its only worker."""
 
     def __init__(
@@ -102,6 +113,7 @@ class _Site(ExitStack):
         place = self.enter_context(tempfile.TemporaryDirectory(dir=self._cluster.directory))
         self._folder = Path(place, "a")
         self._backup = Path(place, "backup")
+        self._location = str(self._backup)
         self._client = self.enter_context(Client(*self._cluster.endpoints))
         self._ring = self._client.ring(Path(place).name)
         self._busy: list[tuple[str, str]] = []
@@ -111,14 +123,19 @@ class _Site(ExitStack):
         self._ring.create(VNODES)
         self._backup.mkdir()
         for number in range(busy + quiet):
-            vnode = self._ring.number(str(number))
-            path = self._folder / f"vnodes/{vnode}/{number}.sqlite3"
-            path.parent.mkdir(parents=True, exist_ok=True)
-            mode = JOURNAL_MODES[number % len(JOURNAL_MODES)]
-            create_database(path, busy_rows if number < busy else QUIET_ROWS, mode)
-            if number < busy:
-                self._busy.append((mode, f"/tenants/{number}/{vnode}"))
+            is_busy = number < busy
+            self._add_tenant(number, busy_rows if is_busy else QUIET_ROWS, is_busy)
         os.sync()
+
+    def _add_tenant(self, number: int, rows: int, is_busy: bool) -> Path:
+        vnode = self._ring.number(str(number))
+        path = self._folder / f"vnodes/{vnode}/{number}.sqlite3"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        mode = JOURNAL_MODES[number % len(JOURNAL_MODES)]
+        create_database(path, rows, mode)
+        if is_busy:
+            self._busy.append((mode, f"/tenants/{number}/{vnode}"))
+        return path
 
     @contextmanager
     def running(self, has_backup: bool) -> Iterator[Server]:
@@ -128,7 +145,7 @@ class _Site(ExitStack):
                 "bench.ring.tenants:application",
                 RING=self._ring.name,
                 FOLDER=str(self._folder),
-                BACKUP=str(self._backup) if has_backup else "",
+                BACKUP=self._location if has_backup else "",
                 RECONNECTS="yes" if self._reconnects else "",
             )
             if not self._ring.wait(MOVE_SECONDS_MAX):
@@ -176,12 +193,12 @@ class _Site(ExitStack):
 
     def wait_for_first_backup(self) -> float:
         """Return its duration, from the files' times, because the worker's reports lag behind."""
-        deadline = time.monotonic() + MOVE_SECONDS_MAX
         folders = [self._backup / str(vnode) for vnode in range(VNODES)]
-        while self.age() is None or not all(any(each.glob("*.json")) for each in folders):
-            if time.monotonic() > deadline:
-                raise ClusterFailed(f"the first backup takes more than {MOVE_SECONDS_MAX:g} s")
-            time.sleep(POLL_SECONDS)
+
+        def is_complete() -> bool:
+            return self.age() is not None and all(any(each.glob("*.json")) for each in folders)
+
+        poll("the first backup", is_complete, POLL_SECONDS)
         times = (min(it.stat().st_mtime for it in each.glob("*.json")) for each in folders)
         return max(times) - (self._backup / HEADER_NAME).stat().st_mtime
 
@@ -189,11 +206,11 @@ class _Site(ExitStack):
 def _idle_cost(worker: Server, plain_percent: float) -> float:
     """Return the backup's percentage of a core, once a round has copied the last writes."""
     time.sleep(INTERVAL_SECONDS + 2)
-    return _idle_percent(IDLE_SECONDS, worker.pid, _find_child(worker)) - plain_percent
+    return _idle_percent(IDLE_SECONDS, worker.pid, find_child(worker)) - plain_percent
 
 
-def _peak_megabytes(worker: Server, child: int) -> float:
-    if _find_child(worker) != child:
+def peak_megabytes(worker: Server, child: int) -> float:
+    if find_child(worker) != child:
         raise ClusterFailed("the backup's child process was replaced")
     return megabytes_of(child, "VmHWM")
 
@@ -210,7 +227,7 @@ def back_up_large(library: Library, rows: int, *, megabytes: int, reconnects: bo
     seconds = LARGE_LOAD_SECONDS[megabytes]
     plain_ms: dict[str, float] = {}
     backup_ms: dict[str, float] = {}
-    with _Site(library, LARGE_WRITE_INTERVAL_SECONDS, reconnects) as site:
+    with Site(library, LARGE_WRITE_INTERVAL_SECONDS, reconnects) as site:
         site.fill(quiet=0, busy=1, busy_rows=megabytes * 10**6 // ROW_BYTES * rows // DEFAULT_KEYS)
         with (
             site.running(has_backup=False) as worker,
@@ -219,10 +236,10 @@ def back_up_large(library: Library, rows: int, *, megabytes: int, reconnects: bo
             pass
         with site.running(has_backup=True) as worker:
             first_seconds = site.wait_for_first_backup()
-            child = _find_child(worker)
+            child = find_child(worker)
             with site.writing(worker, seconds, backup_ms):
                 age, renewals = site.watch_age(seconds)
-            child_mb = _peak_megabytes(worker, child)
+            child_mb = peak_megabytes(worker, child)
     return {
         "backup_age_seconds": age,
         "backup_renewals": renewals,
@@ -241,7 +258,7 @@ def back_up_many(library: Library, rows: int) -> Figures:
     quiet = max(0, databases - busy)
     plain_ms: dict[str, float] = {}
     backup_ms: dict[str, float] = {}
-    with _Site(library) as site:
+    with Site(library) as site:
         site.fill(quiet, busy)
         with site.running(has_backup=False) as worker:
             with site.writing(worker, PLAIN_LOAD_SECONDS, plain_ms):
@@ -249,12 +266,12 @@ def back_up_many(library: Library, rows: int) -> Figures:
             plain_percent = _idle_percent(PLAIN_IDLE_SECONDS, worker.pid)
         with site.running(has_backup=True) as worker:
             first_seconds = site.wait_for_first_backup()
-            child = _find_child(worker)
+            child = find_child(worker)
             with site.writing(worker, LOAD_SECONDS, backup_ms):
                 age, _ = site.watch_age(LOAD_SECONDS)
             idle_percent = _idle_cost(worker, plain_percent)
-            child_mb = _peak_megabytes(worker, child)
-    with _Site(library) as site:
+            child_mb = peak_megabytes(worker, child)
+    with Site(library) as site:
         site.fill(GROWTH * quiet, GROWTH * busy)
         with site.running(has_backup=True) as worker:
             large_seconds = site.wait_for_first_backup()

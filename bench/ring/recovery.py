@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from bench.cluster import ClusterFailed, megabytes_of
-from bench.ring.backups import GROWTH, KEYS_PER_DATABASE, create_database, find_children
+from bench.ring.backups import GROWTH, KEYS_PER_DATABASE, create_database, find_children, poll
 from bench.ring.workers import MOVE_SECONDS_MAX, Library
 from bench.routing.servers import Server, Servers
+from bench.uring import Uring
 from bench.workloads import Figures
 from uring.client.sync import Client
 
@@ -34,7 +35,18 @@ def _megabytes_with_children(worker: Server, field: str) -> float:
     return total
 
 
-class _Loss(ExitStack):
+def time_command(cluster: Uring, ring: str, *arguments: str) -> float:
+    """Return the duration of a command of ``uring ring``."""
+    command = [sys.executable, "-m", "uring", "ring", *arguments, f"--ring={ring}"]
+    environment = {**cluster.environment(), "URING_ENDPOINTS": ",".join(cluster.endpoints)}
+    began = time.monotonic()
+    subprocess.run(
+        command, env=environment, stdout=subprocess.DEVNULL, check=True, timeout=MOVE_SECONDS_MAX
+    )
+    return time.monotonic() - began
+
+
+class Loss(ExitStack):
     """A ring in which "b" has backed up all vnodes, and "a" loads them."""
 
     def __init__(self, library: Library, databases: int) -> None:
@@ -44,6 +56,7 @@ class _Loss(ExitStack):
         place = self.enter_context(tempfile.TemporaryDirectory(dir=self._cluster.directory))
         self._place = Path(place)
         self._backup = self._place / "backup"
+        self._location = str(self._backup)
         self._client = self.enter_context(Client(*self._cluster.endpoints))
         self._ring = self._client.ring(self._place.name)
 
@@ -56,18 +69,14 @@ class _Loss(ExitStack):
             create_database(path, ROWS, "wal")
         with Servers(self._cluster) as servers:
             self._start(servers, "b")
-            deadline = time.monotonic() + MOVE_SECONDS_MAX
-            while len({each.parent for each in self._backup.glob("*/*.json")}) < VNODES:
-                if time.monotonic() > deadline:
-                    raise ClusterFailed(f"the first backup takes more than {MOVE_SECONDS_MAX:g} s")
-                time.sleep(POLL_SECONDS)
+            self._wait_for_first_backup()
         self._cluster.wait_for("the lease's end", lambda: not self._worker("b")["alive"])
         shutil.rmtree(self._place / "b")
 
     def restore(self) -> float:
         target = self._place / "restored"
         os.sync()
-        seconds = self._time_command("restore", str(self._backup), str(target))
+        seconds = self._time_command("restore", self._location, str(target))
         self._check_files(target)
         shutil.rmtree(target)
         return seconds
@@ -80,7 +89,7 @@ class _Loss(ExitStack):
         peak_mb = idle_mb
         first_seconds = None
         began = time.monotonic()
-        arguments = "recover", f"--from={self._backup}", "--lost=b", "--yes"
+        arguments = "recover", f"--from={self._location}", "--lost=b", "--yes"
         with ThreadPoolExecutor(1) as pool:
             command = pool.submit(self._time_command, *arguments)
             while not command.done():
@@ -102,23 +111,18 @@ class _Loss(ExitStack):
             "bench.ring.tenants:application",
             RING=self._ring.name,
             FOLDER=str(self._place / name),
-            BACKUP=str(self._backup),
+            BACKUP=self._location,
             RECONNECTS="",
         )
 
+    def _wait_for_first_backup(self) -> None:
+        def is_complete() -> bool:
+            return len({each.parent for each in self._backup.glob("*/*.json")}) == VNODES
+
+        poll("the first backup", is_complete, POLL_SECONDS)
+
     def _time_command(self, *arguments: str) -> float:
-        command = [sys.executable, "-m", "uring", "ring", *arguments, f"--ring={self._ring.name}"]
-        endpoints = ",".join(self._cluster.endpoints)
-        environment = {**self._cluster.environment(), "URING_ENDPOINTS": endpoints}
-        began = time.monotonic()
-        subprocess.run(
-            command,
-            env=environment,
-            stdout=subprocess.DEVNULL,
-            check=True,
-            timeout=MOVE_SECONDS_MAX,
-        )
-        return time.monotonic() - began
+        return time_command(self._cluster, self._ring.name, *arguments)
 
     def _summary(self) -> dict[str, Any]:
         return next(each for each in self._client.all_rings() if each["name"] == self._ring.name)
@@ -140,10 +144,10 @@ def recover_lost(library: Library, rows: int) -> Figures:
     if library.kind != "asyncio" or not library.can_import("uring.core.recipes.rings", "Order"):
         return {}
     few = max(1, rows // KEYS_PER_DATABASE // GROWTH)
-    with _Loss(library, few) as loss:
+    with Loss(library, few) as loss:
         loss.prepare()
         few_seconds = loss.recover()["recovery_seconds"]
-    with _Loss(library, GROWTH * few) as loss:
+    with Loss(library, GROWTH * few) as loss:
         loss.prepare()
         restore_seconds = loss.restore()
         figures = loss.recover()

@@ -13,6 +13,8 @@ from bench.routing.application import plain
 from uring.integrations.asgi import FolderStorage, RingRouter
 
 ROW_BYTES = 1000
+INTERVAL_SECONDS = 10
+"""A folder's default.  With a bucket's, a measurement would mostly wait."""
 _UPDATE = f"""
 UPDATE notes SET text = randomblob({ROW_BYTES})
 WHERE rowid = 1 + abs(random()) % (SELECT max(rowid) FROM notes)
@@ -26,7 +28,8 @@ def _connect(path: Path) -> sqlite3.Connection:
 
 def application() -> RingRouter:
     folder = Path(os.environ["FOLDER"])
-    storage = FolderStorage(folder / "vnodes", backup=os.environ["BACKUP"] or None)
+    backup = os.environ["BACKUP"] or None
+    storage = FolderStorage(folder / "vnodes", backup=backup, backup_interval=INTERVAL_SECONDS)
     reconnects = bool(os.environ["RECONNECTS"])
     kept_connection = cache(_connect)
 

@@ -8,6 +8,8 @@ from functools import partial
 
 from bench.cluster import ClusterFailed, forget_peak_of, megabytes_of
 from bench.ring.backups import back_up_large, back_up_many
+from bench.ring.bucket_backups import back_up_to_bucket
+from bench.ring.bucket_loading import load_from_bucket
 from bench.ring.files import move_files
 from bench.ring.recovery import recover_lost
 from bench.ring.redis_cluster import Redis
@@ -166,6 +168,8 @@ RING_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
     "ring-files": move_files,
     "ring-recovery": recover_lost,
     **BACKUP_WORKLOADS,
+    "ring-bucket": back_up_to_bucket,
+    "ring-bucket-load": load_from_bucket,
 }
 
 

@@ -15,6 +15,7 @@ from bench.routing.servers import find_nginx
 from contrib import ROOT, SOURCE
 from tests.selection import slow
 from tests.support.postgres import find_programs
+from tests.support.programs import find
 from tests.support.waiting import TEST_SECONDS
 
 
@@ -140,6 +141,24 @@ class RunTests(TestCase):
         self.assertEqual(code, 0, errors)
         for workload in ("move", "memory"):
             self.assertRegex(output, rf"\| ring-{workload}( \| [0-9.,]+){{3}} \|\n")
+
+    @slow
+    async def test_a_backup_in_a_bucket_is_measured(self) -> None:
+        find("weed")
+        output, errors, code = await self.bench("ring-bucket", "--rounds=1", "--keys=100")
+        self.assertEqual(code, 0, errors)
+        for title in ("first round, in seconds", "and a stop", "an idle worker's round"):
+            self.assertRegex(output, rf"{title}(.*\n){{4}}\| ring-bucket \| [0-9.,]+ \|")
+
+    @slow
+    async def test_loading_from_a_bucket_is_compared_with_rclone(self) -> None:
+        find("weed")
+        find("rclone")
+        output, errors, code = await self.bench("ring-bucket-load", "--rounds=1", "--keys=100")
+        self.assertEqual(code, 0, errors)
+        for command in ("restore", "recovery"):
+            title = f"Time of a {command}, compared with rclone copy"
+            self.assertRegex(output, rf"{title}(.*\n){{4}}\| ring-bucket-load \| [0-9.,]+ \|")
 
     @slow
     async def test_routing_is_compared_with_uvicorn_and_nginx(self) -> None:
