@@ -15,7 +15,7 @@ from tests.support.buckets.servers import running_moto
 
 STEPS = {each.__name__: each for each in (*SITUATIONS, *(bug.steps for bug in BUGS.values()))}
 TTL_SECONDS = 10
-"""For the steps, some of which wait until a lease has expired."""
+"""The server, the proxy and overlapping cases leave the workers less CPU time than a folder."""
 
 
 def run_steps(report, name):
@@ -43,7 +43,7 @@ def run_seed(report, seed, server=running_moto, tls_seed=None):
     uses_tls = seed == tls_seed
     with (
         report.scenario(f"seed-{seed}{'-tls' if uses_tls else ''}") as directory,
-        running_bucket_site(directory, server, uses_tls) as site,
+        running_bucket_site(directory, server, uses_tls, ttl=TTL_SECONDS) as site,
         disturbed(site.proxy, seed) as counts,
     ):
         drill = Drill(site, seed)
