@@ -5,7 +5,7 @@ every few seconds, but still remembers a listing for an hour.  This process's ow
 directly to the server, so that they see more states.
 
 - ``situations``: vnodes return to a restarted or a running worker, and one is rolled back, while
-  their earlier chunks are pruned.
+  their earlier chunks are pruned.  A late duplicate of a PUT must not bring a pruned state back.
 - ``drill``: the folders' drill on moto.  The proxy delays each request by 50 ms, and adds 503s,
   409s, lost replies, late PUTs and short pages.  Each kind must occur, some late PUTs must leave
   strays, and each seed must prune.

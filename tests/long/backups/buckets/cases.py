@@ -64,7 +64,10 @@ def run_recoveries(report, seed):
         running_bucket_site(directory, **order_cases.OPTIONS) as site,
         disturbed(site.proxy, seed) as counts,
     ):
-        report.check(order_cases.check_case(site, "blocking"))
+        try:
+            report.check(order_cases.check_case(site, "blocking"))
+        finally:
+            print("the proxy has seen:", describe(counts.copy()))
         report.check(check_counts(counts, FAULTS))
 
 

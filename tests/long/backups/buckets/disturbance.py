@@ -9,6 +9,7 @@ from contextlib import closing, contextmanager
 from http import HTTPStatus
 
 from tests.support.buckets.faults import CONFLICT, SLOW_DOWN, handling, with_short_page
+from uring.client.named_rings.backups.stores.bucket_client import SILENCE_SECONDS
 
 LATENCY_SECONDS = 0.05
 LATE_SECONDS = (1, 5)
@@ -51,7 +52,10 @@ class _Disturbance:
             return None
         if request.is_listing and self._happens(0.3):
             request = with_short_page(request, self._chance.randint(1, 10))
+        began = time.monotonic()
         reply = self._forward(request)
+        if time.monotonic() - began > SILENCE_SECONDS:  # explains timeouts on a busy machine
+            self._count("timeouts of the server itself")
         self._observe(request, reply)
         if request.method == "DELETE" and (late := self._until_pruned.pop(request.path, None)):
             self._delay(late, is_pruned=True)

@@ -1,4 +1,4 @@
-"""The situations in which what a running worker remembers of a bucket becomes wrong."""
+"""The situations in which pruning has removed what a worker or a late PUT still refers to."""
 
 import time
 
@@ -11,6 +11,7 @@ from tests.long.backups.situations import (
     write_until_pruned,
 )
 from tests.long.backups.tenants import Tenant, of_vnodes
+from tests.support.buckets.faults import handling
 from uring.client.named_rings.backups.layout import manifest_name
 
 KEEP_SECONDS = 40
@@ -59,9 +60,30 @@ def rolled_back_vnode(site):
     site.restores.check()
 
 
+def late_duplicate_of_pruned_manifest(site):
+    """A PUT arrives long after its retry, which had the same bytes, and was a real state."""
+    tenant = Tenant(1, "file")
+    puts = {}
+
+    def handle(request):
+        if request.is_conditional:
+            puts["/".join(request.path.split("/")[-2:])] = request
+        return site.proxy.forward(request)
+
+    with handling(site.proxy, handle):
+        commands.begin(site, "a")
+        manifest = _newest_manifest(site, tenant.vnode)
+        name = f"{tenant.vnode}/{manifest_name(manifest.number)}"
+        chunks = [f"{tenant.vnode}/{it.name}" for it in manifest.entries[tenant.kind].chunks]
+        write_until_pruned(site, chunks, [tenant])
+    site.proxy.forward(puts[name])
+    site.restores.check()
+
+
 SITUATIONS = (
     returning_vnodes,
     returning_after_pruning,
     returning_to_running_worker,
     rolled_back_vnode,
+    late_duplicate_of_pruned_manifest,
 )
