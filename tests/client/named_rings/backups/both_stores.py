@@ -96,6 +96,7 @@ class _LikeFolder(InBucket):
     def create_backup(self):
         self.patch(bucket, "PRUNE_SECONDS", 0)
         self.patch(bucket, "REMEMBER_SECONDS", 0)
+        self.patch(BucketStore, "has_late_writes", False)
         self.prune_in_the_calling_thread()
         self.patch(BucketStaging, "add_chunk", _add_chunk_and_wait)
         return super().create_backup()

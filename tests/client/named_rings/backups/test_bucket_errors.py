@@ -63,6 +63,8 @@ class ReplyTests(MessageTestCase):
             ("the access key is unknown", 403, "InvalidAccessKeyId"),
             ("the secret key is wrong", 403, "SignatureDoesNotMatch"),
             ("the keys have expired", 400, "ExpiredToken"),
+            ("unset AWS_SESSION_TOKEN", 403, "InvalidTokenId"),
+            ("not its console", 400, "InvalidArgument", "<Message>Use the API port.</Message>"),
             ("clock differs", 403, "RequestTimeTooSkewed"),
             ("lifecycle rule", 403, "InvalidObjectState"),
             ("has rejected a request", 400, "SomethingNew"),
@@ -134,6 +136,7 @@ class SettingTests(MessageTestCase):
     def test_invalid_variables_are_named(self):
         self.assert_refused("AWS_SECRET_ACCESS_KEY has", AWS_SECRET_ACCESS_KEY=f"{SECRET_KEY}\r")
         self.assert_refused("AWS_ACCESS_KEY_ID has quotes", AWS_ACCESS_KEY_ID=f'"{ACCESS_KEY}"')
+        self.assert_refused("AWS_ALLOW_HTTP has quotes", AWS_ALLOW_HTTP='"true"')
         self.assert_refused("a region's code", AWS_REGION="EU (Ireland)")
         self.assert_refused("set AWS_ALLOW_HTTP=true", AWS_ALLOW_HTTP="false")
         self.assert_refused("AWS_CA_BUNDLE cannot be read", AWS_CA_BUNDLE=str(self.base / "none"))
@@ -176,6 +179,7 @@ class UrlTests(MessageTestCase):
             ("no empty part", "s3://bucket//prefix"),
             ("no empty part", "s3://bucket/../other"),
             ("at most 900 bytes", f"s3://bucket/{'x' * 1000}"),
+            ("has quotes", f'"{URL}"'),
             ("two slashes", Path(URL)),
         ):
             error = self.assert_fails(ValueError, text, self.options_of, url)

@@ -66,7 +66,7 @@ class GuideTests(InBucket, BackupTestCase):
         }
 
     def back_up_and_prune(self):
-        for text in (b"1", b"22", b"333"):
+        for text in (b"1", b"22", b"333", b"4444"):
             self.a.back_up({"x": text})
             self.clock.advance(DAY)
 

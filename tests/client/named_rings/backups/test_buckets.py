@@ -54,6 +54,15 @@ class BucketTestCase(InBucket, BackupTestCase):
         self.proxy.handle = lambda it: requests.append(it) or self.proxy.forward(it)
         return requests
 
+    def change_and_prune(self, machine):
+        """The first pruning retires the expired states, and the second one deletes them."""
+        for _ in range(2):
+            self.clock.advance(PRUNE_SECONDS)
+            machine.back_up({"x": os.urandom(8)})
+
+    def listed_states(self):
+        return [each.number for each in self.reader().list_states(1)[0]]
+
     def run_round(self, machine, vnodes=range(SIZE)):
         machine.open(owners=dict.fromkeys(vnodes, machine.owner))
         for vnode in vnodes:
@@ -75,40 +84,48 @@ class LatePutTests(BucketTestCase):
         self.late_put = caught[0]
         self.proxy.handle = self.proxy.forward
 
-    def back_up_and_prune(self, machine, files):
-        self.clock.advance(PRUNE_SECONDS)
-        machine.back_up(files)
+    def take_over_and_prune(self):
+        self.b.back_up({"x": b"second"})
+        self.change_and_prune(self.b)
+        self.assertEqual(self.manifests()[:2], [1, 3])
 
     def arrive_under_a_pruned_number(self):
-        self.b.back_up({"x": b"second"})
-        self.back_up_and_prune(self.b, {"x": b"the third"})
-        self.assertEqual(self.manifests(), [1, 3])
+        self.take_over_and_prune()
         self.assertEqual(self.proxy.forward(self.late_put).status, 200)
 
     def test_no_reader_uses_it(self):
         self.arrive_under_a_pruned_number()
-        self.assertEqual([each.number for each in self.reader().list_states(1)[0]], [1, 3])
-        self.assert_restores({"x": b"first"}, before=self.b.began)
+        self.assertEqual(self.listed_states(), [1, 3, 4])
+        self.assert_restores({"x": b"first"}, before=self.b.began - PRUNE_SECONDS - 2)
         self.assertEqual(self.reader().check(1)[1], [])
         order = Order("", "rollback", 2)
         self.assert_fails(BackupError, "no longer kept", self.reader().check_order, 1, order)
 
     def test_pruning_deletes_it_and_not_the_state_that_stays_for_30_days(self):
         self.arrive_under_a_pruned_number()
-        before = self.b.began
+        before = self.b.began - PRUNE_SECONDS - 2
         self.b.restart()
-        self.back_up_and_prune(self.b, {"x": b"the fourth"})
+        self.change_and_prune(self.b)
         self.clock.advance(2 * DAY)
-        self.back_up_and_prune(self.b, {"x": b"the fifth one"})
+        self.change_and_prune(self.b)
         self.assertNotIn(2, self.manifests())
         self.assert_restores({"x": b"first"}, before)
 
     def test_a_paused_owner_does_not_count_a_manifest_under_a_pruned_number(self):
         self.a.stage()
-        self.b.back_up({"x": b"second"})
-        self.back_up_and_prune(self.b, {"x": b"the third"})
+        self.take_over_and_prune()
         self.assert_fails(BackupError, "another process has changed", self.a.publish)
-        self.assert_restores({"x": b"the third"})
+        self.assert_restores(content(self.b.folder))
+
+    def test_no_duplicate_brings_a_state_back_without_its_chunks(self):
+        requests = self.record()
+        for _ in range(4):
+            self.clock.advance(PRUNE_SECONDS)
+            self.b.back_up({"x": os.urandom(8)})
+            for each in [it for it in requests if it.is_conditional]:
+                self.proxy.forward(each)
+            self.assertEqual(self.reader().check(1)[1], [])
+        self.assertEqual(self.listed_states(), [1, 4, 5])
 
     def test_an_owner_that_it_has_overtaken_continues_after_it(self):
         self.b.open(owners={1: self.b.owner})
@@ -138,19 +155,35 @@ class MemoryTests(BucketTestCase):
         self.a.keep = 0
         self.a.restart()
         counts = []
-        for _ in range(21):
-            self.clock.advance(59)
+        for _ in range(16):
+            self.clock.advance(119)
             self.a.back_up({"x": os.urandom(8)})
             counts.append(len(self.manifests()))
-        self.assertEqual((max(counts), counts[1:].count(1)), (10, 2))
+        deletions = [number for number in range(1, 16) if counts[number] <= counts[number - 1]]
+        self.assertEqual((max(counts), deletions[1] - deletions[0]), (10, 5))
 
     @slow
-    def test_an_idle_vnodes_earlier_states_expire(self):
+    def test_an_idle_vnodes_earlier_states_expire_with_one_more_manifest(self):
         self.a.back_up({"x": b"1"})
         self.a.back_up({"x": b"22"})
-        self.clock.advance(DAY)
-        self.a.back_up()
-        self.assertEqual((self.manifests(), len(self.chunks())), ([2], 1))
+        before = self.clock.seconds() + 1
+        for _ in range(5):
+            self.clock.advance(DAY)
+            self.a.back_up()
+        self.assertEqual((self.manifests(), len(self.chunks())), ([3], 1))
+        self.assert_restores({"x": b"22"}, before)
+        self.assertEqual(self.choice.complete_at, self.a.began)
+
+    @slow
+    def test_an_idle_vnode_publishes_that_manifest_only_at_its_hourly_look(self):
+        self.a.keep = 0
+        self.a.restart()
+        self.a.back_up({"x": b"1"})
+        self.clock.advance(PRUNE_SECONDS)
+        self.a.back_up({"x": b"22"})
+        self.assertFalse(self.a.back_up().is_new)
+        self.clock.advance(HOUR)
+        self.assertTrue(self.a.back_up().is_new)
 
     @slow
     def test_a_new_ownership_stores_a_remembered_but_pruned_chunk_again(self):
@@ -300,7 +333,7 @@ class FormatTests(BucketTestCase):
         """The sample was written by 0.15.0.  It must never change."""
         self.upload("bucket_format_1.tar.gz")
         self.assertEqual(self.manifests(), [1, 2, 3])
-        self.assertEqual([each.number for each in self.reader().list_states(1)[0]], [1, 3])
+        self.assertEqual(self.listed_states(), [1, 3])
         self.assert_restores({"x": b"the third"})
         self.continue_backup()
 

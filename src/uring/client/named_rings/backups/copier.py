@@ -218,10 +218,13 @@ class Copier:
         source = os.path.join(self._root, str(request.vnode))
         patterns = self._opening.patterns
         manifest = Capture(source, request, patterns, draft, self._scratch, vnode.last_resort).run()
-        if draft.previous is not None and not _must_publish(request, manifest, draft.previous):
+        if draft.previous is None or _must_publish(request, manifest, draft.previous):
+            draft.stage(replace(manifest, lag=self._clock.lag()))
+        elif draft.has_retired and vnode.may_prune:
+            draft.stage_again(draft.previous, manifest.complete_at)
+        else:
             draft.check_basis()
             return self._describe(draft.previous, is_new=False)
-        draft.stage(replace(manifest, lag=self._clock.lag()))
         self._staged = draft
         return self._describe(manifest, is_new=True)
 

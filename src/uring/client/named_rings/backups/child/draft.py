@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from msgspec.structs import replace
 
@@ -25,12 +25,13 @@ class Draft:
     manifest: Manifest
     """It is set by :meth:`stage`."""
 
-    def __init__(self, folder: VnodeFolder, basis: Basis) -> None:
+    def __init__(self, folder: VnodeFolder, basis: Basis, retired: Set[int] = frozenset()) -> None:
         listed = basis.listed
         self.folder = folder
         self.number = listed.newest + 1
         self.previous = basis.newest
         self._listed = listed
+        self._retired = retired
         orphans = [name for name, number in listed.chunks.items() if number == self.number]
         self.has_orphans = bool(orphans)
         """Whether a pass was killed while it published.  Its chunks stay until a later one has."""
@@ -42,6 +43,12 @@ class Draft:
         self._staging = folder.store.stage(str(folder.vnode), self.number)
         # These are a killed pass's, or a competitor's, which then fails as if it was overtaken.
         folder.delete(listed.staged)
+
+    @property
+    def has_retired(self) -> bool:
+        """Whether pruning waits for this manifest, to delete those that it will not name."""
+        named = None if self.previous is None else self.previous.predecessors
+        return not self._retired.isdisjoint(named or ())
 
     def has_chunks(self, entry: Entry) -> bool:
         return all(it.name in self._listed.chunks or it.name in self._new for it in entry.chunks)
@@ -70,6 +77,11 @@ class Draft:
         # folder's link cannot succeed if another worker has used this number.
         self.check_basis()
 
+    def stage_again(self, previous: Manifest, complete_at: float | None) -> None:
+        """Stage the same state under the next number, in place of the previous manifest."""
+        self._retired |= {previous.number}
+        self.stage(replace(previous, number=self.number, complete_at=complete_at))
+
     def check_basis(self) -> None:
         """In a bucket, the listing after this owner's last manifest has to be enough."""
         if not self.folder.store.is_remote:
@@ -97,7 +109,7 @@ class Draft:
 
     def _predecessors(self) -> dict[int, float | None] | None:
         previous = self.previous
-        numbers = self._listed.manifests
+        numbers = [each for each in self._listed.manifests if each not in self._retired]
         if previous is None or previous.predecessors is None:
             return dict.fromkeys(numbers) if self.folder.store.is_remote else None
         known = {**previous.predecessors, previous.number: previous.time}

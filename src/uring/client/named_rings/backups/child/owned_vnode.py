@@ -6,8 +6,6 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future
 
-from msgspec.structs import replace
-
 from uring.client.named_rings.backups.child.basis import BasisCache, next_look_at, read_basis
 from uring.client.named_rings.backups.child.databases import LastResort
 from uring.client.named_rings.backups.child.draft import Draft
@@ -38,17 +36,21 @@ class OwnedVnode:
         self._warn = warn
         self._pruning: Future[None] | None = None
         self._prune_at = next_look_at(folder)
-        """When pruning may run without a new manifest."""
+
+    @property
+    def may_prune(self) -> bool:
+        """Whether a pass that has found no change may make requests for pruning."""
+        return time.monotonic() >= self._prune_at
 
     def begin_draft(self) -> Draft:
         is_known = self.cache.is_valid
         if not is_known:
             self._check_identity()
-        # Pruning and the draft's deletions come first, because they can make room in a full backup.
-        if self._pruner.is_due and time.monotonic() >= self._prune_at:
-            self._start_pruning()
         basis = self.cache.read() if is_known else self._store.tasks.run(self.cache.read)
-        draft = Draft(self._folder, basis)
+        draft = Draft(self._folder, basis, self._pruner.retired)
+        if self.may_prune and self._pruner.is_due and not draft.has_retired:
+            self._start_pruning()
+        # This follows those deletions, because they can make room in a full backup.
         self._store.check_publishing()
         if basis.damage:
             self._warn(basis.damage)
@@ -79,7 +81,7 @@ class OwnedVnode:
         draft = Draft(folder, read_basis(folder))
         if (newest := draft.previous) is not None:
             known = complete_at(newest, passes_of(folder.vnode, folder.backup.read_progress()[0]))
-            draft.stage(replace(newest, number=draft.number, complete_at=known))
+            draft.stage_again(newest, known)
             self.publish(draft)
 
     def _begins_period(self, draft: Draft) -> bool:

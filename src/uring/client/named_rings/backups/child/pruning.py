@@ -3,13 +3,16 @@
 Any process can prune at any time.  A later manifest uses only the chunks of the newest one, and
 chunks with higher numbers.  So the manifests that use a chunk are consecutive, and the first kept
 manifest from the chunk's own number on decides whether it is needed.
+
+In a bucket, a late duplicate of its PUT could bring a manifest back without its chunks.  So an
+expired one is only *retired*, and is deleted once the newest manifest does not name it.
 """
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
@@ -48,6 +51,7 @@ class Pruner:
     """
 
     def __init__(self, folder: VnodeFolder, keep: float, clock: BackupClock) -> None:
+        self.retired: frozenset[int] = frozenset()
         self._folder = folder
         self._keep = keep
         self._clock = clock
@@ -64,6 +68,7 @@ class Pruner:
 
     def forget(self) -> None:
         self._is_outdated = True
+        self.retired = frozenset()
 
     def note_manifest(self, number: int) -> None:
         """Call it before publishing."""
@@ -83,8 +88,11 @@ class Pruner:
         if not (newest := folder.list().newest):
             return
         folder.sync()  # the last child may have died before syncing its manifest
-        listed = self._read_history(newest)
-        kept = {number: seconds for number, seconds in self._seconds_left() if seconds > 0}
+        listed, named = self._read_history(newest)
+        unexpired = {number: seconds for number, seconds in self._seconds_left() if seconds > 0}
+        protected = named if folder.store.has_late_writes else ()
+        kept = [number for number in self._summaries if number in unexpired or number in protected]
+        self.retired = frozenset(kept).difference(unexpired)
         gaps = list(pairwise([0, *kept]))
         unused = self._find_unused(listed, gaps)
         # A paused worker could publish what it has staged under a number that is about to be free.
@@ -95,18 +103,23 @@ class Pruner:
             folder.sync()  # or a power cut could bring back a manifest that uses them
             folder.delete(unused)
         self._swept = set(gaps)
-        self._due_at = self._clock.now() + min(kept.values())
+        self._due_at = self._clock.now() + min(unexpired.values())
 
-    def _read_history(self, newest: int) -> Listed:
-        """Summarize the manifests up to ``newest``, without the strays."""
+    def _read_history(self, newest: int) -> tuple[Listed, Container[int]]:
+        """Summarize the manifests up to ``newest``, without the strays.
+
+        Return the listing, and the predecessors that its last manifest names.
+        """
         folder = self._folder
         last = self._summary_of(newest)
         # Only a listing that begins after a manifest's creation has all of its predecessors.
         listed = folder.list()
         earlier = [number for number in listed.manifests if number < newest]
         summaries = [*folder.store.transfers.map(self._summary_of, earlier), last]
+        named: Container[int] = ()
         if last.names_predecessors:
             latest = folder.read_manifest(listed.newest)
+            named = latest.predecessors or ()
             # A damaged manifest has no owner, and its time is only an estimate.
             summaries = [
                 it for it in summaries if latest.follows(it.number, it.time) or not it.owner.worker
@@ -114,7 +127,7 @@ class Pruner:
         if last not in summaries or newest not in listed.manifests:
             raise self._overtaken()
         self._summaries = {each.number: each for each in summaries}
-        return listed
+        return listed, named
 
     def _overtaken(self) -> FileNotFoundError:
         self.forget()

@@ -31,7 +31,9 @@ class Store(ABC):
     """
 
     is_remote = False
-    """Whether each request takes time and costs money, and can take effect after it has failed."""
+    """Whether each request takes time and costs money."""
+    has_late_writes = False
+    """Whether a write can take effect at any later time, even after its retry has."""
     remember_seconds = 0.0
     """How long a vnode's owner may rely on what it has read."""
     prune_seconds = 0.0

@@ -28,6 +28,7 @@ _EXISTS = (HTTPStatus.PRECONDITION_FAILED, HTTPStatus.NOT_MODIFIED)
 
 class BucketStore(Store):
     is_remote = True
+    has_late_writes = True
     advice = "check the URL and AWS_ENDPOINT_URL"
 
     def __init__(self, location: str, heartbeat: Callable[[], None]) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Literal
 
 from obstore.store import S3Store
 
-from uring.client.named_rings.backups.stores.bucket_errors import explain
+from uring.client.named_rings.backups.stores.bucket_errors import CONSOLE, explain
 from uring.client.named_rings.backups.stores.bucket_settings import read_client_options
 from uring.client.named_rings.errors import BucketError
 from uring.client.named_rings.folders.tree import shown
@@ -57,8 +57,7 @@ class BucketClient:
             # That would otherwise look like a damaged object.
             if not reply.meta["e_tag"] and "html" in reply.attributes.get("Content-Type", ""):
                 raise BucketError(
-                    f"{shown(self._location)} cannot be used: the reply is a web page; check that "
-                    "AWS_ENDPOINT_URL names the store's API, and not its console"
+                    f"{shown(self._location)} cannot be used: the reply is a web page; {CONSOLE}"
                 )
             modified_at = reply.meta["last_modified"].timestamp()
             return bytes(reply.bytes()), modified_at

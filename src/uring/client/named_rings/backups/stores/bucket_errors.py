@@ -15,7 +15,9 @@ from uring.client.named_rings.folders.tree import shown
 
 _REGION = "it is in another region; correct AWS_REGION"
 _EXPIRED = "the keys have expired; restart with new ones, or use a role, which renews them"
+_TOKEN = "the token is wrong, or belongs to other keys; correct or unset AWS_SESSION_TOKEN"
 _FULL = "it is full; raise its quota, or lower backup_keep"
+CONSOLE = "check that AWS_ENDPOINT_URL names the store's API, and not its console"
 _BY_CODE = {
     "NoSuchBucket": "the bucket does not exist; create it, or correct the URL or AWS_ENDPOINT_URL",
     "InvalidBucketName": "the store rejects the bucket's name; correct the URL",
@@ -25,7 +27,8 @@ _BY_CODE = {
     "InvalidRegionName": _REGION,
     "InvalidAccessKeyId": "the access key is unknown; check AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL",
     "SignatureDoesNotMatch": "the secret key is wrong; check AWS_SECRET_ACCESS_KEY",
-    "InvalidToken": "the token is wrong; check AWS_SESSION_TOKEN",
+    "InvalidToken": _TOKEN,
+    "InvalidTokenId": _TOKEN,
     "ExpiredToken": _EXPIRED,
     "TokenRefreshRequired": _EXPIRED,
     "RequestTimeTooSkewed": "this machine's clock differs from the store's; correct it",
@@ -66,6 +69,8 @@ def explain(error: Exception, location: str, permission: str) -> BucketError:
     elif _is_temporary(status, code):
         is_temporary = True
         cause = "the store is failing or overloaded"
+    elif "API port" in text:
+        cause = CONSOLE
     elif status:
         cause = f"the store has rejected a request; {_CHECK_ENDPOINT}"
     elif not (cause := _look_up(_BY_SETUP_FAULT, text)):

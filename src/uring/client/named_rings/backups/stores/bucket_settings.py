@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 _KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 _REGIONS = ("AWS_REGION", "AWS_DEFAULT_REGION")
 _ENDPOINTS = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT")
+_OTHERS = ("AWS_SESSION_TOKEN", "AWS_ALLOW_HTTP", "AWS_CA_BUNDLE")
 _ROLES = (
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
@@ -26,7 +27,7 @@ SET_KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine
 
 def read_client_options() -> ClientConfig:
     """Raises BucketError.  With any option, obstore ignores all of those in the environment."""
-    for name in (*_KEYS, *_REGIONS, *_ENDPOINTS, "AWS_SESSION_TOKEN"):
+    for name in (*_KEYS, *_REGIONS, *_ENDPOINTS, *_OTHERS):
         _check_text(name)
     _check_keys()
     allows_http = _is_true("AWS_ALLOW_HTTP")
@@ -46,7 +47,7 @@ def has_keys() -> bool:
 
 
 def _is_true(name: str) -> bool:
-    return os.environ.get(name, "").strip().lower() in ("1", "true", "on", "yes", "y")
+    return os.environ.get(name, "").lower() in ("1", "true", "on", "yes", "y")
 
 
 def _check_text(name: str) -> None:

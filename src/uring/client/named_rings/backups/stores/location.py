@@ -27,6 +27,8 @@ def locate(backup: str) -> str:
     """Return an absolute path, or a normalized URL.  Errors never repeat a URL's secrets."""
     if is_bucket(backup.strip().lower()):
         return _check_url(backup.strip()[len(SCHEME) :].rstrip("/"))
+    if is_bucket(backup.lstrip(" \"'")):
+        raise InvalidValue("the backup's URL has quotes around it; remove them")
     if not backup or "://" in backup or "\0" in backup:
         raise InvalidValue(
             "the backup must name a folder that all workers share, or be s3://BUCKET/PREFIX.  The "
