@@ -83,7 +83,8 @@ class Loss(ExitStack):
 
     def recover(self) -> Figures:
         worker = self._start(self.enter_context(Servers(self._cluster)), "a")
-        self._cluster.wait_for("the worker's backup", lambda: self._worker("a").get("backup"))
+        # The first report precedes the backup's child, whose memory is not the recovery's.
+        self._cluster.wait_for("the worker's backup", lambda: self._has_opened_backup("a"))
         os.sync()
         idle_mb = _megabytes_with_children(worker, "VmRSS")
         peak_mb = idle_mb
@@ -129,6 +130,9 @@ class Loss(ExitStack):
 
     def _worker(self, name: str) -> dict[str, Any]:
         return next((each for each in self._summary()["workers"] if each["name"] == name), {})
+
+    def _has_opened_backup(self, name: str) -> bool:
+        return bool((self._worker(name).get("backup") or {}).get("id"))
 
     def _has_loaded_any(self) -> bool:
         ring = self._summary()
