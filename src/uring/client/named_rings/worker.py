@@ -46,6 +46,8 @@ BLOCKS_SECONDS = 1.0
 """How long an exiting worker lets its open blocks finish, and then its storage's calls."""
 LAST_ROUND_SECONDS = 3.0
 """How much of the time for revoking its lease an exiting worker may spend on its backup."""
+BUCKET_SECONDS = 5.0
+"""The extra time for a bucket, which has a longer interval's changes to catch up with."""
 
 
 def vnode_of(key: str | None, vnode: int | None, size: int) -> int:
@@ -382,7 +384,9 @@ class RingWorker:
         await resources.changes.until(lambda: resources.gates.are_idle, BLOCKS_SECONDS)
         deadline = resources.runtime.seconds() + RELEASE_SECONDS
         if self._backup is not None:
-            await self._backup.finish(LAST_ROUND_SECONDS)
+            extra = BUCKET_SECONDS if self._backup.bucket else 0
+            deadline += extra
+            await self._backup.finish(LAST_ROUND_SECONDS + extra)
         session = membership.session
         membership.end_session("")
         resources.follower.observers.remove(membership.observe)

@@ -264,6 +264,8 @@ class BucketTests(InBucket, WorkerTestCase):
         self.assertEqual(notes(self.base / "all/3/db"), ["one", "two"])
 
     def test_another_worker_loads_a_lost_ones_last_writes(self):
+        self.patch(worker, "LAST_ROUND_SECONDS", 0)
+        self.patch(worker, "BUCKET_SECONDS", WAIT_SECONDS)
         with self.join("a", backup_interval=3600) as a:
             wait_until(lambda: self.report_of("a").get("age") is not None, "the first round")
             for vnode in range(SIZE):

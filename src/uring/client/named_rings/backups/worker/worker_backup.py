@@ -33,6 +33,7 @@ class WorkerBackup:
     ) -> None:
         runtime = resources.runtime
         assert resources.options.directory is not None  # a ring with hold requires one
+        self.bucket = options.location if is_bucket(options.location) else ""
         self._resources = resources
         self._membership = membership
         self._options = options
@@ -153,7 +154,6 @@ class WorkerBackup:
             await self._find_backup(session)
 
     def _report_of(self, status: Status, now: float) -> BackupReport:
-        location = self._options.location
         return BackupReport(
             interval=self._options.interval,
             reported_at=time.time(),
@@ -164,7 +164,7 @@ class WorkerBackup:
             damage=status.damage[:TEXT_LENGTH],
             locked=status.locked[:TEXT_LENGTH],
             is_local=status.is_local,
-            bucket=location if is_bucket(location) else "",
+            bucket=self.bucket,
         )
 
     async def _find_backup(self, session: Session) -> None:
