@@ -62,6 +62,8 @@ def late_put_under_pruned_number(site):
     let_timestamps_settle(site)  # until the pruning has finished
     assert site.proxy.forward(late).status == HTTPStatus.OK, "the number is not free"
     site.restores.restore(*before)
+    site.workers["a"].kill()  # or it could remember the manifest that had this number before
+    site.add("a")
     newest, _ = site.restores.reader().choose(TENANT.vnode)
     write_until_pruned(site, [f"{TENANT.vnode}/{newest.number}.json"], [TENANT])
     site.restores.restore(*before)
