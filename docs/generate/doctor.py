@@ -206,8 +206,8 @@ _FINDINGS = {
         "A member's latest periodic backup has failed, has hung, or is more than two backup "
         f"intervals old. Or a ring worker's backup is older than {OVERDUE_INTERVALS} times its "
         f"`backup_interval`, and older than {OVERDUE_SECONDS_MIN:g} s. The finding also appears if "
-        "a worker cannot begin its backup, has stopped making one, has a damaged database, or does "
-        "not write to the same backup as the ring's other workers.",
+        "a worker cannot begin its backup, has stopped making one, has a damaged database, may not "
+        "delete from its bucket, or does not write to the same backup as the ring's other workers.",
         "For a member, check the `--backup-dir` disk, and make a manual backup. For a ring worker, "
         "[fix the cause that the finding names](../guides/ring-files.md#when-the-doctor-fails).",
     ),

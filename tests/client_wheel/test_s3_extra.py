@@ -66,9 +66,7 @@ class ExtraTests(TestCase):
             self.assert_backs_up("folder", folder, (folder / MANIFEST).exists, restorer)
             with self.worker("refused", url) as worker:
                 worker.process.communicate(timeout=WAIT_SECONDS)
-        self.assertIn(
-            "needs the extra s3; install 'uring[s3]' or 'uring-client[s3]'", worker.output
-        )
+        self.assertIn("needs the extra s3; install uring or uring-client again", worker.output)
 
         self.install(f"{wheel(project)}[s3]")
         objects = self.moto.objects(url)

@@ -112,7 +112,12 @@ class UnprotectedFilesTests(BackupTestCase):
         self.assertEqual(await self.failures(), {})
 
 
-class MoveTests(BackupTestCase):
+class BucketTests(BackupTestCase):
+    async def test_a_backup_that_cannot_be_pruned_is_a_failure(self):
+        await self.start("a")
+        self.report("a", unprunable="access is denied")
+        self.assertIn("from its backup: access is denied", (await self.failures())["a"])
+
     async def test_a_worker_that_still_uses_the_original_of_a_copied_backup_is_named(self):
         await self.start("a", "b", "c")
         self.report("a", bucket="s3://new")
@@ -130,7 +135,7 @@ class AgeTests(BackupTestCase):
         self.report("a")
         self.report("b", age=0)
         expected = {"id": "one", "age": 5, "interval": 10, "failing": False, "cause": ""}
-        expected |= {"damage": "", "locked": "", "local": False, "bucket": ""}
+        expected |= {"damage": "", "locked": "", "local": False, "bucket": "", "unprunable": ""}
         self.assertEqual(await self.backups(), {"a": expected, "b": expected | {"age": 0}})
         self.assertEqual(await self.failures(), {})
         self.assertEqual(await self.metrics(), ({"a": 5, "b": 0}, {"r": 0}))

@@ -73,6 +73,8 @@ def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, s
             failing[name] = _separate(peer)
         elif backup.get("damage"):
             failing[name] = _damaged(backup)
+        elif backup.get("unprunable"):
+            failing[name] = _unprunable(backup)
     return failing
 
 
@@ -100,6 +102,14 @@ def _damaged(backup: Mapping[str, Any]) -> tuple[str, str, str]:
         f"has a damaged database: {backup['damage']}",
         "the newest backup has the same damage; uring ring restore --check lists all such files",
         f"restore, repair or delete the database; see {GUIDE}#if-a-database-is-damaged",
+    )
+
+
+def _unprunable(backup: Mapping[str, Any]) -> tuple[str, str, str]:
+    return (
+        f"cannot delete earlier states from its backup: {backup['unprunable']}",
+        "the backup is current, but it keeps growing, and deleted data stays in it",
+        f"fix the cause, and the worker continues by itself; see {GUIDE}#when-the-doctor-fails",
     )
 
 

@@ -43,6 +43,7 @@ class BackupSummary(TypedDict):
     locked: str
     local: bool
     bucket: str
+    unprunable: str
 
 
 class WorkerSummary(TypedDict):
@@ -262,6 +263,7 @@ def _backup(report: BackupReport | None) -> BackupSummary | None:
         "locked": report.locked,
         "local": report.is_local,
         "bucket": report.bucket,
+        "unprunable": report.unprunable,
     }
 
 

@@ -76,6 +76,8 @@ class BackupReport(Stored, frozen=True):
     """Whether the backup is on the same file system as the worker's files."""
     bucket: Annotated[str, Meta(max_length=1024)] = ""
     """The backup's URL.  A folder has none, because each machine can mount it elsewhere."""
+    unprunable: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
+    """Why the worker cannot delete earlier states from its bucket."""
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""

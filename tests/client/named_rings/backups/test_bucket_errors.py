@@ -65,6 +65,7 @@ class ReplyTests(MessageTestCase):
             ("the keys have expired", 400, "ExpiredToken"),
             ("unset AWS_SESSION_TOKEN", 403, "InvalidTokenId"),
             ("not its console", 400, "InvalidArgument", "<Message>Use the API port.</Message>"),
+            ("AWS_CHECKSUM_ALGORITHM", 400, "InvalidRequest", "<Message>Content-MD5</Message>"),
             ("clock differs", 403, "RequestTimeTooSkewed"),
             ("lifecycle rule", 403, "InvalidObjectState"),
             ("has rejected a request", 400, "SomethingNew"),
@@ -86,6 +87,15 @@ class ReplyTests(MessageTestCase):
     def test_a_web_page_is_not_taken_for_a_damaged_object(self):
         self.proxy.handle = lambda request: Reply(200, {"content-type": "text/html"}, b"Log in")
         self.assert_names("not its console")
+
+    def test_a_buckets_name_in_the_endpoint_is_named(self):
+        self.assert_names("remove its name from AWS_ENDPOINT_URL", "list")
+
+    def test_a_foreign_object_that_prevents_a_listing_is_named(self):
+        fields = "<Size>0</Size><LastModified>2030-01-31T08:00:00Z</LastModified>"
+        page = f"<Result><Contents><Key>prefix/Icon&#13;</Key>{fields}</Contents></Result>"
+        self.proxy.handle = lambda request: Reply(200, {}, page.encode())
+        self.assert_names('the foreign object "prefix/Icon\\r"; delete', "list")
 
     def test_outages_are_temporary(self):
         for cause, reply in (("overloaded", SLOW_DOWN), ("the connection has failed", None)):
@@ -154,6 +164,20 @@ class SettingTests(MessageTestCase):
         error = explain(Exception("Error performing PUT http://host/latest/api/token"), URL, "")
         self.assertIn("no keys were found", str(error))
 
+    def test_the_endpoint_that_counts_is_the_one_that_is_named(self):
+        closed = Endpoint(*free_ports(1)).url
+        os.environ["AWS_ENDPOINT"] = closed
+        self.assertRaises(FileNotFoundError, open_store(URL).read, "name")
+        os.environ["AWS_ENDPOINT_URL_S3"] = closed
+        self.assert_names("check the store and AWS_ENDPOINT_URL_S3")
+
+    def test_the_checksum_for_object_lock_can_be_turned_on(self):
+        os.environ["AWS_CHECKSUM_ALGORITHM"] = "SHA256"
+        seen = {}
+        self.proxy.handle = lambda it: seen.update(it.headers) or Reply(200, {"etag": "0"}, b"")
+        open_store(URL).write("name", b"1")
+        self.assertIn("x-amz-checksum-sha256", seen)
+
     def test_an_empty_variable_counts_as_unset(self):
         os.environ["AWS_ENDPOINT_URL_S3"] = ""
         os.environ["AWS_SESSION_TOKEN"] = ""
@@ -190,7 +214,7 @@ class UrlTests(MessageTestCase):
 
     def test_a_missing_extra_is_named(self):
         self.patch(location, "find_spec", lambda name: None)
-        self.assert_fails(ValueError, "uring[s3]", self.options_of, URL)
+        self.assert_fails(ValueError, "checkout[s3]", self.options_of, URL)
 
     def test_other_spellings_name_the_same_backup(self):
         for url in (f"{URL}/", f" {URL}\n", URL.replace("s3", "S3")):

@@ -226,11 +226,22 @@ class MemoryTests(BucketTestCase):
 
 @slow
 class FaultTests(BucketTestCase):
-    def test_a_missing_permission_to_delete_is_a_warning_from_the_first_round(self):
+    def test_a_missing_permission_to_delete_is_named_until_it_is_granted(self):
         self.intercept(lambda it: it.method == "DELETE", DENIED)
+        for _ in range(2):
+            self.assertIn("s3:DeleteObject", self.a.open().unprunable)
         self.a.back_up({"x": b"1"})
-        self.assertIn("s3:DeleteObject", self.a.warning)
         self.assert_restores({"x": b"1"})
+        self.record()
+        self.assertEqual(self.a.open().unprunable, "")
+
+    def test_a_revoked_permission_to_delete_is_named_after_the_next_pruning(self):
+        self.keep_no_recent_states()
+        self.a.back_up({"x": b"1"})
+        self.intercept(lambda it: it.method == "DELETE", DENIED)
+        self.assertEqual(self.a.open().unprunable, "")
+        self.change_and_prune(self.a)
+        self.assertIn("s3:DeleteObject", self.a.open().unprunable)
 
     def test_a_copy_of_a_backup_is_refused_in_a_store_without_conditional_put(self):
         self.a.back_up({"x": b"1"})

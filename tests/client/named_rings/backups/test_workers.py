@@ -263,6 +263,12 @@ class BucketTests(InBucket, WorkerTestCase):
         self.restore("all")
         self.assertEqual(notes(self.base / "all/3/db"), ["one", "two"])
 
+    def test_a_missing_permission_to_delete_is_reported(self):
+        denied = refusal(403, "AccessDenied")
+        self.proxy.handle = lambda it: denied if it.method == "DELETE" else self.proxy.forward(it)
+        with self.join("a"):
+            wait_until(lambda: "s3:DeleteObject" in str(self.client.all_rings()[0]["findings"]))
+
     def test_another_worker_loads_a_lost_ones_last_writes(self):
         self.patch(worker, "LAST_ROUND_SECONDS", 0)
         self.patch(worker, "BUCKET_SECONDS", WAIT_SECONDS)

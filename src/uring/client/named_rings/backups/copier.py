@@ -98,6 +98,7 @@ class Copier:
         self._progress: list[Progress] = []
         self._progress_read_at = -math.inf
         self._progress_due_at = math.inf
+        self._doubts_deleting = True
         self._warning = ""
         """A fault that has not failed a pass.  The worker gets it with the next progress."""
 
@@ -137,13 +138,14 @@ class Copier:
             self._progress = self._backup.read_progress()[0]
             self._progress_read_at = time.monotonic()
         if is_new:
-            self._check_bucket()
+            if self._store.is_remote:  # in a folder, pruning may have to make room first
+                self._store.check_publishing()
             self._id = self._backup.header.id
             self._clock = BackupClock(self._progress)
             self._vnodes = {}
         self._clock.catch_up(self._progress)
         self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
-        return Opened(self._id, self._look_up(request), self._is_local())
+        return Opened(self._id, self._look_up(request), self._is_local(), self._try_deleting())
 
     def _open_backup(self, request: Open) -> BackupFolder:
         try:
@@ -153,14 +155,15 @@ class Copier:
                 self._id = ""
             raise
 
-    def _check_bucket(self) -> None:
-        """A folder is checked only after pruning, which may have to make room first."""
-        if self._store.is_remote:
-            self._store.check_publishing()
+    def _try_deleting(self) -> str:
+        """Return why a bucket refuses that.  Its passes would succeed while it grows forever."""
+        if self._doubts_deleting and self._store.is_remote:
             try:
                 self._store.delete(_ABSENT_NAME)
             except BucketError as error:
-                self._warn(f"old manifests and chunks cannot be deleted: {error}")
+                return "" if error.is_temporary else str(error)
+        self._doubts_deleting = False
+        return ""
 
     def _look_up(self, request: Open) -> dict[int, float]:
         """Return the times of the unknown vnodes.  In a bucket, also fill the others' caches."""
@@ -252,6 +255,7 @@ class Copier:
 
     def _warn(self, text: str) -> None:
         self._warning = self._warning or text
+        self._doubts_deleting = True
 
     def _heartbeat(self, holds_database: bool = False) -> None:
         if threading.current_thread() is not self._thread:  # only that one may talk to the worker

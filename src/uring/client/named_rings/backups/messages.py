@@ -41,6 +41,8 @@ class Opened(Message, frozen=True):
     complete_at: dict[int, float]
     is_local: bool = False
     """Whether the backup is on the same file system as the storage's root."""
+    unprunable: str = ""
+    """Why nothing can be deleted from the backup, if that is so."""
 
 
 class Stage(Message, frozen=True):

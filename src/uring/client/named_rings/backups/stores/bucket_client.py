@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
@@ -12,7 +13,10 @@ from typing import TYPE_CHECKING, Literal
 from obstore.store import S3Store
 
 from uring.client.named_rings.backups.stores.bucket_errors import CONSOLE, explain
-from uring.client.named_rings.backups.stores.bucket_settings import read_client_options
+from uring.client.named_rings.backups.stores.bucket_settings import (
+    endpoint_variable,
+    read_client_options,
+)
 from uring.client.named_rings.errors import BucketError
 from uring.client.named_rings.folders.tree import shown
 
@@ -52,7 +56,7 @@ class BucketClient:
     def get(self, name: str) -> tuple[bytes, float]:
         """Return the content, and the time of the upload."""
         # Without the second permission, S3 answers for a missing object with 403.
-        with self._needing("s3:GetObject, and s3:ListBucket"):
+        with self._needing("s3:GetObject, and s3:ListBucket", can_be_missing=True):
             reply = self._s3.get(name)
             # That would otherwise look like a damaged object.
             if not reply.meta["e_tag"] and "html" in reply.attributes.get("Content-Type", ""):
@@ -68,7 +72,7 @@ class BucketClient:
             connection.put(name, data, mode=mode, use_multipart=False)
 
     def delete(self, name: str) -> None:
-        with self._needing("s3:DeleteObject"):
+        with self._needing("s3:DeleteObject", can_be_missing=True):
             self._s3.delete(name)
 
     @cached_property
@@ -84,16 +88,18 @@ class BucketClient:
         options = read_client_options()
         options["read_timeout"] = timedelta(seconds=silence)
         options["timeout"] = timedelta(seconds=TRANSFER_SECONDS)
+        endpoint = os.environ.get(endpoint_variable())
         return S3Store(
             bucket,
             prefix=prefix or None,
+            config={"endpoint": endpoint} if endpoint else None,
             disable_bulk_delete=True,  # some stores lack it
             client_options=options,
             retry_config=RETRIES,
         )
 
     @contextmanager
-    def _needing(self, permission: str) -> Iterator[None]:
+    def _needing(self, permission: str, can_be_missing: bool = False) -> Iterator[None]:
         try:
             yield
         except BucketError:
@@ -101,6 +107,6 @@ class BucketClient:
         except Exception as error:
             explained = explain(error, self._location, permission)
             # A missing bucket, or a proxy without its store, also answers with 404.
-            if explained.code == "NoSuchKey":
+            if can_be_missing and explained.code == "NoSuchKey":
                 raise FileNotFoundError(errno.ENOENT, "No such object") from None
             raise explained from None

@@ -1,7 +1,7 @@
 """Names the cause of a failed request.
 
 obstore's messages include the store's reply, which can repeat keys and tokens.  So this takes only
-the status, the error's code and a region from them.
+the status, the error's code, a region and a foreign object's name from them.
 """
 
 from __future__ import annotations
@@ -9,7 +9,11 @@ from __future__ import annotations
 import re
 from http import HTTPStatus
 
-from uring.client.named_rings.backups.stores.bucket_settings import SET_KEYS, has_keys
+from uring.client.named_rings.backups.stores.bucket_settings import (
+    SET_KEYS,
+    endpoint_variable,
+    has_keys,
+)
 from uring.client.named_rings.errors import BucketError
 from uring.client.named_rings.folders.tree import shown
 
@@ -20,6 +24,7 @@ _FULL = "it is full; raise its quota, or lower backup_keep"
 CONSOLE = "check that AWS_ENDPOINT_URL names the store's API, and not its console"
 _BY_CODE = {
     "NoSuchBucket": "the bucket does not exist; create it, or correct the URL or AWS_ENDPOINT_URL",
+    "NoSuchKey": "the store takes the bucket for an object; remove its name from AWS_ENDPOINT_URL",
     "InvalidBucketName": "the store rejects the bucket's name; correct the URL",
     "AuthorizationHeaderMalformed": _REGION,
     "IllegalLocationConstraintException": _REGION,
@@ -36,6 +41,10 @@ _BY_CODE = {
     "QuotaExceeded": _FULL,
     "XMinioAdminBucketQuotaExceeded": _FULL,
     "XMinioStorageFull": _FULL,
+}
+_BY_REJECTION = {
+    "API port": CONSOLE,
+    "Content-MD5": "it needs checksums, as for Object Lock; set AWS_CHECKSUM_ALGORITHM=SHA256",
 }
 _BY_SETUP_FAULT = {
     "redirect without LOCATION": _REGION,
@@ -69,14 +78,17 @@ def explain(error: Exception, location: str, permission: str) -> BucketError:
     elif _is_temporary(status, code):
         is_temporary = True
         cause = "the store is failing or overloaded"
-    elif "API port" in text:
-        cause = CONSOLE
     elif status:
-        cause = f"the store has rejected a request; {_CHECK_ENDPOINT}"
+        cause = (
+            _look_up(_BY_REJECTION, text) or f"the store has rejected a request; {_CHECK_ENDPOINT}"
+        )
+    elif key := _find(r'(?s)\nInvalidPath .*? path: (".{0,200}?"),\n', text):
+        cause = f"it cannot be listed because of the foreign object {key}; delete that"
     elif not (cause := _look_up(_BY_SETUP_FAULT, text)):
         cause = _look_up(_BY_NETWORK_FAULT, text)
         is_temporary = bool(cause)
     cause = cause or f"its settings or its reply are invalid; {_CHECK_ENDPOINT}"
+    cause = cause.replace("AWS_ENDPOINT_URL", endpoint_variable())
     reply = f" ({f'{status} {code}'.strip()})" if status else ""
     message = f"{shown(location)} cannot be used{reply}: {cause}"
     return BucketError(message, status, code, is_temporary)

@@ -31,8 +31,8 @@ def read_client_options() -> ClientConfig:
         _check_text(name)
     _check_keys()
     allows_http = _is_true("AWS_ALLOW_HTTP")
-    if endpoint := next(filter(os.environ.get, _ENDPOINTS), None):
-        _check_endpoint(endpoint, allows_http)
+    if endpoint_variable() in os.environ:
+        _check_endpoint(endpoint_variable(), allows_http)
     options: ClientConfig = {"allow_http": allows_http}
     if path := os.environ.get("AWS_CA_BUNDLE"):
         try:
@@ -40,6 +40,11 @@ def read_client_options() -> ClientConfig:
         except OSError as error:
             raise BucketError(f"AWS_CA_BUNDLE cannot be read: {error}") from None
     return options
+
+
+def endpoint_variable() -> str:
+    """Return the name of the one that counts, in the order of Amazon's tools."""
+    return next(filter(os.environ.get, _ENDPOINTS), "AWS_ENDPOINT_URL")
 
 
 def has_keys() -> bool:

@@ -69,6 +69,7 @@ def _check_url(rest: str) -> str:
         )
     if find_spec("obstore") is None:
         raise InvalidValue(
-            "a backup in a bucket needs the extra s3; install 'uring[s3]' or 'uring-client[s3]'"
+            "a backup in a bucket needs the extra s3; install uring or uring-client again with it, "
+            "as in: pip install '/path/to/checkout[s3]'"
         )
     return SCHEME + rest

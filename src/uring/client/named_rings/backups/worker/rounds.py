@@ -198,6 +198,7 @@ class Rounds:
             raise
         self._results.id = opened.id
         self._results.is_local = opened.is_local
+        self._results.unprunable = opened.unprunable
         self._cluster = opening.cluster
         self._opened = owners
         for vnode, complete_at in opened.complete_at.items():
@@ -315,8 +316,8 @@ class Rounds:
             self._results.coverage[vnode] = coverage
         self._unstored.clear()
         self._results.failure = ""
-        if done.warning:
-            self._log(done.warning)
+        if warning := done.warning or self._results.unprunable:
+            self._log(warning)
 
     def _note_last_resort(self, path: str) -> None:
         resources = self._resources

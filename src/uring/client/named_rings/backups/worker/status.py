@@ -36,6 +36,7 @@ class Status(NamedTuple):
     damage: str
     locked: str
     is_local: bool
+    unprunable: str
 
 
 @define
@@ -49,6 +50,7 @@ class Results:
     """When the last round that stored its progress began.  It counts if there are no vnodes."""
     id: str = ""
     is_local: bool = False
+    unprunable: str = ""
     failure: str = ""
     """Why the last round could not open the backup, or store its progress."""
     reading: Reading | None = None
@@ -88,6 +90,7 @@ class StatusView:
             _describe_first(sorted(served), results.damage),
             ", ".join(sorted(name for name, until in results.locked.items() if now < until)),
             results.is_local,
+            results.unprunable,
         )
 
     def _delay(self, now: float) -> str:
