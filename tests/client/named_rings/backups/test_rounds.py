@@ -244,6 +244,15 @@ class RoundTests(BackupTestCase):
         self.run_round()
         self.assert_time(began)
 
+    def test_an_old_backup_of_an_arrived_vnode_has_a_cause_until_its_first_pass(self):
+        causes = []
+        self.run_round()
+        self.start_worker(self.b)
+        self.child.on_stage = lambda vnode: causes.append(self.rounds.status().cause)
+        self.run_round()
+        self.assertEqual(causes, ["it is catching up with newly arrived vnodes (1 left)"])
+        self.assertEqual(self.rounds.status().cause, "")
+
     def test_a_returning_vnode_forgets_its_earlier_time_but_a_reopened_one_does_not(self):
         began = self.run_round()
         self.gates.revoke(1)

@@ -82,11 +82,12 @@ class StatusView:
         by_vnode = {vnode: self._coverage_of(vnode) for vnode in served}
         oldest_first = sorted(served, key=lambda vnode: by_vnode[vnode].time)
         coverages = [by_vnode[vnode] for vnode in oldest_first] or [results.last_round]
+        failure = results.failure or _describe_first(oldest_first, results.failures)
         return Status(
             coverages[0].time,
             all(each.is_known for each in coverages),
             results.id,
-            results.failure or _describe_first(oldest_first, results.failures) or self._delay(now),
+            failure or self._delay(now) or self._backlog(by_vnode),
             _describe_first(sorted(served), results.damage),
             ", ".join(sorted(name for name, until in results.locked.items() if now < until)),
             results.is_local,
@@ -98,6 +99,11 @@ class StatusView:
         if reading is None or now < reading.since + LONG_PASS_SECONDS:
             return ""
         return f"vnode {reading.vnode} has many changes to copy, and the others wait for it"
+
+    def _backlog(self, by_vnode: Mapping[int, Coverage]) -> str:
+        """A vnode's backup is already old when it arrives, if its previous owner was down."""
+        waiting = sum(it.time < self._arrivals[vnode].time for vnode, it in by_vnode.items())
+        return f"it is catching up with newly arrived vnodes ({waiting} left)" if waiting else ""
 
     def _coverage_of(self, vnode: int) -> Coverage:
         arrival = self._arrivals[vnode]
