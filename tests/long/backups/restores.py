@@ -100,9 +100,10 @@ class Restores:
         return min(self._promised[vnode] for vnode in vnodes)
 
     def restore_any_vnode(self):
-        """A step for ``repeating``."""
+        """A step for ``repeating``.  It must not keep a slow store from serving the workers."""
+        began = time.monotonic()
         self.restore_vnode(random.randrange(VNODES))
-        return 0.2
+        return max(0.2, 3 * (time.monotonic() - began))
 
     @contextmanager
     def _target(self):
