@@ -17,9 +17,11 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 
 def send(site, action, tenant, **options):
     """Send one request to the tenant's owner, and return the status."""
-    if (owner := site.ring.owner(vnode=tenant.vnode)) is None:
+    owner = site.ring.owner(vnode=tenant.vnode)
+    # The client's view can still name a machine that was given up.
+    if owner is None or (worker := site.workers.get(owner.name)) is None:
         return NO_ANSWER
-    url = f"{owner.value or site.workers[owner.name].url}/{action}/{tenant}"  # routers have none
+    url = f"{owner.value or worker.url}/{action}/{tenant}"  # routers have none
     return request("POST", url, json.dumps(options).encode(), WAIT_SECONDS).status
 
 
