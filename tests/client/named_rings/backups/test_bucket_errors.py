@@ -136,7 +136,7 @@ class ReplyTests(MessageTestCase):
 
 
 class SettingTests(MessageTestCase):
-    """Those without keys make no request."""
+    """The tests without keys make no request."""
 
     def assert_refused(self, text, **variables):
         with self.proxy.endpoint.selected():

@@ -1,4 +1,4 @@
-"""What a pass must know of a vnode's backup, and for how long it need not ask again."""
+"""Reads and caches a vnode's listing and newest manifest, on which a pass builds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a backup needs from a folder or a bucket."""
+"""The interface that a folder and a bucket offer to a backup."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Store(ABC):
     prune_seconds = 0.0
     """How often a vnode that keeps changing is pruned."""
     advice: str
-    """What to check if the backup is not there."""
+    """The remedy that a message suggests if the backup is not there."""
 
     def __init__(self, location: str, heartbeat: Callable[[], None], threads: int) -> None:
         self.location = location

@@ -118,7 +118,7 @@ class FolderStore(Store):
 
 
 class FolderStaging:
-    """Whoever deletes the staged files keeps a paused worker from publishing them."""
+    """Deleting the staged files keeps a paused worker from publishing them."""
 
     def __init__(self, store: FolderStore, folder: str, number: int) -> None:
         self._store = store

@@ -48,7 +48,7 @@ PAUSE_SECONDS = 0.1
 
 
 class _Outcome(NamedTuple):
-    """What a pass has achieved, provided that its manifest is published."""
+    """The result of a pass, which counts once its manifest is published."""
 
     request: Stage
     staged: Staged
