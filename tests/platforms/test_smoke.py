@@ -20,7 +20,7 @@ MACOS = Path(__file__).absolute().with_name("macos")
 MOVE_AND_BACKUP = r"""
 ```console
 $ uring ring size 2 --ring tenants
-$ mkdir backup
+$ mkdir backup; export BACKUP=backup
 $ WORKER=a uvicorn app:app --port 8003 &
 INFO:     Uvicorn running on ...
 $ uring ring wait --ring tenants
