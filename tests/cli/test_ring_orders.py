@@ -32,3 +32,18 @@ class WaitingTests(SynchronousTestCase):
         self.assertEqual(reads.count(0), 1)
         self.assertLess(len(reads), LOAD_SECONDS + 10)
         self.assertLessEqual(reads[-1], LOAD_SECONDS + 1)
+
+    def seconds_until_settled(self, backup):
+        clock = Clock()
+        summary = {"settled": True, "stuck": [], "workers": [{"backup": backup}]}
+        self.patch(waiting, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance))
+        self.patch(waiting, "read_summary", lambda client, name: summary)
+        waiting._read_when_settled(None, SimpleNamespace(name="ring"))
+        return clock.seconds()
+
+    def test_the_command_does_not_wait_for_a_backup_that_is_catching_up(self):
+        self.assertEqual(self.seconds_until_settled({"failing": True, "id": "backup"}), 0)
+
+    def test_the_command_waits_for_a_backup_that_is_not_open_yet(self):
+        seconds = self.seconds_until_settled({"failing": True, "id": ""})
+        self.assertGreaterEqual(seconds, waiting.SETTLE_SECONDS)

@@ -64,7 +64,8 @@ def _read_when_settled(client: Client, ring: Ring) -> dict[str, Any]:
     while True:
         summary = read_summary(client, ring.name)
         backups = filter(None, (each["backup"] for each in summary["workers"]))
-        has_problems = summary["stuck"] or any(each["failing"] for each in backups)
+        # A backup with an ID is open, and needs minutes to catch up with large vnodes.
+        has_problems = summary["stuck"] or any(it["failing"] and not it["id"] for it in backups)
         if (summary["settled"] and not has_problems) or time.monotonic() >= deadline:
             return summary
         time.sleep(next(delays))
