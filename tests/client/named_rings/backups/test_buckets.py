@@ -5,6 +5,7 @@ import re
 import tarfile
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest.mock import Mock
 
 from msgspec.structs import replace
 
@@ -21,6 +22,7 @@ from tests.client.named_rings.folders.support import content, fill
 from tests.selection import slow
 from tests.support.buckets.faults import refusal
 from tests.support.buckets.proxy import Reply
+from uring.client.named_rings.backups.child.capture import Capture
 from uring.client.named_rings.backups.messages import Done, Download, Identify
 from uring.client.named_rings.backups.stores.bucket import PRUNE_SECONDS
 from uring.client.named_rings.errors import BackupError
@@ -222,6 +224,20 @@ class MemoryTests(BucketTestCase):
         self.a.back_up()
         self.assertNotIn(b"large", [each.body for each in requests])
         self.assert_restores({"x": b"large"})
+
+    @slow
+    def test_a_second_failure_keeps_the_chunks_for_the_third_attempt(self):
+        self.a.back_up()
+        self.intercept(lambda it: it.is_conditional, DENIED)
+        self.assertRaises(BackupError, self.a.back_up, {"x": b"large"})
+        requests = self.record()
+        failure = self.patch(Capture, "run", Mock(side_effect=BackupError("failed")))
+        self.assertRaises(BackupError, self.a.back_up)
+        failure.restore()
+        self.a.back_up()
+        manifests = [each for each in requests if each.is_conditional]
+        self.assertEqual(len(manifests), 1)
+        self.assertNotIn(b"large", [each.body for each in requests])
 
 
 @slow

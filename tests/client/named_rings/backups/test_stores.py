@@ -3,6 +3,8 @@
 import time
 from types import SimpleNamespace
 
+from twisted.internet.task import Clock
+
 from tests.client.named_rings.backups.both_stores import InBucket
 from tests.client.named_rings.folders.support import FolderTestCase
 from tests.support.buckets.faults import CONFLICT, SLOW_DOWN, refusal, with_short_page
@@ -104,6 +106,17 @@ class BucketStoreTests(StoreContract, InBucket, FolderTestCase):
     def test_a_lasting_conflict_is_a_failure(self):
         self.proxy.handle = lambda it: CONFLICT if it.is_conditional else self.proxy.forward(it)
         self.assert_fails(BackupError, "409", self.store.create, "name", b"ours")
+
+    def test_a_request_that_has_used_up_its_time_is_not_retried(self):
+        def handle(request):
+            clock.advance(bucket.RETRY_SECONDS)
+            return CONFLICT
+
+        clock = Clock()
+        self.patch(bucket, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance))
+        self.proxy.handle = handle
+        self.assert_fails(BackupError, "409", self.store.read, "name")
+        self.assertEqual(clock.seconds(), bucket.RETRY_SECONDS)
 
     def test_no_manifest_is_published_without_all_of_its_chunks(self):
         denied = refusal(403, "AccessDenied")
