@@ -10,6 +10,8 @@ from attrs import frozen
 ROOT = Path(__file__).resolve().parents[2]
 _BLOCK = re.compile(r"^(?:<!-- ([^\n]*) -->\n)?( *)(```|~~~)([^\n]*)\n(.*?)^\2\3", re.M | re.S)
 _INDENTED = re.compile(r"\n\n {4}\S.*")
+_NEW_TERMINAL = re.compile(r" +# in a new terminal$")
+CTRL_C = "^C"
 
 
 class WrongPage(Exception):
@@ -21,6 +23,14 @@ class Command:
     line: str
     output: list[str]
 
+    @property
+    def has_own_terminal(self) -> bool:
+        return _NEW_TERMINAL.search(self.line) is not None
+
+    @property
+    def typed(self) -> str:
+        return _NEW_TERMINAL.sub("", self.line)
+
 
 @frozen
 class Block:
@@ -28,6 +38,10 @@ class Block:
     text: str
     terminal: str = "first"
     stays: bool = False
+    stop: str | None = None
+    kill: str | None = None
+    everywhere: bool = False
+    fails: bool = False
     prints: str | None = None
     retry: bool = False
     test: str | None = None

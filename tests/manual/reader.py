@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import doctest
 import re
+from collections.abc import Collection
 from importlib import import_module
 from pathlib import Path
 
-from tests.manual.pages import Block, Command, WrongPage
+from tests.manual.pages import CTRL_C, Block, Command, WrongPage
 from tests.manual.terminal import Terminal
 from tests.support.waiting import WAIT_SECONDS, TimedOut, wait_until
 from uring.client.sync import Client
@@ -15,6 +16,11 @@ from uring.client.sync import Client
 TEST_COMMAND = "bin/test\n"
 """``.ci/run`` takes this block from the README, and so runs these very tests."""
 _TRACEBACK = "Traceback (most recent call last)"
+_INTERRUPTED = re.compile(
+    rf"(?:{re.escape(_TRACEBACK)}:\n(?: .*\n)+asyncio.exceptions.CancelledError\n\nDuring .*\n\n)?"
+    rf"{re.escape(_TRACEBACK)}:\n(?: .*\n)+KeyboardInterrupt\n"
+)
+"""What Python prints after Ctrl-C."""
 _PROCESS = r"\b471[1-9]\b"
 _WILDCARDS = {
     r"\.\.\.": ".*",
@@ -41,6 +47,10 @@ class Reader:
         self._marks: dict[Path, Block] = {}
         """The file that each saved block creates when it runs."""
         self._shows_traceback = False
+        self._expected_failures: list[str] = []
+        """The output of the commands that had to fail."""
+        self._everywhere: list[str] = []
+        """The commands with which each new terminal begins."""
 
     @property
     def output(self) -> str:
@@ -48,6 +58,12 @@ class Reader:
 
     def follow(self, block: Block) -> None:
         self._shows_traceback |= _TRACEBACK in block.text and block.language != "pycon"
+        for name in self._running(block.stop):
+            self._busy.remove(name)
+            self.terminals[name].interrupt()
+        for name in self._running(block.kill):
+            self._busy.remove(name)
+            self.terminals.pop(name).kill()
         if block.test:
             if not any(block.text == each for each in vars(import_module(block.test)).values()):
                 raise WrongPage(f"{block.test} does not have this block:\n{block.text}")
@@ -57,8 +73,9 @@ class Reader:
             self._save(block)
         elif block.language == "pycon":
             self._run_doctest(block)
-        elif block.language == "text" and block.terminal in self.terminals:
-            self._expect(self.terminals[block.terminal], block.text.splitlines(), self.seconds)
+        elif block.language == "text" and self.terminals:
+            terminal = self.terminals[self._find(block.terminal, self.terminals)]
+            self._expect(terminal, block.text.splitlines(), self.seconds)
         elif block.language == "json" and block.terminal in self._busy:
             self.terminals[block.terminal].type(block.text.removesuffix("\n"))
         elif not block.commands:
@@ -71,7 +88,10 @@ class Reader:
         for mark, block in self._marks.items():
             if not mark.exists():
                 raise WrongPage(f"no command runs this block:\n{block.text}")
-        if _TRACEBACK in self.output and not self._shows_traceback:
+        output = self.output
+        for each in self._expected_failures:
+            output = output.replace(each, "")
+        if _TRACEBACK in _INTERRUPTED.sub("", output) and not self._shows_traceback:
             raise WrongPage(f"a program has failed:\n{self.output}")
 
     def close(self) -> None:
@@ -99,26 +119,71 @@ class Reader:
         if result.failed or not result.attempted:
             raise WrongPage("".join(report) or f"no test runs this block:\n{block.text}")
 
+    def _find(self, part: str, names: Collection[str]) -> str:
+        found = [part] if part in names else [name for name in names if part in name]
+        if len(found) != 1:
+            raise WrongPage(f"{part!r} must name exactly one of these terminals: {sorted(names)}")
+        return found[0]
+
+    def _running(self, parts: str | None) -> list[str]:
+        return [self._find(part, self._busy) for part in parts.split(", ")] if parts else []
+
+    def _prompt(self, name: str) -> Terminal:
+        """Return the terminal of that name, ready for a command."""
+        if name in self._busy:
+            self._busy.remove(name)
+            self.terminals.pop(name).close()
+        if name not in self.terminals:
+            self.terminals[name] = Terminal(self.folder, self.environment)
+            self._opened.append(self.terminals[name])
+            for line in self._everywhere:
+                self.terminals[name].run(line)
+        return self.terminals[name]
+
+    def _complete(self, line: str) -> str:
+        """Return what the reader types for a line of the page."""
+        line = re.sub(_PROCESS, lambda it: self._processes[it[0]], self.with_ports(line))
+        if not line.endswith(" ..."):
+            return line
+        printed = re.findall(re.escape(line.removesuffix("...")) + ".*", self.output)
+        if not printed:
+            raise WrongPage(f"no program has printed {line}:\n{self.output[-5000:]}")
+        return printed[-1]
+
     def _type(self, block: Block) -> None:
-        if block.terminal in self._busy:
-            self._busy.remove(block.terminal)
-            self.terminals.pop(block.terminal).close()
-        if block.terminal not in self.terminals:
-            self.terminals[block.terminal] = Terminal(self.folder, self.environment)
-            self._opened.append(self.terminals[block.terminal])
-        terminal, commands = self.terminals[block.terminal], block.commands
+        commands = block.commands
         for command in commands:
-            line = self.with_ports(command.line)
-            line = re.sub(_PROCESS, lambda it: self._processes[it[0]], line)
-            if block.stays and command is commands[-1]:
-                self._busy.add(block.terminal)
+            name = command.typed if command.has_own_terminal else block.terminal
+            if command.has_own_terminal and name in self._busy:
+                raise WrongPage(f"this command is already running: {name}")
+            terminal, line = self._prompt(name), self._complete(command.typed)
+            is_last = command is commands[-1]
+            if CTRL_C in command.output:
+                self._interrupt(terminal, Command(line, command.output))
+            elif command.has_own_terminal or (block.stays and is_last):
+                self._busy.add(name)
                 terminal.type(line)
+                self._expect(terminal, command.output, self.seconds)
             elif block.retry:
                 self._retry(terminal, Command(line, command.output))
-                continue
             else:
-                terminal.run(line)
-            self._expect(terminal, command.output, self.seconds)
+                self._run(terminal, Command(line, command.output), block.fails and is_last)
+            if block.everywhere:
+                self._everywhere.append(line)
+
+    def _run(self, terminal: Terminal, command: Command, fails: bool) -> None:
+        start = len(terminal.output)
+        terminal.run(command.line, fails)
+        if fails:
+            self._expected_failures.append(terminal.output[start:])
+        self._expect(terminal, command.output, self.seconds)
+
+    def _interrupt(self, terminal: Terminal, command: Command) -> None:
+        position = command.output.index(CTRL_C)
+        terminal.type(command.line)
+        self._expect(terminal, command.output[:position], self.seconds)
+        terminal.interrupt()
+        self._expect(terminal, command.output[position + 1 :], self.seconds)
 
     def _retry(self, terminal: Terminal, command: Command) -> None:
         def succeeds() -> bool:

@@ -32,7 +32,8 @@ class Terminal:
         tty.setraw(theirs)
         lifeline, self._lifeline = os.pipe()
         self._shell = subprocess.Popen(
-            ["/bin/bash", "--noprofile", "--norc"],
+            # Tests that were started in the background would pass on that Ctrl-C is ignored.
+            ["/usr/bin/env", "--default-signal=INT", "/bin/bash", "--noprofile", "--norc"],
             cwd=folder,
             env=environment,
             stdin=subprocess.PIPE,
@@ -47,6 +48,7 @@ class Terminal:
         os.close(lifeline)
         # The programs also end if the process of the tests is killed.
         self._shell.stdin.write(f"( (read <&{lifeline}; kill 0) & )\n")
+        self._shell.stdin.write("trap : INT\n")  # like an interactive shell, it survives Ctrl-C
         self._reader = Thread(target=self._read, args=[ours], daemon=True)
         self._reader.start()
 
@@ -72,12 +74,21 @@ class Terminal:
             self._position = len(self.output)
         self._shell.stdin.write(line + "\n")
 
-    def run(self, line: str) -> None:
-        """Type a command, and wait for its end.  Raises WrongPage if it fails."""
+    def run(self, line: str, fails: bool = False) -> None:
+        """Type a command, and wait for its end.  Raises WrongPage if it ends in the other way."""
         self.type(line)
+        if self._has_failed() != fails:
+            outcome = "succeeded" if fails else "failed"
+            raise WrongPage(f"{line} has {outcome}:\n{self.output[-5000:]}")
+
+    def interrupt(self) -> None:
+        """Press Ctrl-C, and wait for the end of the command."""
+        os.killpg(self._shell.pid, signal.SIGINT)
+        self._has_failed()
+
+    def _has_failed(self) -> bool:
         self._shell.stdin.write("printf '\\n[exit code %s]\\n' $?\n")
-        if self._search(r"^\[exit code (\d+)\]$", WAIT_SECONDS, TimedOut)[1] != "0":
-            raise WrongPage(f"{line} has failed:\n{self.output[-5000:]}")
+        return self._search(r"^\[exit code (\d+)\]$", WAIT_SECONDS, TimedOut)[1] != "0"
 
     def until(self, pattern: str, seconds: float = WAIT_SECONDS) -> re.Match[str]:
         """Wait for a match after the last command, and after the last match.  Raises WrongPage."""
@@ -85,6 +96,10 @@ class Terminal:
         found = self._search(pattern, seconds, WrongPage)
         self._position = found.end()
         return found
+
+    def kill(self) -> None:
+        os.killpg(self._shell.pid, signal.SIGKILL)
+        self.close()
 
     def close(self) -> None:
         """End all programs, and wait for them."""
