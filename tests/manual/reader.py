@@ -168,7 +168,7 @@ class Reader:
                 self._retry(terminal, Command(line, command.output))
             else:
                 self._run(terminal, Command(line, command.output), block.fails and is_last)
-            if block.everywhere:
+            if block.everywhere and not command.has_own_terminal:
                 self._everywhere.append(line)
 
     def _run(self, terminal: Terminal, command: Command, fails: bool) -> None:
