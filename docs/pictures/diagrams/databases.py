@@ -13,10 +13,10 @@ def outbox() -> Drawing:
     it.text(680, 22, "uring, on three machines")
     it.box(580, 34, 200, 236, "plain")
     it.text(680, 290, "works while two nodes run")
-    for place, role in enumerate(("leader", "full copy", "full copy")):
-        it.box(596, 48 + 74 * place, 168, 56, "core", f"node {place + 1}", role)
-    it.arrow((680, 104), (680, 122), both=True)
-    it.arrow((680, 178), (680, 196), both=True)
+    for place, role in enumerate(("follower", "leader", "follower")):
+        it.box(596, 46 + 82 * place, 168, 48, "core", f"node {place + 1}", role)
+    it.arrow((680, 128), (680, 96), words="replicates")
+    it.arrow((680, 176), (680, 208), words="replicates")
     it.arrow((200, 66), (395, 66), (395, 96), words="1. one transaction for both")
     it.arrow((480, 144), (580, 144), words="2. the timer")
     it.arrow((580, 254), (200, 254), words="3. when it is due, to one worker")

@@ -6,14 +6,17 @@ from diagrams.drawing import Drawing
 def packages() -> Drawing:
     """The top-level packages, and what they pass to each other."""
     it = Drawing("The packages of uring", 800, 640)
-    for x, words in (
-        (20, ("integrations", "Django, SQLAlchemy, Celery")),
-        (280, ("testing", "temporary nodes, pytest plugin")),
-        (540, ("cli", "the uring command")),
+    for x, width, words in (
+        (20, 320, ("integrations", "ASGI routers, Django, SQLAlchemy, Celery")),
+        (360, 230, ("testing", "temporary nodes, pytest plugin")),
+        (610, 170, ("cli", "the uring command")),
     ):
-        it.box(x, 14, 240, 48, "client", *words)
-        it.arrow((x + 120, 62), (x + 120, 88))
-    it.box(20, 90, 760, 48, "client", "client", "timers, schedules, locks and keys; job workers")
+        it.box(x, 14, width, 48, "client", *words)
+        it.arrow((x + width // 2, 62), (x + width // 2, 88))
+    features = (
+        "keys, locks, timers and schedules; the workers of routers, rings, partitions and jobs"
+    )
+    it.box(20, 90, 760, 48, "client", "client", features)
     it.arrow((140, 138), (140, 182), words="requests")
     it.arrow((400, 184), (400, 140), words="responses, changes")
     it.box(20, 184, 560, 48, "node", "server", "the daemon: REST, WebSocket, etcd's API, dashboard")
@@ -41,8 +44,8 @@ def packages() -> Drawing:
         72,
         "core",
         "core",
-        "the keyspace, the rules of jobs and locks, partitions, the ring,",
-        "watches, tokens, diagnosis and the engine's interface",
+        "the keyspace, the rules of jobs and locks, partitions, rings,",
+        "routers, watches, tokens, diagnosis and the engine's interface",
     )
     it.box(540, 550, 240, 72, "plain", "utils", "event loops, connections,", "parsing of input")
     return it
