@@ -18,22 +18,50 @@ from tests.selection import slow
 PACKAGE = Path(uring.__file__).parent
 PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
 
-ARCHITECTURE = Path(__file__).parents[1] / "docs" / "internals" / "architecture.md"
+LAYERS = {
+    "_aliases": "integrations testing cli server raft_node.store",
+    "integrations": "testing client core.recipes utils errors",
+    "testing": "server client core.engine utils errors",
+    "__main__": "cli",
+    "cli": "server client etcd_engine raft_node core utils errors",
+    "server": "server.api request_handlers etcd_engine raft_node core utils errors",
+    "server.api": "request_handlers core utils errors",
+    "client": (
+        "core.recipes utils.runtime utils.inputs utils.batching utils.backoff errors utils.system"
+    ),
+    "request_handlers": "core utils.inputs utils.batching errors",
+    "etcd_engine": "core utils errors",
+    "raft_node.format1": "raft_node core utils.system",
+    "raft_node": "raft_node core utils.batching utils.backoff errors utils.system",
+    "raft_node.peers": "raft_node.raft utils errors",
+    "raft_node.store": "raft_node.raft utils.batching errors utils.system",
+    "raft_node.raft": "",
+    "core.named_rings": "core errors utils.batching",
+    "core.routers": "core utils.batching errors",
+    "core.mring": "core errors",
+    "core.partitions": "core utils.batching utils.backoff errors",
+    "core.engine": "core.auth core.watch core.keyspace errors",
+    "core.auth": "core.recipes core.keyspace errors",
+    "core.watch": "core.recipes core.keyspace errors",
+    "core.diagnosis": "core.recipes utils.inputs errors",
+    "core.recipes": "utils.batching utils.backoff errors",
+    "core.keyspace": "",
+    "core.placement": "",
+    "core.etcd_protocol": "",
+    "utils.runtime": "utils.inputs utils.backoff errors",
+    "utils.system": "",
+    "utils.reactor": "",
+    "utils.inputs": "",
+    "utils.batching": "",
+    "utils.backoff": "",
+    "errors": "",
+}
+"""Each package of ``uring``, from the highest down, with the lower ones that it may import."""
 
-
-def read_packages() -> dict[str, list[str]]:
-    """Return the permitted imports of each package in the manual's table, from the lowest up."""
-
-    def names(cell: str) -> list[str]:
-        paths = re.findall(r"`(.+?)`", cell)
-        return ["uring." + path.removesuffix(".py").replace("/", ".") for path in paths]
-
-    table = ARCHITECTURE.read_text("utf-8").partition("| may import |")[2].partition("\n\n")[0]
-    rows = [line.split("|") for line in reversed(table.strip().splitlines())]
-    return {package: names(row[3]) for row in rows for package in reversed(names(row[1]))}
-
-
-PACKAGES = read_packages()
+PACKAGES = {
+    f"uring.{package}": [f"uring.{name}" for name in names.split()]
+    for package, names in reversed(LAYERS.items())
+}
 
 GROUPS = ("uring", "uring.core", "uring.utils")
 """Packages whose ``__init__.py`` imports nothing, because the client wheel has only some parts."""
@@ -319,7 +347,7 @@ class LayeringTests(SynchronousTestCase):
         self.assertEqual(wrong, [])
 
     def test_order_of_packages(self) -> None:
-        """The table has every package, and each may import only those that are below it."""
+        """``LAYERS`` has every package, and each may import only those that are below it."""
         order = list(PACKAGES)
         self.assertEqual({package_of(module) for module in self.known - {*GROUPS}}, set(order))
         for place, (package, others) in enumerate(PACKAGES.items()):
