@@ -19,6 +19,7 @@ from tests.support.namespaces import add_bridge, add_namespace
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
 PAGE = ROOT / "docs/operations/one-node.md"
+BACKUPS = ROOT / "docs/operations/backups.md"
 ADDRESSES = {f"db{n}": f"10.99.0.{n}" for n in (1, 2, 3)}
 SCP = """#!/bin/bash
 words=()
@@ -96,7 +97,7 @@ class Machines:
 
 def follow(machines):
     text = PAGE.read_text("utf-8")
-    _, up, start, restore, program, grow = map(blocks, re.split(r"(?m)^## ", text))
+    _, up, start, _, program, grow = map(blocks, re.split(r"(?m)^## ", text))
     (machines.folder / "admin/count.py").write_text(program[0].text)
     admin, data = machines.terminal("admin"), machines.folder / "db1/node-1/data"
 
@@ -124,7 +125,10 @@ def follow(machines):
     admin.run("python jobs.py")
     wait_until(lambda: list(Path("/mnt/backups").glob("*/*.backup")), "a backup")
     lose_first_disk()
-    for block in (*restore, *program, *grow):
+    (restore,) = re.findall(r"(?m)^uring restore .* --replace .*", BACKUPS.read_text("utf-8"))
+    admin.run("scp first.backup db1:")
+    machines.terminal("db1").run(restore.replace("/mnt/backups/uring", "first.backup"))
+    for block in (next(block for block in start if block.stays), *program, *grow):
         machines.follow(block)
     admin.run('test "$(uring get greeting)" = hello')
     admin.run('test "$(uring get origin)" = up')
