@@ -19,6 +19,11 @@ from uring.cli.commands.watch import watch
 from uring.request_handlers.encoding.watch_events import CHANNELS
 
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
+PLUMBING = re.compile(
+    r"""\ &(\ |$) | \b(kill|wait|fg)\ (-\w+\ )?% | \$! | \$\(jobs
+    | (^|[;&]\ )(wait|sleep|until)\b | --retry\b | \|\ (grep|tee)\b""",
+    re.X,
+)
 HURRIED_COMMAND = """
 import runpy
 from uring.client.named_rings.backups.reading import silence
@@ -47,6 +52,12 @@ def in_test_bucket(page):
         raise WrongPage("the page must set its AWS_ variables in one line")
     page = page.replace("s3://my-backups", f"s3://{moto.create_bucket()}")
     return page.replace('["BACKUP"])', '["BACKUP"], backup_interval=1)')
+
+
+def after_backup_guide(page):
+    """Begin a page with the steps of ring-files.md that start its workers."""
+    setup = (ROOT / "docs/guides/ring-files.md").read_text("utf-8").partition("<!-- retry")[0]
+    return in_test_bucket(setup + page)
 
 
 @slow
@@ -118,10 +129,6 @@ class PageTests(ReaderTestCase):
         reader.follow(Block("console", "$ uring up -- uring get color\nblue"))
         reader.finish()
 
-    def test_ring_join(self):
-        """The guide starts a node of its own, which it restores."""
-        self.read("docs/guides/ring-join.md", has_node=False)
-
     def test_ring_data(self):
         def copy_service(reader):
             shutil.copy(ROOT / "examples/sharded_store/service.py", reader.folder)
@@ -136,23 +143,26 @@ class PageTests(ReaderTestCase):
         self.read("docs/guides/runs.md", has_node=False, prepare=copy_example)
 
     def test_ring_files(self):
+        self.read("docs/guides/ring-files.md", adapt=in_test_bucket)
+
+    def test_ring_resize(self):
         def copy_script(reader):
             shutil.copy(ROOT / "examples/adopt.py", reader.folder)
 
-        self.read("docs/guides/ring-files.md", prepare=copy_script, adapt=in_test_bucket)
+        self.read("docs/guides/ring-resize.md", prepare=copy_script, adapt=after_backup_guide)
 
     def test_ring_recovery(self):
         """The backup's interval and the silence before a takeover are shortened."""
-        if shutil.which("curl") is None:
-            raise SkipTest("curl is not installed")
-        reader = self.reader()
-        (reader.folder / "hurried.py").write_text(HURRIED_COMMAND)
-        setup = (ROOT / "docs/guides/ring-files.md").read_text("utf-8").partition("<!-- retry")[0]
-        self.follow(reader, in_test_bucket(setup))
-        page = (ROOT / "docs/guides/ring-recovery.md").read_text("utf-8")
-        page = re.sub(r"\$ uring (?=.*--everything)", "$ python hurried.py ", page)
-        page = page.replace("$ kill", f"$ {AWAIT_BACKUP}; kill")
-        self.follow(reader, page.replace("sleep 90", f"{AWAIT_BACKUP}; sleep 1"))
+
+        def write_command(reader):
+            (reader.folder / "hurried.py").write_text(HURRIED_COMMAND)
+
+        def adapt(page):
+            page = re.sub(r"\$ uring (?=.*--everything)", "$ python hurried.py ", page)
+            page = page.replace("<!-- stop:", f"```bash\n{AWAIT_BACKUP}\n```\n<!-- stop:")
+            return after_backup_guide(page.replace("$ good=", f"$ {AWAIT_BACKUP}; sleep 1; good="))
+
+        self.read("docs/guides/ring-recovery.md", prepare=write_command, adapt=adapt)
 
     def test_fastapi(self):
         """Orders at the same time take turns, and all workers end properly."""
@@ -194,6 +204,35 @@ class CopyTests(SynchronousTestCase):
         source = (ROOT / "examples/tenants/app.py").read_text("utf-8")
         _docstring, code = source.split('"""\n\n', 1)
         self.assertEqual(guide("ring.md")[0].text, f"# app.py\n{code}")
+
+
+class PlumbingTests(SynchronousTestCase):
+    def test_no_guide_shows_a_command_that_serves_only_its_test(self):
+        found = [
+            f"{path.name}: {command.line}"
+            for path in GUIDES
+            for block in blocks(path.read_text("utf-8"))
+            for command in block.commands
+            if PLUMBING.search(command.line)
+        ]
+        self.assertEqual(found, [], "use the options in the docstring of tests.manual instead")
+
+    def test_each_kind_of_plumbing_is_recognized(self):
+        for line in (
+            "python shop.py &",
+            "python a.py & python b.py",
+            "kill %1",
+            "kill %?8004",
+            "kill $!",
+            "kill $(jobs -p)",
+            "touch stop; wait",
+            "sleep 90; date",
+            "curl --retry 20 127.0.0.1",
+            "python a.py | tee accept.sh",
+            "curl 127.0.0.1 | grep -m 1 Plan",
+            "until test -e stop; do true; done",
+        ):
+            self.assertRegex(line, PLUMBING)
 
 
 class WrongPageTests(ReaderTestCase):

@@ -1,4 +1,4 @@
-"""The source of each application.  All but the last two are the guide's own text."""
+"""The source of each application.  The routers but the last two are the guide's own text."""
 
 import ast
 from pathlib import Path
@@ -6,7 +6,45 @@ from pathlib import Path
 from tests.manual.pages import guide
 
 _BLOCKS = guide("existing-applications.md")
-FILES = {each.file: each.text for each in _BLOCKS if each.file}
+_USERS_FILES = {
+    "report.py": """\
+import streamlit as st
+
+if file := st.file_uploader("Choose a file"):
+    st.text(f"It has {len(file.getvalue())} bytes")
+""",
+    "assistant.py": """\
+import chainlit as cl
+
+
+@cl.on_chat_start
+async def start():
+    if files := await cl.AskFileMessage("Choose a file", accept=["text/plain"]).send():
+        await cl.Message(f"It has {files[0].size} bytes").send()
+""",
+    "analysis.py": """\
+import marimo
+
+app = marimo.App()
+
+
+@app.cell
+def _():
+    import marimo as mo
+
+    file = mo.ui.file()
+    file
+    return file, mo
+
+
+@app.cell
+def _(file, mo):
+    mo.md(f"It has {len(file.contents())} bytes" if file.value else "Choose a file")
+    return
+""",
+}
+"""The files that the guide serves, but does not show, because they need no change."""
+FILES = _USERS_FILES | {each.file: each.text for each in _BLOCKS if each.file}
 
 
 def _app(name):
@@ -46,12 +84,9 @@ MCP_SSE = FILES["tools_sse.py"]
 MCP_SSE_COOKIE = FILES["tools_sse_cookie.py"]
 NICEGUI = FILES["page.py"]
 GRADIO = FILES["demo.py"]
-STREAMLIT_SCRIPT = FILES["report.py"]
 STREAMLIT = FILES["serve_report.py"]
-CHAINLIT_HANDLERS = FILES["assistant.py"]
 CHAINLIT = FILES["serve_assistant.py"]
 SHINY = FILES["sizes.py"]
-MARIMO_NOTEBOOK = FILES["analysis.py"]
 MARIMO = FILES["serve_analysis.py"]
 SOCKETIO = FILES["chat.py"]
 CHANNELS = FILES["rooms.py"]
