@@ -18,7 +18,7 @@ from uring.client.routers.owners import Identity, Peer
 from uring.client.routers.pools import CHECK_SECONDS, Pools
 from uring.client.routers.refusal import EXITED, UNREACHABLE
 from uring.client.workers.channel import HANDSHAKE_SECONDS
-from uring.client.workers.errors import StepFailed
+from uring.client.workers.errors import StepFailed, StepTimedOut
 from uring.client.workers.joining import GRACE_SECONDS
 from uring.client.workers.port import WRONG_ADDRESS
 from uring.utils.runtime.errors import unreachable
@@ -232,7 +232,7 @@ class MonitoringTests(PoolTestCase):
 
         async def time_out(*arguments, **credentials):
             await asyncio.sleep(HANDSHAKE_SECONDS)
-            raise StepFailed("timeout")
+            raise StepTimedOut("timeout")
 
         patch = self.patch(pools, "connect", time_out)
         await pass_time(3 * HANDSHAKE_SECONDS)
@@ -250,6 +250,17 @@ class MonitoringTests(PoolTestCase):
         self.is_reachable = False
         await self.open()
         await pass_time(GRACE_SECONDS + CHECK_SECONDS)
+        self.assertEqual((self.pools.silent_peers(), bool(self.problem.detail)), ([], True))
+
+    async def test_a_worker_whose_refusal_is_slow_is_not_silent(self):
+        async def refuse(*arguments, **credentials):
+            await asyncio.sleep(HANDSHAKE_SECONDS - 1)
+            raise StepFailed("the connection was closed")
+
+        self.accepts.return_value = True
+        self.patch(pools, "connect", refuse)
+        self.opening()
+        await pass_time(GRACE_SECONDS + 2 * HANDSHAKE_SECONDS)
         self.assertEqual((self.pools.silent_peers(), bool(self.problem.detail)), ([], True))
 
     async def test_a_worker_that_ignores_a_ping_counts_as_failing(self):

@@ -13,7 +13,7 @@ from uring.client.routers.links import Frame, Goodbye, Link, Ping
 from uring.client.routers.owners import Owners, Peer
 from uring.client.routers.refusal import EXITED, UNREACHABLE, Refusal
 from uring.client.workers.channel import HANDSHAKE_SECONDS, Channel
-from uring.client.workers.errors import StepFailed
+from uring.client.workers.errors import StepFailed, StepTimedOut
 from uring.client.workers.handshake import FORWARDING, connect
 from uring.client.workers.joining import GRACE_SECONDS
 from uring.client.workers.port import WRONG_ADDRESS
@@ -59,12 +59,11 @@ class Pool:
         """Since when the worker has not responded."""
         self.refusal = UNREACHABLE
         """Why :meth:`open` has last failed."""
-        self._context = context
         self.is_silent = False
         """Whether the worker accepts connections, but has not answered for a while."""
         self.peer = peer
-        self._reason = ""
-        self._has_timed_out = False
+        self._context = context
+        self._failure: StepFailed | None = None
         self._runtime = context.runtime
         self._owners = owners
         self._problems = problems
@@ -122,7 +121,6 @@ class Pool:
             return None
         owners.network.trust(self._context.ca)
         channel = Channel(self._runtime, owners.kind)
-        began = self._runtime.seconds()
         try:
             await connect(
                 self._runtime,
@@ -138,7 +136,7 @@ class Pool:
                 return None
             link = Link(channel, owners.patience)
         except StepFailed as error:
-            self._note_failure(str(error), EXITED if _shows_exit(error) else UNREACHABLE, began)
+            self._note_failure(error)
             return None
         finally:
             channel.abort()
@@ -187,7 +185,7 @@ class Pool:
     async def _report_failure(self) -> None:
         peer = self.peer
         # Ask only once, because a blocked worker's backlog of connections soon fills up.
-        is_accepting = self._has_timed_out and (
+        is_accepting = isinstance(self._failure, StepTimedOut) and (
             self.is_silent or await _accepts_connections(peer.address)
         )
         if self.failing_since == math.inf:
@@ -196,7 +194,7 @@ class Pool:
         if is_accepting:
             self._problems.resolve(peer)
         else:
-            self._problems.report(peer, f"{peer.name!r} at {peer.address}: {self._reason}")
+            self._problems.report(peer, f"{peer.name!r} at {peer.address}: {self._failure}")
 
     async def ping(self) -> Refusal | None:
         """Return why the worker does not respond, or None if it does."""
@@ -204,16 +202,13 @@ class Pool:
         if link is None:
             return self.refusal
         reply = None
-        began = self._runtime.seconds()
         try:
             link.send(Ping())
             async with asyncio.timeout(HANDSHAKE_SECONDS):
                 while (reply := link.take()) is None and not link.is_closed:
                     await link.changed()
         except TimeoutError:
-            self._note_failure(
-                f"it has not responded for {HANDSHAKE_SECONDS:g} s", UNREACHABLE, began
-            )
+            self._note_failure(StepTimedOut(f"it has not responded for {HANDSHAKE_SECONDS:g} s"))
             return UNREACHABLE
         finally:
             self.put_back(link, type(reply) is Ping)
@@ -221,12 +216,10 @@ class Pool:
             self._note_success()
         return None
 
-    def _note_failure(self, reason: str, refusal: Refusal, began: float) -> None:
-        self._reason = reason
-        self.refusal = refusal
-        now = self._runtime.seconds()
-        self._has_timed_out = now - began >= HANDSHAKE_SECONDS / 2
-        self.failing_since = min(self.failing_since, now)
+    def _note_failure(self, error: StepFailed) -> None:
+        self._failure = error
+        self.refusal = EXITED if _shows_exit(error) else UNREACHABLE
+        self.failing_since = min(self.failing_since, self._runtime.seconds())
         # A request on an open connection would have an unknown outcome.  A new one fails safely.
         self._close_idle(math.inf)
 

@@ -21,7 +21,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
-from uring.client.workers.errors import StepFailed
+from uring.client.workers.errors import StepFailed, StepTimedOut
 from uring.core.recipes.rings import Parties, ShortId
 from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Condition, Runtime
@@ -237,8 +237,8 @@ class Channel:
             left = self._progress_at + self.patience - self._runtime.seconds()
             if left <= 0:
                 self.abort(f"{awaited()} has made no progress for {self.patience:g} s")
-            else:
-                await self._changed.wait(left)
+                raise StepTimedOut(self.error)
+            await self._changed.wait(left)
 
     async def until_connected(self) -> None:
         await self.until(lambda: self._stream is not None, lambda: "the connection")

@@ -16,7 +16,7 @@ from uring.client.workers.channel import (
     Hello,
     Welcome,
 )
-from uring.client.workers.errors import StepFailed
+from uring.client.workers.errors import StepFailed, StepTimedOut
 from uring.core.recipes.rings import Parties
 from uring.errors import UringError
 from uring.utils.runtime.base import Runtime
@@ -50,7 +50,8 @@ async def connect(
     try:
         stream = await network.connect(address, channel, HANDSHAKE_SECONDS)
     except (UringError, ValueError) as error:
-        raise StepFailed(str(error)) from error
+        kind = StepTimedOut if isinstance(error.__cause__, TimeoutError) else StepFailed
+        raise kind(str(error)) from error
     channel.connection_made(stream)
     challenge = await channel.receive(Challenge)
     nonces = challenge.nonce, runtime.random_bytes(NONCE_BYTES)
