@@ -10,8 +10,8 @@ from uring.client.internal import context_of
 from uring.client.named_rings.calls import RingCalls
 from uring.core.diagnosis.routers import routing_notices
 from uring.core.diagnosis.routing_figures import total_figures, worker_figures
-from uring.core.recipes.routers import report_key, reports_prefix, ring_reports_prefix
-from uring.core.recipes.worker_reports import TOO_MANY, WorkerReport
+from uring.core.recipes.routers import reports_prefix, ring_reports_prefix
+from uring.core.recipes.worker_reports import TOO_MANY, WorkerReport, decode_reports
 from uring.errors import UringError
 
 _REPORTS_MAX = 1000
@@ -33,7 +33,7 @@ async def complete_ring(client: BaseClient, ring: dict[str, Any]) -> None:
         return
     reports = await _read_reports(client, ring_reports_prefix(ring["name"]), ring)
     by_name = {}
-    if any(each and each.routing for each in reports.values()):
+    if any(each.routing for each in reports.values()):
         try:
             state = await RingCalls(context_of(client), ring["name"]).read()
             by_name = {name: reports.get(each.lease) for name, each in state.processes.items()}
@@ -46,7 +46,7 @@ async def complete_ring(client: BaseClient, ring: dict[str, Any]) -> None:
 
 async def _read_reports(
     client: BaseClient, prefix: str, summary: dict[str, Any]
-) -> dict[int, WorkerReport | None]:
+) -> dict[int, WorkerReport]:
     """Return the reports by lease, and note in ``summary`` why some may be missing."""
     try:
         page = await client.page(prefix, limit=_REPORTS_MAX)
@@ -54,11 +54,7 @@ async def _read_reports(
         summary["routing_unchecked"] = str(error)
         return {}
     summary["routing_unchecked"] = TOO_MANY if page.cursor else ""
-    return {
-        item.lease: WorkerReport.of(item)
-        for item in page.items
-        if item.lease and item.key == report_key(prefix, item.lease)
-    }
+    return decode_reports(prefix, page.items)
 
 
 def _add_total(noun: str, summary: dict[str, Any]) -> None:

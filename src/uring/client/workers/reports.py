@@ -15,6 +15,7 @@ from uring.core.recipes.worker_reports import (
     BackupReport,
     RoutingReport,
     WorkerReport,
+    decode_reports,
 )
 from uring.errors import DiskFull, Forbidden, UringError
 
@@ -71,8 +72,4 @@ class Reports:
     async def read_all(self) -> dict[int, WorkerReport]:
         """Return each worker's report by its lease.  Raises UringError."""
         items = self._context.lease_calls(self._ttl).keys(self._prefix)
-        return {
-            item.lease: report
-            async for item in items
-            if item.lease and (report := WorkerReport.of(item)) is not None
-        }
+        return decode_reports(self._prefix, [item async for item in items])

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Mapping
-from heapq import nsmallest
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict
 
-from uring.core.recipes.worker_reports import KEYS_SHOWN, ROUTES, WorkerReport
+from uring.core.recipes.worker_reports import ROUTES, WorkerReport, busiest_keys, slowest_keys
 
 FEW_WORKERS = 100
 """The figures of more workers than this are computed in a thread."""
-N = TypeVar("N", int, float)
 
 
 class Figures(TypedDict):
@@ -73,23 +70,13 @@ def total_figures(summary: Mapping[str, Any]) -> TotalFigures | None:
 
 def combine(figures: Iterable[Figures]) -> Figures:
     known = list(figures)
-    # Keys move, and each entry times its own requests, so workers can report the same key.
-    busiest = Counter[str]()
-    slowest: dict[str, float] = {}
-    for each in known:
-        busiest.update(dict(each["busiest"]))
-        for key, seconds in each["slowest"]:
-            slowest[key] = max(seconds, slowest.get(key, 0.0))
     return {
         "requests": {route: sum(it["requests"][route] for it in known) for route in ROUTES},
         "rates": {route: round(sum(it["rates"][route] for it in known), 3) for route in ROUTES},
         "interrupted": sum(each["interrupted"] for each in known),
         "lost_sessions": sum(each["lost_sessions"] for each in known),
         "stall": max(each["stall"] for each in known),
-        "busiest": _highest(busiest),
-        "slowest": _highest(slowest),
+        # Keys move, and each entry times its own requests, so workers can report the same key.
+        "busiest": busiest_keys(pair for each in known for pair in each["busiest"]),
+        "slowest": slowest_keys(pair for each in known for pair in each["slowest"]),
     }
-
-
-def _highest(values: Mapping[str, N]) -> list[tuple[str, N]]:
-    return nsmallest(KEYS_SHOWN, values.items(), key=lambda each: (-each[1], each[0]))

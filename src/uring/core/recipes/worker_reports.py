@@ -6,13 +6,17 @@ worker's figures are unknown.
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, TypeAlias, get_args
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from heapq import nsmallest
+from typing import Annotated, Literal, Protocol, TypeAlias, TypeVar, get_args
 
 from msgspec import Meta
 from msgspec.structs import replace
 
 from uring.core.recipes.problems import TEXT_LENGTH
-from uring.core.recipes.stored_json import Stored
+from uring.core.recipes.routers import report_key
+from uring.core.recipes.stored_json import HasValue, Stored
 
 REPORT_SECONDS = 10.0
 """The minimum interval between a worker's reports."""
@@ -31,6 +35,7 @@ ROUTES: tuple[Route, ...] = get_args(Route)
 NoticeKind: TypeAlias = Literal["pattern", "cookies", "blocked", "silent"]
 """The kind "blocked" is about the worker's own event loop, and "silent" about another worker's."""
 
+N = TypeVar("N", int, float)
 _Seconds: TypeAlias = Annotated[float, Meta(ge=0, le=1e12)]
 _Rate: TypeAlias = Annotated[float, Meta(ge=0, le=1e12)]
 _Count: TypeAlias = Annotated[int, Meta(ge=0, le=1 << 53)]
@@ -136,3 +141,45 @@ class WorkerReport(Stored, frozen=True):
     routing: RoutingReport | None = None
     lacks_backup: bool = False
     """Whether the worker has a ``FolderStorage`` without ``backup=``, in a ring with ``hold``."""
+
+
+class StoredKey(HasValue, Protocol):
+    """A key as either a node or a client has read it."""
+
+    @property
+    def key(self) -> str | bytes: ...
+
+    @property
+    def lease(self) -> int | None: ...
+
+
+def decode_reports(prefix: str, items: Iterable[StoredKey]) -> dict[int, WorkerReport]:
+    """Return the reports by their leases.  Other keys, and invalid values, are left out."""
+    reports = {}
+    for item in items:
+        if item.lease:
+            key = report_key(prefix, item.lease)
+            if item.key in (key, key.encode()) and (report := WorkerReport.of(item)) is not None:
+                reports[item.lease] = report
+    return reports
+
+
+def top_keys(figures: Mapping[str, N], count: int = KEYS_SHOWN) -> list[tuple[str, N]]:
+    """Return the keys with the highest figures.  Ties are in alphabetical order."""
+    return nsmallest(count, figures.items(), key=lambda each: (-each[1], each[0]))
+
+
+def busiest_keys(requests: Iterable[tuple[str, int]]) -> list[tuple[str, int]]:
+    """Rank keys by the sum of their requests, over several periods or workers."""
+    sums = Counter[str]()
+    for key, count in requests:
+        sums[key] += count
+    return top_keys(sums)
+
+
+def slowest_keys(waits: Iterable[tuple[str, float]]) -> list[tuple[str, float]]:
+    """Rank keys by their longest wait, over several periods or workers."""
+    longest: dict[str, float] = {}
+    for key, seconds in waits:
+        longest[key] = max(seconds, longest.get(key, 0.0))
+    return top_keys(longest)

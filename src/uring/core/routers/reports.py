@@ -11,9 +11,7 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read
 from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.ranges import prefix_range
-from uring.core.keyspace.records import KeyValue
-from uring.core.recipes.routers import report_key
-from uring.core.recipes.worker_reports import TOO_MANY, WorkerReport
+from uring.core.recipes.worker_reports import TOO_MANY, WorkerReport, decode_reports
 from uring.errors import Forbidden, UringError
 from uring.utils.batching import batched
 
@@ -48,7 +46,7 @@ async def read_folders(engine: Engine, prefixes: Iterable[str]) -> list[ReportFo
 @define
 class _Reader:
     _engine: Engine
-    _items: list[tuple[ReportFolder, KeyValue]] = Factory(list)
+    _pages: list[tuple[ReportFolder, RangeResult]] = Factory(list)
     size: int = 0
 
     async def read(self, folders: Sequence[ReportFolder]) -> None:
@@ -71,7 +69,7 @@ class _Reader:
         size_max = min(self.size + FOLDER_BYTES_MAX, TOTAL_BYTES_MAX)
         left = REPORTS_MAX
         while True:
-            self._items += ((folder, each) for each in page.items)
+            self._pages.append((folder, page))
             self.size += sum(len(each.name) + len(each.value) for each in page.items)
             left -= len(page.items)
             if not page.more:
@@ -83,10 +81,8 @@ class _Reader:
             (page,) = await read(self._engine, query, stale=True)
 
     def decode(self) -> None:
-        for folder, item in self._items:
-            is_report = item.key == report_key(folder.prefix, item.lease).encode()
-            if is_report and (report := WorkerReport.of(item)) is not None:
-                folder.by_lease[item.lease] = report
+        for folder, page in self._pages:
+            folder.by_lease |= decode_reports(folder.prefix, page.items)
 
 
 def _first_page(folder: ReportFolder) -> Range:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from heapq import nlargest
-from operator import itemgetter
-from typing import TypeVar
 
 from attrs import Factory, define
 
-from uring.core.recipes.worker_reports import KEY_LENGTH, KEYS_SHOWN, RECENT_SECONDS
+from uring.core.recipes.worker_reports import (
+    KEY_LENGTH,
+    RECENT_SECONDS,
+    N,
+    busiest_keys,
+    slowest_keys,
+    top_keys,
+)
 
-N = TypeVar("N", int, float)
 PERIOD_SECONDS = 10.0
 KEYS_MAX = 512
 KEYS_KEPT = 64
@@ -27,8 +30,8 @@ class _Period:
     stall: float = 0.0
 
     def shrink(self) -> None:
-        self.requests = Counter(dict(_top(self.requests, KEYS_KEPT)))
-        self.seconds = dict(_top(self.seconds, KEYS_KEPT))
+        self.requests = Counter(dict(top_keys(self.requests, KEYS_KEPT)))
+        self.seconds = dict(top_keys(self.seconds, KEYS_KEPT))
 
 
 class Recent:
@@ -74,25 +77,16 @@ class Recent:
         return max(period.stall for period in self._periods)
 
     def busiest(self) -> tuple[tuple[str, int], ...]:
-        requests = Counter[str]()
-        for period in self._periods:
-            requests.update(period.requests)
-        return _shown(requests)
+        requests = (pair for period in self._periods for pair in period.requests.items())
+        return _shortened(busiest_keys(requests))
 
     def slowest(self) -> tuple[tuple[str, float], ...]:
-        longest: dict[str, float] = {}
-        for period in self._periods:
-            for key, seconds in _top(period.seconds, KEYS_SHOWN):
-                longest[key] = max(longest.get(key, 0.0), round(seconds, 3))
-        return _shown(longest)
+        waits = (pair for period in self._periods for pair in period.seconds.items())
+        return _shortened([(key, round(seconds, 3)) for key, seconds in slowest_keys(waits)])
 
 
-def _top(figures: dict[str, N], count: int) -> list[tuple[str, N]]:
-    return nlargest(count, figures.items(), key=itemgetter(1))
-
-
-def _shown(figures: dict[str, N]) -> tuple[tuple[str, N], ...]:
+def _shortened(ranking: list[tuple[str, N]]) -> tuple[tuple[str, N], ...]:
     return tuple(
         (key if len(key) <= KEY_LENGTH else key[: KEY_LENGTH - 1] + "…", figure)
-        for key, figure in _top(figures, KEYS_SHOWN)
+        for key, figure in ranking
     )
