@@ -9,7 +9,7 @@ from typing import Any
 from uring.core.engine.interface import Engine
 from uring.core.recipes.problems import PROBLEMS_MAX, TEXT_LENGTH
 from uring.core.recipes.routers import key_problem, name_problem, worker_subject
-from uring.core.routers import secret, summary
+from uring.core.routers import owners, secret, summary
 from uring.errors import BadRequest, NotFound
 from uring.request_handlers.arguments import Arguments, Outcome, ReadingTask, Task
 from uring.request_handlers.cluster.node_status import read_problems
@@ -57,7 +57,7 @@ class GetRouterOwner(OfRouter, ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         if problem := key_problem(self.key):
             raise BadRequest(problem)
-        return 200, await summary.read_owner(engine, self.checked_name(), self.key, is_stale), None
+        return 200, await owners.read_owner(engine, self.checked_name(), self.key, is_stale), None
 
 
 async def _with_problems(engine: Engine, found: Sequence[summary.Summary]) -> list[dict[str, Any]]:

@@ -1,14 +1,13 @@
-"""Describes routers for operators: their workers, how many keys each owns, and a key's owner.
+"""Describes routers for operators: their workers, how many keys each owns, and their figures.
 
 Summaries never read the records of keys, of which each worker can have thousands.
 """
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Sequence
-from typing import Any, TypedDict
+from typing import Any, NamedTuple, TypedDict
 
 from msgspec.structs import replace
 
@@ -22,33 +21,16 @@ from uring.core.diagnosis.routing_figures import (
 )
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read
-from uring.core.keyspace.commands import GetLease, GetLeases, Range, RangeResult
+from uring.core.keyspace.commands import RangeResult
 from uring.core.keyspace.ranges import prefix_range
-from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes import routers
-from uring.core.recipes.locks import is_lock_key, lock_key
-from uring.core.routers.reports import read_folders
-from uring.errors import Forbidden, NotFound
+from uring.core.routers.key_counts import count_keys
+from uring.core.routers.reports import ReportFolder, read_folders
+from uring.core.routers.workers import WORKERS_MAX, WorkerView, views_of, workers_range
 from uring.utils.batching import batched
 
 ROUTERS_MAX = 200
-WORKERS_MAX = 1000
-"""A listing ends with the router that reaches this many workers."""
 _ROUTERS_PER_READ = 10
-_LEASES_PER_READ = 100
-_WORKERS_BYTES = 512 << 10
-_TEXT_LENGTH = 300
-
-
-class WorkerView(TypedDict):
-    process: str
-    address: str
-    lease: int
-    max_keys: int
-    stopping: bool
-    """Also true during a drain."""
-    drain_left: int | None
-    tag: str
 
 
 class CountedWorker(WorkerView):
@@ -68,13 +50,13 @@ class Summary(TypedDict):
     notices: list[dict[str, Any]]
 
 
-class Owner(TypedDict):
-    key: str
-    token: int
-    """0 for a session, which has no record."""
-    process: str
-    worker: WorkerView | None
-    """None if no running worker has the record's lease, as after a restore."""
+class _Router(NamedTuple):
+    """What is read about a router before its workers' reports."""
+
+    name: str
+    workers: list[WorkerView]
+    key_counts: dict[int, int]
+    is_complete: bool
 
 
 async def read_all(
@@ -84,77 +66,28 @@ async def read_all(
 
     ``prefixes`` are those of the token, which gets the routers that it may read whole.
     """
-    summaries, is_complete = await _list_routers(engine, prefixes, stale)
-    await _add_reports(engine, summaries)
-    return summaries, is_complete
-
-
-async def _list_routers(
-    engine: Engine, prefixes: Sequence[str], stale: bool
-) -> tuple[list[Summary], bool]:
-    names, is_complete = await _read_names(engine, prefixes or ("",), stale)
-    summaries: list[Summary] = []
-    for batch in batched(names, _ROUTERS_PER_READ):
-        pages = await read(engine, *map(_workers_range, batch), stale=stale)
-        for name, page in zip(batch, pages, strict=True):
-            if sum(len(each["workers"]) for each in summaries) >= WORKERS_MAX:
-                return summaries, False
-            summary = await _summarize(engine, name, page, stale)
-            is_complete &= summary["complete"]
-            if summary["workers"]:
-                summaries.append(summary)
-    return summaries, is_complete
+    names, has_all_names = await _read_names(engine, prefixes or ("",), stale)
+    found = await _read_routers(engine, names, stale)
+    is_complete = has_all_names and len(found) == len(names) and all(it.is_complete for it in found)
+    return await _summarize_all(engine, [each for each in found if each.workers]), is_complete
 
 
 async def read_one(engine: Engine, name: str, stale: bool) -> Summary:
-    (page,) = await read(engine, _workers_range(name), stale=stale)
-    summary = await _summarize(engine, name, page, stale)
-    await _add_reports(engine, [summary])
+    (summary,) = await _summarize_all(engine, await _read_routers(engine, [name], stale))
     return summary
-
-
-async def read_owner(engine: Engine, name: str, key: str, stale: bool) -> Owner:
-    (found,) = await read(engine, _single(routers.record_of(name, key)), stale=stale)
-    if not found.items:
-        return await _read_session_owner(engine, name, key, stale)
-    (record,) = found.items
-    worker_key = lock_key(routers.workers_prefix(name).removesuffix("/"), record.lease)
-    (found,) = await read(engine, _single(worker_key), stale=stale)
-    worker = _view(found.items[0]) if found.items else None
-    process = worker["process"] if worker else record.value[:_TEXT_LENGTH].decode(errors="replace")
-    return {"key": key, "token": record.mod_revision, "process": process, "worker": worker}
-
-
-async def _read_session_owner(engine: Engine, name: str, key: str, stale: bool) -> Owner:
-    tag = key.partition(".")[0]
-    if re.fullmatch(routers.TAG_PATTERN, tag):
-        (page,) = await read(engine, _workers_range(name), stale=stale)
-        for worker in filter(None, map(_view, page.items)):
-            if worker["tag"] == tag:
-                return {"key": key, "token": 0, "process": worker["process"], "worker": worker}
-    raise NotFound(
-        f"no worker of the router {name!r} owns the key {key!r}; for a SessionRouter, pass the "
-        "value of its cookie or header; for a RingRouter, use: uring ring owner"
-    )
-
-
-def _single(key: str) -> Range:
-    return Range(CLIENT + key.encode())
-
-
-def _workers_range(name: str) -> Range:
-    return prefix_range(routers.workers_prefix(name), limit=WORKERS_MAX, size=_WORKERS_BYTES)
 
 
 async def _read_names(
     engine: Engine, prefixes: Sequence[str], stale: bool
 ) -> tuple[list[str], bool]:
+    """Return the names of the routers under the token's prefixes, and whether those are all."""
     folders = set[str]()
     is_complete = True
-    for prefix in {routers.PREFIX if routers.PREFIX.startswith(it) else it for it in prefixes}:
+    narrowed = {routers.PREFIX if routers.PREFIX.startswith(it) else it for it in prefixes}
+    for prefix in narrowed:
         if not prefix.startswith(routers.PREFIX):
             continue
-        if "/" in prefix.removeprefix(routers.PREFIX):
+        if "/" in prefix.removeprefix(routers.PREFIX):  # it names one router, or a part of one
             folders.add(prefix)
             continue
         query = prefix_range(prefix, limit=ROUTERS_MAX)
@@ -167,84 +100,47 @@ async def _read_names(
     return sorted(each for each in names if routers.name_problem(each) is None), is_complete
 
 
-async def _summarize(engine: Engine, name: str, page: RangeResult, stale: bool) -> Summary:
-    views = sorted(filter(None, map(_view, page.items)), key=lambda each: each["process"])
-    count_keys = _count_keys_in_etcd if engine.is_remote else _count_keys
-    counts = await count_keys(engine, name, [each["lease"] for each in views], stale)
-    return {
-        "name": name,
-        "workers": [{**each, "keys": counts.get(each["lease"]), "routing": None} for each in views],
-        "complete": not page.more,
-        "routing": None,
-        "routing_unchecked": "",
+async def _read_routers(engine: Engine, names: Sequence[str], stale: bool) -> list[_Router]:
+    """The result ends with the router that brings its workers to WORKERS_MAX."""
+    found: list[_Router] = []
+    for batch in batched(names, _ROUTERS_PER_READ):
+        pages = await read(engine, *map(workers_range, batch), stale=stale)
+        for name, page in zip(batch, pages, strict=True):
+            if sum(len(each.workers) for each in found) >= WORKERS_MAX:
+                return found
+            found.append(await _read_router(engine, name, page, stale))
+    return found
+
+
+async def _read_router(engine: Engine, name: str, page: RangeResult, stale: bool) -> _Router:
+    workers = views_of(page)
+    counts = await count_keys(engine, name, [each["lease"] for each in workers], stale)
+    return _Router(name, workers, counts, not page.more)
+
+
+async def _summarize_all(engine: Engine, found: Sequence[_Router]) -> list[Summary]:
+    folders = await read_folders(engine, (routers.reports_prefix(each.name) for each in found))
+    is_large = sum(len(each.by_lease) for each in folders) > FEW_WORKERS
+    return await compute(engine, lambda: list(map(_summarize, found, folders)), is_large)
+
+
+def _summarize(router: _Router, reports: ReportFolder) -> Summary:
+    now = time.time()
+    workers: list[CountedWorker] = [
+        {
+            **each,
+            "keys": router.key_counts.get(each["lease"]),
+            "routing": worker_figures(reports.by_lease.get(each["lease"]), now),
+        }
+        for each in router.workers
+    ]
+    summary: Summary = {
+        "name": router.name,
+        "workers": workers,
+        "complete": router.is_complete,
+        "routing": total_figures({"workers": workers}),
+        "routing_unchecked": reports.unchecked,
         "notices": [],
     }
-
-
-async def _add_reports(engine: Engine, summaries: Sequence[Summary]) -> None:
-    folders = await read_folders(engine, (routers.reports_prefix(it["name"]) for it in summaries))
-
-    def add() -> None:
-        now = time.time()
-        for summary, folder in zip(summaries, folders, strict=True):
-            for worker in summary["workers"]:
-                worker["routing"] = worker_figures(folder.by_lease.get(worker["lease"]), now)
-            summary["routing"] = total_figures(summary)
-            summary["routing_unchecked"] = folder.unchecked
-            summary["notices"] = [each.json() for each in routing_notices("router", summary)]
-
-    await compute(engine, add, sum(len(each.by_lease) for each in folders) > FEW_WORKERS)
-
-
-def _view(item: KeyValue) -> WorkerView | None:
-    worker = routers.Worker.of(item) if is_lock_key(item.key, item.lease) else None
-    if worker is None:
-        return None
-    return {
-        "process": worker.process[:_TEXT_LENGTH],
-        "address": worker.address[:_TEXT_LENGTH],
-        "lease": item.lease,
-        "max_keys": max(0, min(worker.max_keys, routers.KEYS_MAX)),
-        "stopping": worker.is_stopping,
-        "drain_left": worker.drain_left(time.time()),
-        "tag": worker.tag,
-    }
-
-
-async def _count_keys(
-    engine: Engine, name: str, leases: Sequence[int], stale: bool
-) -> dict[int, int]:
-    """Return the number of keys on each lease, without the worker's own key and its report."""
-    counts = {}
-    for batch in batched(leases, _LEASES_PER_READ):
-        # A listing has the count, and reads only a lease's first few keys.
-        listings = [GetLeases(each - 1, 1) for each in batch]
-        # Look for the reports at the same revision, because a worker can add one at any time.
-        reports = [Range(_report_name(name, each), keys_only=True) for each in batch]
-        try:
-            pages = await read(engine, *listings, *reports, stale=stale)
-        except Forbidden:  # the token covers only a part of the router
-            continue
-        for lease, listing, report in zip(batch, pages, pages[len(batch) :], strict=False):
-            if count := sum(each.key_count for each in listing.items if each.lease.id == lease):
-                counts[lease] = count - 1 - sum(each.lease == lease for each in report.items)
-    return counts
-
-
-async def _count_keys_in_etcd(
-    engine: Engine, name: str, leases: Sequence[int], stale: bool
-) -> dict[int, int]:
-    """Count like :func:`_count_keys`.  etcd has no count, and cannot page its listing of leases."""
-    counts = {}
-    for lease in leases:
-        try:
-            ((_, names),) = await read(engine, GetLease(lease), stale=stale)
-        except Forbidden:
-            continue
-        if names:
-            counts[lease] = len(names) - 1 - (_report_name(name, lease) in names)
-    return counts
-
-
-def _report_name(name: str, lease: int) -> bytes:
-    return CLIENT + routers.report_key(routers.reports_prefix(name), lease).encode()
+    summary["notices"] += (each.json() for each in routing_notices("router", summary))
+    return summary
