@@ -1,25 +1,19 @@
-"""The command ``uring ring``."""
+"""The command ``uring ring``, and its everyday subcommands."""
 
 from __future__ import annotations
 
 import math
-import re
-from collections.abc import Sequence
-from typing import Any
 
 import click
-import msgspec
 
 from uring.cli import exit_codes
-from uring.cli.commands import ring_recovery, ring_restore, ring_rollback
+from uring.cli.commands import ring_plans, ring_recovery, ring_restore, ring_rollback
 from uring.cli.exit_codes import Stop
-from uring.cli.json_input import read_document
 from uring.cli.output import show
-from uring.cli.parameter_types import Duration, Parsed, UserFile, name_of
+from uring.cli.parameter_types import Duration
 from uring.cli.ring_output import (
     describe_remaining,
     settled_text,
-    show_plan,
     show_ring,
     show_rings,
 )
@@ -31,20 +25,25 @@ from uring.cli.with_ring import ring_option, with_named_ring, with_ring
 from uring.client.sync import Client
 from uring.core.recipes.rings import RESERVED_NAME, ring_command
 from uring.errors import NotFound
-from uring.utils.inputs.files import InputError
 
 SIZE_MAX = 1 << 20
 WAIT_SECONDS_MAX = 365 * 86_400
 REQUEST_SECONDS_MIN = 2.0
 """The time that ``wait`` allows for a request, however short its own timeout is."""
-WEIGHT_MAX = 65535
-HTTP_PORT = 80
-UNPRIVILEGED_PORT_MIN = 1024
 
 
 @group_with_default("show")
 def ring() -> None:
     """Show or change a ring, which assigns vnodes (numbered shards of your data) to nodes."""
+
+
+for _command in (
+    *ring_plans.COMMANDS,
+    *ring_recovery.COMMANDS,
+    ring_restore.restore,
+    ring_rollback.rollback,
+):
+    ring.add_command(_command)
 
 
 @ring.command("list")
@@ -113,31 +112,27 @@ def size(
     client: Client, settings: Settings, name: str, vnodes: int | None, hold: bool | None
 ) -> None:
     """Print the number of vnodes, or create the ring with VNODES.  The size can never change."""
-    if name == RESERVED_NAME:
-        found = _size_of_default_ring(client, vnodes, hold)
-    else:
-        found = _size_of_named_ring(client, name, vnodes, hold)
+    if vnodes is not None or hold is not None:
+        _configure(client, name, vnodes or _read_size(client, name), hold)
+    found = vnodes or _read_size(client, name)
     show(settings, {"size": found}, found)
 
 
-def _size_of_named_ring(client: Client, name: str, vnodes: int | None, hold: bool | None) -> int:
-    found: int = vnodes or read_summary(client, name)["size"]
-    if vnodes is not None and hold is None:
-        hold = next((each["hold"] for each in client.all_rings() if each["name"] == name), True)
-    if hold is not None:
-        client.ring(name).create(found, hold=hold)
-    return found
-
-
-def _size_of_default_ring(client: Client, vnodes: int | None, hold: bool | None) -> int:
-    if hold is not None:
-        vnodes = vnodes or client.ring_size()
-    if vnodes is not None:
-        client.set_ring_size(vnodes, hold)
-    found = client.ring_size()
+def _read_size(client: Client, name: str) -> int:
+    found = client.ring_size() if name == RESERVED_NAME else read_summary(client, name)["size"]
     if found is None:
         raise NotFound("the ring has no size yet; for example: uring ring size 64")
     return found
+
+
+def _configure(client: Client, name: str, vnodes: int, hold: bool | None) -> None:
+    """Create the ring, or change its ``hold``.  With None, an existing ring keeps its setting."""
+    if name == RESERVED_NAME:
+        client.set_ring_size(vnodes, hold)
+        return
+    if hold is None:
+        hold = next((each["hold"] for each in client.all_rings() if each["name"] == name), True)
+    client.ring(name).create(vnodes, hold=hold)
 
 
 @ring.command()
@@ -178,121 +173,3 @@ def owner(client: Client, settings: Settings, name: str, key: str) -> None:
         )
     text = f"vnode {vnode} is owned by {found.name}" + (f": {found.value}" if found.value else "")
     show(settings, {**result, "worker": found.name, "value": found.value}, text)
-
-
-for _command in (*ring_recovery.COMMANDS, ring_restore.restore, ring_rollback.rollback):
-    ring.add_command(_command)
-
-
-def _weight(text: str) -> int:
-    if not text.isascii() or not text.isdecimal() or not 1 <= int(text) <= WEIGHT_MAX:
-        raise ValueError(f"{text!r} is not a weight; use a number from 1 to {WEIGHT_MAX}")
-    return int(text)
-
-
-def _parse_node(text: str) -> dict[str, Any]:
-    """Parse NAME, NAME:WEIGHT or NAME:WEIGHT:ZONE.  NAME may be enclosed in brackets."""
-    name, *rest = text.split(":", 2)
-    may_be_host = True
-    if enclosed := re.fullmatch(r"\[(.+)\](:.*)?", text):
-        name = enclosed[1]
-        rest = (enclosed[2] or "").split(":", 2)[1:]
-        may_be_host = name.count(":") > 1 and "]" not in name  # an IPv6 address
-    node: dict[str, Any] = {"name": name}
-    if rest:
-        node["weight"] = _weight(rest[0])
-    if len(rest) > 1:
-        node["zone"] = rest[1]
-    if rest and may_be_host and _looks_like_address(name, node["weight"]):
-        host = f"[{name}]" if enclosed else name
-        raise ValueError(
-            f"{rest[0]} could be a port or a weight; enclose the node's name in brackets: "
-            f"'[{host}:{rest[0]}]' or '[{host}]:{rest[0]}'"
-        )
-    return node
-
-
-def _looks_like_address(name: str, number: int) -> bool:
-    is_host = name == "localhost" or "." in name or ":" in name
-    return number >= (HTTP_PORT if is_host else UNPRIVILEGED_PORT_MIN)
-
-
-def _parse_pair(text: str) -> tuple[str, str]:
-    """Parse NAME=ZONE."""
-    name, separator, value = text.partition("=")
-    if not separator or not name:
-        raise ValueError(f"{text!r} has no name; write NAME=VALUE")
-    return name, value
-
-
-def _parse_weight(text: str) -> tuple[str, int]:
-    name, value = _parse_pair(text)
-    return name, _weight(value)
-
-
-def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
-    return click.option(*names, multiple=True, type=Parsed("node", parse), **more)
-
-
-@ring.command()
-@_repeated(
-    "--add",
-    parse=_parse_node,
-    metavar="NAME[:WEIGHT[:ZONE]]",
-    help="Add a node.  Enclose a name that has a colon in brackets, as in '[10.0.0.1:8181]:2'.",
-)
-@_repeated("--remove", metavar="NAME", help="Remove a node.")
-@_repeated(
-    "--weight",
-    "weights",
-    parse=_parse_weight,
-    metavar="NAME=WEIGHT",
-    help="Change a node's weight.",
-)
-@_repeated("--zone", "zones", parse=_parse_pair, metavar="NAME=ZONE", help="Change a node's zone.")
-@click.option("--out", type=UserFile("wb"), help='Save the plan for "uring ring commit".')
-@with_ring
-def plan(
-    client: Client,
-    settings: Settings,
-    name: str,
-    add: Sequence[dict[str, Any]],
-    remove: Sequence[str],
-    weights: Sequence[tuple[str, int]],
-    zones: Sequence[tuple[str, str]],
-    out: Any,
-) -> None:
-    """Preview a change to the ring.
-
-    You can repeat and combine the options in one plan.
-    """
-    if not (add or remove or weights or zones):
-        raise click.UsageError("name at least one change: --add, --remove, --weight, --zone")
-    found = client.plan_ring(add, remove, dict(weights), dict(zones), ring=name)
-    if out is not None:
-        out.write(msgspec.json.encode(found["plan"]) + b"\n")
-    show_plan(settings, found)
-
-
-@ring.command()
-@click.argument("file", type=UserFile("rb"), metavar="PLAN")
-@ring_option(help="Refuse a plan that was made for another ring.")
-@with_client
-def commit(client: Client, settings: Settings, name: str | None, file: Any) -> None:
-    """Apply a PLAN saved by "uring ring plan --out FILE", and show the ring.
-
-    If the ring has changed since the plan was made, nothing is applied and the exit code is 3.
-    """
-    planned = read_document(file, name_of(file))
-    if isinstance(planned, dict) and isinstance(planned.get("plan"), dict):
-        planned = planned["plan"]
-    if not isinstance(planned, dict) or "digest" not in planned:
-        raise InputError(
-            name_of(file), 'not a plan; pass the file that "uring ring plan --out FILE" wrote'
-        )
-    planned_for = planned.get("ring", RESERVED_NAME)
-    if not isinstance(planned_for, str) or name not in (None, planned_for):
-        raise Stop(exit_codes.CONFLICT, f"the plan was made for the ring {planned_for!r}")
-    with explaining_missing_ring(client, planned_for):
-        client.commit_ring(planned)
-    show_ring(client, settings, planned_for)
