@@ -16,10 +16,7 @@ from uring.client.partitions.partition import Partition
 from uring.client.problems import ProblemGroup
 from uring.client.results import Item
 from uring.client.workers.error_text import describe_error
-from uring.client.workers.restarts import (
-    FAILURES_REPORTED,
-    RestartLoop,
-)
+from uring.client.workers.restarts import FAILURES_REPORTED, RestartLoop
 from uring.client.workers.tracing import Attributes, WorkScopes
 from uring.core.recipes.assignments import ItemRecord
 from uring.utils.runtime.base import Runtime
@@ -82,8 +79,6 @@ class Runner(RestartLoop):
     ``report`` is called with each new error, and with None once the work has recovered.
     """
 
-    _quick_restarts = 1
-
     def __init__(
         self,
         work: Work,
@@ -93,7 +88,8 @@ class Runner(RestartLoop):
         report: Callable[[str | None], None],
     ) -> None:
         self.item = Assignment(part, name, stored, self._limit_stop)
-        super().__init__(self.item, partial(work.open_scopes, {"uring.item": name}), work.on_exit)
+        open_scopes = partial(work.open_scopes, {"uring.item": name})
+        super().__init__(self.item, open_scopes, work.on_exit, quick_restarts=1)
         self.stored = stored
         self._work = work
         self._part = part

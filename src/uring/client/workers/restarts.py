@@ -18,20 +18,27 @@ FAILURES_REPORTED = 3
 
 
 class RestartLoop(ABC):
-    _quick_restarts = 0
-    """How many failures in a row do not lengthen the pause."""
+    """Calls the work for as long as ``held`` is not lost, with longer pauses after failures.
+
+    :param on_exit: Stops the whole worker.  In blocking work, ``sys.exit()`` would otherwise stop
+        only its own thread.
+    :param quick_restarts: How many consecutive failures do not lengthen the pause.
+    """
 
     def __init__(
         self,
         held: FencedKey,
         open_scopes: Callable[[], WorkScopes],
         on_exit: Callable[[SystemExit], None],
+        quick_restarts: int = 0,
     ) -> None:
         self._held = held
         self._runtime = held._runtime
         self._open_scopes = open_scopes
         self._on_exit = on_exit
+        self._quick_restarts = quick_restarts
         self._failures = 0
+        """The number of consecutive failures."""
 
     @abstractmethod
     async def _call(self, scopes: WorkScopes) -> None:
@@ -42,35 +49,48 @@ class RestartLoop(ABC):
         """Log and report a failure, which has already been counted."""
 
     def _recover(self) -> None:
+        """Forget the earlier failures.  Subclasses also withdraw their reports of them."""
         self._failures = 0
 
     async def serve(self) -> None:
         """Keep the work running until its partition or item is lost."""
         held = self._held
         while held._loss is None:
-            recovery = self._runtime.call_later(RECOVERED_SECONDS, self._recover)
-            scopes = self._open_scopes()
             try:
-                held._require_held()
-                await self._call(scopes)
-            # Stop the whole worker.  In blocking work, sys.exit() would stop only its own thread.
+                await self._run_once()
             except SystemExit as error:
                 self._on_exit(error)
                 return
-            except BaseException as error:
-                if _is_closing(error) or self._runtime.is_cancelling():
-                    raise
-                if held.is_held or not isinstance(error, self._runtime.Cancelled | LockLost):
-                    self._failures += 1
-                    self._on_failure(error, scopes)
-            finally:
-                recovery.cancel()
             retries = self._failures - self._quick_restarts
             pause = backoff_delay(retries, PAUSE_SECONDS, PAUSE_SECONDS_MAX)
             await held._changed.until(lambda: held._loss, pause)
 
+    async def _run_once(self) -> None:
+        """Raises only what must end the loop: SystemExit, or the loop's own cancellation."""
+        recovery = self._runtime.call_later(RECOVERED_SECONDS, self._recover)
+        scopes = self._open_scopes()
+        try:
+            self._held._require_held()
+            await self._call(scopes)
+        except SystemExit:
+            raise
+        except BaseException as error:  # the work can also raise a cancellation of its own
+            if _is_closing(error) or self._runtime.is_cancelling():
+                raise
+            if not self._is_caused_by_loss(error):
+                self._failures += 1
+                self._on_failure(error, scopes)
+        finally:
+            recovery.cancel()
+
+    def _is_caused_by_loss(self, error: BaseException) -> bool:
+        return not self._held.is_held and isinstance(error, self._runtime.Cancelled | LockLost)
+
 
 def _is_closing(error: BaseException) -> bool:
-    """Return whether the caller is being closed.  The work's own GeneratorExit has more frames."""
+    """Return whether Python is closing the coroutine that has caught ``error``.
+
+    It then raises GeneratorExit in that very frame.  One from the work has passed through others.
+    """
     frames = error.__traceback__
     return isinstance(error, GeneratorExit) and (frames is None or frames.tb_next is None)
