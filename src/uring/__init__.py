@@ -25,8 +25,9 @@ A node, from its ports down to its disk:
   - ``mring`` and ``named_rings``: who owns each vnode, in the ring "mring" and in ``client.ring``.
   - ``partitions``: the keeper, which decides which worker gets each partition, and so each item.
   - ``placement``: the algorithms that balance vnodes and partitions.
-  - ``routers``: the routers' secrets, and their summaries for operators.
-  - ``diagnosis``: turns the nodes' reports into the findings and advice of ``uring doctor``.
+  - ``routers``: the routers' secrets, and their summaries, which read the workers' reports.
+  - ``diagnosis``: turns the reports of nodes and workers into the findings and advice of
+    ``uring doctor``, and adds up a router's figures.
   - ``etcd_protocol``: the messages of etcd's API, and their encoding.
 
 - ``raft_node``: one member of the Raft cluster.
@@ -57,8 +58,10 @@ A program:
   the calls for keys and for the cluster, lease renewal, fencing, groups, live settings and
   ``health()``.
 
+  - ``local_search`` and ``local_choice``: find the node of ``uring up`` for a program without
+    endpoints.  ``local_cluster`` and ``local_announcements``: the files that they read.
   - ``sync``: the blocking classes, most of which are generated from the asynchronous ones.
-  - ``transport``: sends calls, with retries and the failover to another node.
+  - ``transport``: sends calls, with retries, and searches the endpoints for a node that responds.
   - ``etcd``: runs ``etcd_engine`` inside the program, for an ``etcd://`` address.
   - ``watches``, ``locks`` and ``rate_limits``: the features of those names, and elections.
   - ``jobs``: runs one attempt of a job, with its timeout, retries, crashes and shutdown.
@@ -66,9 +69,13 @@ A program:
     the workers that choose and claim their runs.
   - ``data_types``: converts and validates the data of timers and items.
   - ``partitions`` and ``assignments``: the workers that run partitions and named items.
-  - ``named_rings`` and ``mring``: the workers that serve vnodes, and move and back up their data.
+  - ``named_rings`` and ``mring``: the workers that serve vnodes, and move their data.
+  - ``named_rings/backups``: backs a ring's files up to a folder or a bucket, and reads them again.
+    ``named_rings/orders``: loads vnodes from that backup, for a recovery or a rollback.
   - ``routers``: which process owns a web request's key.
-  - ``workers``: what all workers share: joining again, restarting work, and their ports.
+  - ``routers/counting``: counts a worker's requests, and notices stalls and the usual mistakes.
+  - ``workers``: what all workers share: joining again, restarting work, their ports, and
+    publishing the reports with their figures.
   - ``witness``: the helper process that revokes a dead program's leases.
 
 - ``integrations``: support for other libraries.
@@ -86,7 +93,7 @@ A program:
 - ``cli``: the ``uring`` command, its settings and its output.  Subcommands begin in ``commands``.
 
   - ``doctor``, ``incident``, ``import_export``, ``init`` and ``ring_restore``: the work behind
-    those commands.
+    those commands.  ``ring_orders``: that of ``uring ring recover --from`` and ``rollback``.
   - ``command_under_lock`` and ``child_guard``: run, signal and end the program of ``uring lock``,
     ``elect`` and ``cron``.
   - ``one_machine``: runs the node and the command of ``uring up -- COMMAND``.
@@ -98,12 +105,14 @@ Both:
 
 - ``core/recipes``: the stored keys and values of locks, jobs, rings and routers, and the rules that
   nodes and clients share: cron expressions and due times, retries, a timer's status and filters,
-  triggers, pauses and cancellations, the rate limit formula, and noticing a replaced cluster.
+  triggers, pauses and cancellations, the rate limit formula, the format of the workers' reports,
+  and noticing a replaced cluster.
 - ``errors``: the errors that a node returns, with their codes.  Those of connections and
   certificates are in ``utils/runtime``, and the client's own in ``client``.
 - ``utils/runtime``: the three clients' event loops, tasks, threads, sockets and TLS, and how they
   cope with signals, ``fork`` and gevent.
 - ``utils/reactor``: shares a node's reactor fairly, and wraps Twisted's private parts.
+- ``utils/system``: the calls that differ between operating systems, such as durable writes.
 - ``utils/inputs``: parses the files, variables, addresses and durations that users write.
 - ``_aliases``: keeps old import paths, such as ``uring.recover``, working.
 """

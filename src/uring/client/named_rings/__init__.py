@@ -10,6 +10,7 @@ protocol.
 - ``directory`` has the worker's marks, and ``storage`` calls the program's storage.  ``folders`` is
   a ready-made one, and ``backups`` backs its files up.  ``storage_watch.py`` reports a lost root or
   a full disk.
+- ``orders`` loads vnodes from that backup.
 - ``router_hooks.py`` is how ``RingRouter`` plugs in.
 
 ``RingMember``, the worker of the ring "mring", is in :mod:`uring.client.mring`.
