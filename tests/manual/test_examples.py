@@ -10,7 +10,7 @@ from urllib.request import ProxyHandler, build_opener
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.manual.base import WEB_PORT, ReaderTestCase
-from tests.manual.pages import ROOT, Block, WrongPage, blocks, guide
+from tests.manual.pages import ROOT, Block, WrongPage, blocks, guide, guide_file
 from tests.manual.reader import Reader
 from tests.selection import slow
 from tests.support.buckets.servers import shared_moto
@@ -35,6 +35,13 @@ AWAIT_BACKUP = (
     "\"import json, sys; sys.exit((json.loads(sys.stdin.read() or '{}').get('complete_at') or 0) "
     '< $now + 1)"; do sleep 0.5; done'
 )
+BEFORE_DRILL = f"""
+```bash
+curl -f -X POST '127.0.0.1:8003/tenants/7/notes?text=one'
+{AWAIT_BACKUP}
+uring backup today.backup
+```
+"""
 
 
 def one_node_section(title):
@@ -163,6 +170,26 @@ class PageTests(ReaderTestCase):
             return after_backup_guide(page.replace("$ good=", f"$ {AWAIT_BACKUP}; sleep 1; good="))
 
         self.read("docs/guides/ring-recovery.md", prepare=write_command, adapt=adapt)
+
+    def test_the_drill_restores_the_service_of_the_production_checklist(self):
+        """Production keeps running, and a folder stands for its bucket."""
+
+        def write_files(reader):
+            service = guide_file("ring-files.md", "app.py")
+            hurried = service.replace("backup=", "backup_interval=1, backup=")
+            (reader.folder / "app.py").write_text(hurried)
+            (reader.folder / "hurried.py").write_text(HURRIED_COMMAND)
+            reader.follow(Block("bash", "mkdir -p bucket; export BACKUP=bucket", everywhere=True))
+
+        def adapt(page):
+            page = re.sub(r"(?m)^   ", "", page).replace("/mnt/backups", "~/backups")
+            page = page.replace("```bash\nexport", "<!-- everywhere -->\n```bash\nexport", 1)
+            page = page.replace("BACKUP=copy", "BACKUP=copy; unset URING_BACKUP_DIR")
+            page = page.replace("aws s3 sync --delete", "rm -rf copy; cp -a")
+            page = re.sub(r"-- uring (?=.*--everything)", "-- python hurried.py ", page)
+            return page.replace("## After a loss", BEFORE_DRILL)
+
+        self.read("docs/operations/production.md", False, write_files, adapt)
 
     def test_fastapi(self):
         """Orders at the same time take turns, and all workers end properly."""
