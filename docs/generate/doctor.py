@@ -209,7 +209,8 @@ _FINDINGS = {
         "a worker cannot begin its backup, has stopped making one, has a damaged database, may not "
         "delete from its bucket, or does not write to the same backup as the ring's other workers.",
         "For a member, check the `--backup-dir` disk, and make a manual backup. For a ring worker, "
-        "[fix the cause that the finding names](../guides/ring-files.md#when-the-doctor-fails).",
+        "[fix the cause that the finding names]"
+        "(../guides/ring-backup-troubleshooting.md#when-the-doctor-fails).",
     ),
     Kind.CERTIFICATE: (
         f"A member's certificate expires within {EXPIRY_WARNING_DAYS} days, or has expired.",

@@ -22,7 +22,7 @@ from uring.client.named_rings.backups.reading.history import (
     describe_damage,
 )
 from uring.core.diagnosis.partitions_and_rings import as_text
-from uring.core.diagnosis.ring_backups import GUIDE
+from uring.core.diagnosis.ring_backups import TROUBLESHOOTING
 from uring.core.recipes.partitions import ranges
 from uring.core.recipes.rings import ring_command
 
@@ -41,8 +41,8 @@ def stop_for_faults(faults: Mapping[int, Sequence[str]], headline: str) -> NoRet
     lines = [f"  vnode {vnode}: {text}" for vnode in sorted(faults) for text in faults[vnode]]
     advice = (
         f"This affects {describe_vnodes(faults)}.  For a chunk or a manifest, see --vnode, "
-        f"--before and --skip-damaged, and {GUIDE}#if-the-backup-is-damaged.  For a worker's own "
-        f"file, see {GUIDE}#when-the-doctor-fails"
+        f"--before and --skip-damaged, and {TROUBLESHOOTING}#if-the-backup-is-damaged.  For a "
+        f"worker's own file, see {TROUBLESHOOTING}#when-the-doctor-fails"
     )
     raise Stop(exit_codes.FAILED, "\n".join([f"{headline}:", *_first_of(lines), advice]))
 

@@ -11,6 +11,8 @@ from uring.core.recipes.problems import ring_worker_subject
 from uring.core.recipes.worker_reports import describe_locking
 
 GUIDE = "docs/guides/ring-files.md"
+TROUBLESHOOTING = "docs/guides/ring-backup-troubleshooting.md"
+_CAUSES = f"{TROUBLESHOOTING}#when-the-doctor-fails"
 NAMES_MAX = 5
 _TOO_SLOW = (
     "it names no cause, so a round may take too long, its report may not reach the cluster, or "
@@ -93,7 +95,7 @@ def _overdue(backup: Mapping[str, Any]) -> tuple[str, str, str]:
     return (
         f"{text}: {backup['cause'] or _TOO_SLOW}",
         backup.get("damage") or f"its backup_interval is {backup['interval']:g} s",
-        f"fix the cause, and the worker continues by itself; see {GUIDE}#when-the-doctor-fails",
+        f"fix the cause, and the worker continues by itself; see {_CAUSES}",
     )
 
 
@@ -101,7 +103,7 @@ def _damaged(backup: Mapping[str, Any]) -> tuple[str, str, str]:
     return (
         f"has a damaged database: {backup['damage']}",
         "the newest backup has the same damage; uring ring restore --check lists all such files",
-        f"restore, repair or delete the database; see {GUIDE}#if-a-database-is-damaged",
+        f"restore, repair or delete the database; see {TROUBLESHOOTING}#if-a-database-is-damaged",
     )
 
 
@@ -109,7 +111,7 @@ def _unprunable(backup: Mapping[str, Any]) -> tuple[str, str, str]:
     return (
         f"cannot delete earlier states from its backup: {backup['unprunable']}",
         "the backup is current, but it keeps growing, and deleted data stays in it",
-        f"fix the cause, and the worker continues by itself; see {GUIDE}#when-the-doctor-fails",
+        f"fix the cause, and the worker continues by itself; see {_CAUSES}",
     )
 
 
@@ -117,5 +119,5 @@ def _separate(peer: str) -> tuple[str, str, str]:
     return (
         f"writes to another backup than the worker {peer!r}",
         "a restore from either one would miss vnodes, or return old data",
-        f"give all workers the same folder or bucket; see {GUIDE}#when-the-doctor-fails",
+        f"give all workers the same folder or bucket; see {_CAUSES}",
     )
