@@ -6,12 +6,12 @@ uring up -- uvicorn app:app --workers 3
 import json
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Annotated
 
 import httpx
-import steps
+import stopping
 import store
 from fastapi import BackgroundTasks, FastAPI, HTTPException, Query, Request
 from fastapi.responses import FileResponse, StreamingResponse
@@ -26,6 +26,7 @@ Topic = Annotated[str, Query(pattern=r"^[^\x00]{1,100}$")]  # PostgreSQL cannot 
 
 @asynccontextmanager
 async def lifespan(api: FastAPI) -> AsyncIterator[None]:
+    stopping.watch()
     async with store.client:
         await store.create_tables()
         async with store.database:  # runs the wakeups
@@ -42,7 +43,8 @@ app = Router(
     lifespan=resume,
     client=store.client,
     ttl=10,
-    shutdown_timeout=6,
+    drain=stopping.DRAIN_SECONDS,
+    shutdown_timeout=stopping.LAST_STEP_SECONDS,
 )
 
 
@@ -61,7 +63,8 @@ async def wake(wakeup: TimerRun) -> None:
 async def touch(run_id: str) -> None:
     # The response does not matter: after a 502 or 503, the next wakeup tries again.
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as http:
-        await http.get(f"http://localhost/runs/{run_id}")
+        with suppress(RuntimeError):  # the router starts after the wakeups, and stops before them
+            await http.get(f"http://localhost/runs/{run_id}")
 
 
 @api.get("/")
@@ -81,10 +84,22 @@ async def show(request: Request) -> dict[str, object]:
     return describe(find(request).run)
 
 
+@api.post("/runs/{run_id}/cancel")
+async def cancel(request: Request) -> dict[str, object]:
+    runner = find(request)
+    await runner.cancel()
+    run = await store.load(runner.run.id)  # it may have ended or moved just now
+    if run is None or run.status == "running":
+        raise HTTPException(503, "the run is moving; try again")
+    return describe(run)
+
+
 @api.get("/runs/{run_id}/events")
 async def stream(request: Request) -> StreamingResponse:
-    runner = find(request)
-    events = (f"data: {json.dumps(describe(run))}\n\n" async for run in runner.follow())
+    events = (
+        f"data: {json.dumps(describe(run))}\n\n" if run else ": heartbeat\n\n"
+        async for run in find(request).follow()
+    )
     headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
     return StreamingResponse(events, headers=headers, media_type="text/event-stream")
 
@@ -101,6 +116,6 @@ def describe(run: store.Run) -> dict[str, object]:
         "status": run.status,
         "reason": run.reason,
         "process": os.getpid(),
-        "steps": len(steps.NAMES),
+        "steps": len(run.results) if run.status == "finished" else None,
         "results": run.results,
     }

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 import steps
+import stopping
 import store
 from seats import CRASHES_MAX, seated
 
@@ -14,6 +15,7 @@ from uring.integrations.asgi import Owned
 
 PAUSE_SECONDS = [0, 5, 30]  # before each attempt at a step
 STEP_TIMEOUT_SECONDS = 300
+HEARTBEAT_SECONDS = 10
 
 logger = logging.getLogger("runs")
 
@@ -24,27 +26,28 @@ class Runner:
         self.run = run
         self.is_working = run.status == "running"
         self.changed = asyncio.Event()
+        self.task: asyncio.Task[None] | None = None
 
     async def work(self) -> None:
         try:
             await self.take_over()
-            while self.run.status == "running":
-                if len(self.run.results) >= len(steps.NAMES):
-                    await self.save(status="finished")
-                elif self.run.crashes >= CRASHES_MAX:
+            while self.run.status == "running" and not stopping.has_begun:
+                if self.run.crashes >= CRASHES_MAX:
                     await self.save(status="failed", reason="The step keeps killing its process.")
                 elif self.run.errors >= len(PAUSE_SECONDS):
                     await self.save(status="failed")
                 else:
                     await asyncio.sleep(PAUSE_SECONDS[self.run.errors])
                     async with seated(self.run.crashes):
-                        await self.attempt_step()
+                        if not stopping.has_begun:
+                            await self.attempt_step()
             if self.run.status == "failed":
                 logger.error("run %s has failed: %s", self.run.id, self.run.reason)
         except store.Superseded:
             row = await store.load(self.run.id)
-            text = "a checkpoint of run %s was rejected: our token is %s, and the row's is %s"
-            logger.warning(text, self.run.id, self.owned.token, row and row.token)
+            if row is None or row.status != "canceled":
+                text = "a checkpoint of run %s was rejected: our token is %s, and the row's is %s"
+                logger.warning(text, self.run.id, self.owned.token, row and row.token)
         finally:
             # The key and its streams must end, so that a wakeup can start the lifespan again.
             self.is_working = False
@@ -66,14 +69,23 @@ class Runner:
         try:
             async with asyncio.timeout(STEP_TIMEOUT_SECONDS):
                 text = await steps.perform(self.run, len(self.run.results))
-            results = [*self.run.results, {"text": text, "process": os.getpid()}]
-            await self.save(is_in_step=False, results=results, crashes=0, errors=0, reason=None)
+            if text is None:
+                await self.save(is_in_step=False, status="finished", reason=None)
+            else:
+                results = [*self.run.results, {"text": text, "process": os.getpid()}]
+                await self.save(is_in_step=False, results=results, crashes=0, errors=0, reason=None)
         except (Exception, SystemExit, asyncio.CancelledError) as error:
             if isinstance(error, store.Superseded) or is_cancelling():
                 raise
             logger.exception("a step of run %s has failed", self.run.id)
             reason = f"The step raised {type(error).__name__}."
             await self.save(is_in_step=False, errors=self.run.errors + 1, reason=reason)
+
+    async def cancel(self) -> None:
+        if self.task is not None:
+            with suppress(store.Superseded):
+                await self.save(is_in_step=False, status="canceled", reason=None)
+                self.task.cancel()
 
     async def save(self, **values: object) -> None:
         """Store a change first, so that nobody sees progress that a crash could undo."""
@@ -86,12 +98,16 @@ class Runner:
         self.changed.set()
         self.changed = asyncio.Event()
 
-    async def follow(self) -> AsyncIterator[store.Run]:
-        """Yield the run now and after its changes, until this process stops working on it."""
+    async def follow(self) -> AsyncIterator[store.Run | None]:
+        """Yield the run now and after its changes, and None as a heartbeat, until the work ends."""
         while self.is_working:
             changed = self.changed
             yield self.run
-            await changed.wait()
+            while not changed.is_set():
+                try:
+                    await asyncio.wait_for(changed.wait(), HEARTBEAT_SECONDS)
+                except TimeoutError:
+                    yield None
         yield self.run
 
 
@@ -106,7 +122,7 @@ async def resume(owned: Owned) -> AsyncIterator[Runner | None]:
     run = await store.load(owned.key)
     runner = Runner(owned, run) if run else None
     if runner and runner.is_working:
-        owned.spawn(runner.work())
+        runner.task = owned.spawn(runner.work())
     else:
         owned.release()
     yield runner

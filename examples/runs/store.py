@@ -19,6 +19,9 @@ from uring.integrations.sqlalchemy import AsyncDatabase
 DATABASE_URL = os.environ.get("DATABASE_URL", "sqlite+aiosqlite:///runs.db?timeout=30")
 WAKE_SECONDS = 5
 
+# The column is a VARCHAR(8), so a longer status needs a migration of existing databases.
+Status = Literal["running", "finished", "failed", "canceled"]
+
 logger = logging.getLogger("runs")
 
 
@@ -40,7 +43,7 @@ class Run(Base):
 
     id: Mapped[str] = mapped_column(primary_key=True)
     topic: Mapped[str]
-    status: Mapped[Literal["running", "finished", "failed"]] = mapped_column(default="running")
+    status: Mapped[Status] = mapped_column(default="running")
     reason: Mapped[str | None]
     results: Mapped[list[Result]] = mapped_column(JSON, default=list)
     token: Mapped[int] = mapped_column(BigInteger, default=0)

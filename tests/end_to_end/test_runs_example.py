@@ -18,7 +18,17 @@ from tests.support.waiting import wait_until
 
 # The test of the manual looks for these blocks here.
 EXCERPTS = [block.text for block in guide("runs.md") if block.test == __name__]
-CREATE, ROUTER, RESUME, WAKE, PERFORM, SAVE, STREAM = EXCERPTS
+CREATE, ROUTER, RESUME, WAKE, PERFORM, CANCEL = EXCERPTS
+
+FIXED_STEPS_TABLE = """
+CREATE TABLE runs (
+    id VARCHAR NOT NULL PRIMARY KEY, topic VARCHAR NOT NULL, status VARCHAR(8) NOT NULL,
+    reason VARCHAR, results JSON NOT NULL, token BIGINT NOT NULL, is_in_step BOOLEAN NOT NULL,
+    crashes INTEGER NOT NULL, errors INTEGER NOT NULL
+)
+"""
+"""The table that the example created while each of its runs had these eight steps."""
+FIXED_STEPS = ["Plan", "Search", "Read", "Compare", "Outline", "Draft", "Check", "Publish"]
 
 REFUSE_NEXT_STREAM = """
 const Real = EventSource;
@@ -47,7 +57,7 @@ class GuideTests(SynchronousTestCase):
 class PageTests(BrowserTestCase):
     async def test_each_step_is_shown_once_despite_a_reload_and_a_killed_worker(self):
         page = await self.browser.open("about:blank")
-        service = start(self, workers=3, STEPS=4)
+        service = start(self, workers=3, STEPS=4, HEARTBEAT=0.05)
         await page.go(f"{service.url}/#{uuid4()}")
         await page.until_text("There is no such run.")
         with service.holding(2):
@@ -69,6 +79,16 @@ class PageTests(BrowserTestCase):
             [f"{step}process {pid}" for step, pid in enumerate([first, first, second, second])],
         )
         self.assertTrue(await page.evaluate("EventSource === Real"))
+
+    async def test_the_button_cancels_the_run(self):
+        page = await self.browser.open("about:blank")
+        service = start(self)
+        run = service.create("work 3600")
+        await page.go(f"{service.url}/#{run}")
+        await page.until_text("Running in process")
+        await page.click("#cancel")
+        await page.until_text("Canceled.")
+        self.assertEqual(service.row(run).status, "canceled")
 
 
 @slow
@@ -115,13 +135,109 @@ class RunTests(SynchronousTestCase):
         service.wait_until_nothing_is_left()
 
     def test_a_deployment_counts_as_neither_a_crash_nor_an_error(self):
-        service = start(self)
+        service = start(self, DRAIN=0.5, LAST_STEP=0.5)
         run = service.create("work 3600")
         service.wait_for_step([run], 0)
         service.replace_workers()
         wait_until(lambda: len(service.attempts()) == 2)
         row = service.row(run)
         self.assertEqual((row.crashes, row.errors), (0, 0))
+
+    def test_a_draining_worker_cancels_one_step_and_lets_another_one_finish(self):
+        service = start(self, DRAIN=3600, LAST_STEP=0.1)
+        with service.holding(0):
+            cancelled, finishing = runs = [service.create("work 0") for _ in range(2)]
+            service.wait_for_step(runs, 0)
+            (owner,) = service.workers()
+            other = self.enterContext(service.other_worker())
+            os.kill(owner, signal.SIGTERM)
+            service.wait_for_log("is draining")
+            self.assertEqual(service.cancel(cancelled, other)["process"], owner)
+            service.interrupted_at(cancelled)
+        service.wait_for_ends()
+        self.assertEqual([service.row(run).status for run in runs], ["canceled", "finished"])
+        self.assertEqual([each.process for each in service.attempts(finishing)], [owner])
+        wait_until(lambda: owner not in service.workers(), "the end of the drain")
+        self.assertEqual(service.warnings(), [])
+
+    def test_a_stopping_worker_saves_its_step_and_leaves_the_next_one_to_another_worker(self):
+        service = start(self, STEPS=2, DRAIN=0.1, LAST_STEP=3600, UNTIMELY_WAKEUPS=1)
+        for stops, number in enumerate((signal.SIGTERM, signal.SIGINT), 1):
+            with service.holding(0):
+                run = service.create("work 0")
+                service.wait_for_step([run], 0)
+                owner = service.attempts(run)[0].process
+                os.kill(owner, number)
+                service.wait_for_log("is stopping", stops)
+            service.wait_for_ends()
+            attempts = [(each.step, each.process == owner) for each in service.attempts(run)]
+            self.assertEqual(attempts, [(0, True), (1, False)])
+            self.assertEqual(service.warnings(), [])
+
+    def test_a_cancellation_through_another_worker_stops_the_step_and_survives_a_crash(self):
+        service = start(self, STEP_TIMEOUT=3600)
+        run = service.create("work 3600")
+        service.wait_for_step([run], 0)
+        with service.other_worker() as other:
+            self.assertEqual(service.cancel(run, other)["status"], "canceled")
+            service.interrupted_at(run)
+        self.assertEqual(service.warnings(), [])
+        service.kill()
+        service.start()
+        self.assertEqual(service.show(run)["status"], "canceled")
+        self.assertEqual(service.cancel(run)["status"], "canceled")
+        service.wait_until_nothing_is_left()
+        self.assertEqual(len(service.attempts()), 1)
+
+    def test_a_cancellation_changes_no_run_that_has_ended_or_has_a_newer_owner(self):
+        service = start(self)
+        finished = service.create("work 0")
+        service.wait_for_ends()
+        self.assertEqual(service.cancel(finished)["status"], "finished")
+        self.assertEqual(service.http.post(f"/runs/{uuid4()}/cancel").status_code, 404)
+        moved = service.create("work 3600")
+        service.wait_for_step([moved], 0)
+        service.sql("UPDATE runs SET token = token + 1")
+        self.assertEqual(service.http.post(f"/runs/{moved}/cancel").status_code, 503)
+        self.assertEqual(service.row(moved).status, "running")
+
+    def test_a_quiet_forwarded_stream_has_only_comments_between_its_events(self):
+        service = start(self, STEPS=2, HEARTBEAT=0.05)
+        with service.holding(1):
+            run = service.create("work 0")
+            service.wait_for_step([run], 1)
+            url = f"{self.enterContext(service.other_worker())}/runs/{run}/events"
+            stream = service.http.stream("GET", url, headers={"Last-Event-ID": "1"})
+            lines = filter(None, self.enterContext(stream).iter_lines())
+            self.assertEqual(len(json.loads(next(lines).removeprefix("data: "))["results"]), 1)
+            self.assertEqual([next(lines), next(lines)], [": heartbeat"] * 2)
+        last = json.loads(list(lines)[-1].removeprefix("data: "))
+        self.assertEqual((last["status"], last["steps"]), ("finished", 2))
+
+    def test_the_steps_decide_when_a_run_ends_also_in_a_database_from_fixed_steps(self):
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="runs-")))
+        service = Service(directory, workers=1, STEPS=0)
+        service.sql(FIXED_STEPS_TABLE)
+        insert = "INSERT INTO runs VALUES (:id, 'real 0', 'running', NULL, :results, 0, 0, 0, 0)"
+        runs = {str(uuid4()): FIXED_STEPS[:count] for count in [*range(9)] * 4}
+        for run, names in runs.items():
+            results = [{"text": f"{name}: real 0", "process": 1} for name in names]
+            service.sql(insert, id=run, results=json.dumps(results))
+        self.enterContext(service)
+        for run in runs:
+            service.show(run)
+        service.wait_for_ends()
+        service.wait_until_nothing_is_left()
+        lengths = set()
+        for run, old in runs.items():
+            shown = service.show(run)
+            names = [each["text"].removesuffix(": real 0") for each in shown["results"]]
+            revisions = ["Draft", "Check"] * (names.count("Draft") - 1)
+            self.assertEqual(shown["status"], "finished")
+            self.assertEqual(names, [*FIXED_STEPS[:7], *revisions, "Publish"])
+            self.assertEqual([each["process"] for each in shown["results"]].count(1), len(old))
+            lengths.add(len(names))
+        self.assertGreater(max(lengths), 8)  # each of 32 runs revises its draft half of the time
 
     def test_a_stale_checkpoint_is_rejected_and_an_open_stream_does_not_keep_the_key(self):
         service = start(self)

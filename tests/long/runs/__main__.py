@@ -5,6 +5,8 @@
 
 Each of a run's steps takes a second.  Nobody asks for a run before its end, so only its timer can
 resume it.  Every run must finish with each result once, and leave no timer and no key behind.
+
+The scenarios in ``single.py`` follow one run with long steps instead.  Two of them need nginx.
 """
 
 import os
@@ -18,6 +20,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from tests.long.runner import Parser, Report, none_of
+from tests.long.runs import single
 from tests.long.runs.service import Service
 from tests.support.postgres import running_postgres
 from tests.support.waiting import wait_until
@@ -27,8 +30,7 @@ DATABASES = {"sqlite": nullcontext, "postgresql": running_postgres}
 
 def undisturbed(service, runs):
     service.wait_for_ends()
-    attempts = service.attempts()
-    yield "no step is repeated", len({each[:2] for each in attempts}) == len(attempts)
+    yield no_step_is_repeated(service)
     yield none_of("warnings", service.warnings())
 
 
@@ -60,6 +62,7 @@ def replaced(service, runs):
         replacing.result()
     yield none_of("runs with a crash or an error", counted)
     yield some_have_moved(service, runs)
+    yield no_step_is_repeated(service)
     yield none_of("warnings", service.warnings())
 
 
@@ -102,6 +105,11 @@ def killer(service, runs):
     yield "it has killed at most five processes", len(service.attempts(run)) <= 5
 
 
+def no_step_is_repeated(service):
+    attempts = service.attempts()
+    return "no step is repeated", len({each[:2] for each in attempts}) == len(attempts)
+
+
 def some_have_moved(service, runs):
     service.wait_for_ends()
     moves = len({(each.run, each.process) for each in service.attempts()}) - len(runs)
@@ -136,6 +144,7 @@ def checks(service, fault, count, steps):
         service.wait_for_step(runs, 0)
     service.wait_for_step(runs, 2)
     yield from fault(service, runs)
+    service.wait_until_nothing_is_left()  # an owner shows a run's end a moment after its row does
     expected = "finished", [str(number) for number in range(steps)]
     shown = map(service.show, runs)
     good = sum((it["status"], [each["text"] for each in it["results"]]) == expected for it in shown)
@@ -145,22 +154,26 @@ def checks(service, fault, count, steps):
         for first, second in pairwise(service.attempts(run)[1:])
     )
     yield f"{good} of {count} runs have finished; longest pause: {pause:.0f} s", good == count
-    service.wait_until_nothing_is_left()
     yield none_of("timers left", service.timers())
     service.program.stop()
 
 
 if __name__ == "__main__":
-    parser = Parser(__doc__, SCENARIOS)
+    parser = Parser(__doc__, [*SCENARIOS, *single.SCENARIOS])
     parser.add_argument("--database", choices=DATABASES, help="[both]")
+    parser.add_argument("--runs", type=int, default=300, metavar="N", help="at most [300]")
     asked = parser.parse_args()
     with Report() as report:
         for database in [asked.database] if asked.database else DATABASES:
             for name in asked.scenarios:
-                fault, count, steps, workers, patience = SCENARIOS[name]
                 with (
                     report.scenario(f"{name}-{database}") as directory,
                     DATABASES[database]() as postgres,
-                    Service(directory, postgres, workers, patience, STEPS=steps) as service,
                 ):
-                    report.check(checks(service, fault, count, steps))
+                    if name in single.SCENARIOS:
+                        report.check(single.SCENARIOS[name](directory, postgres))
+                        continue
+                    fault, count, steps, workers, patience = SCENARIOS[name]
+                    variables = {"STEPS": steps, "DRAIN": 3}  # the runs must outlast a drain
+                    with Service(directory, postgres, workers, patience, **variables) as service:
+                        report.check(checks(service, fault, min(count, asked.runs), steps))

@@ -1,6 +1,7 @@
 """The example, with steps that are logged, and that misbehave as their run's topic says.
 
-A topic is a behavior and the duration of each step, such as "kill 0.5".
+A topic is a behavior and the duration of each step, such as "kill 0.5".  A run has STEPS
+steps, except that "real 0" performs those of the example.
 """
 
 import asyncio
@@ -8,29 +9,48 @@ import os
 import signal
 import sys
 import time
+from collections import defaultdict
+from contextlib import asynccontextmanager
+from importlib import import_module
 from pathlib import Path
+from uuid import uuid4
 
 import runner
 import steps
+import stopping
 import store
-from app import app as app
 from sqlalchemy import event
 from sqlalchemy.orm import Session
 
-steps.NAMES = ["Step"] * int(os.environ["STEPS"])
+STEPS = int(os.environ["STEPS"])
+steps.STEP_SECONDS = 0
 store.WAKE_SECONDS = float(os.environ.get("WAKE_SECONDS", store.WAKE_SECONDS))
 runner.STEP_TIMEOUT_SECONDS = float(os.environ.get("STEP_TIMEOUT", runner.STEP_TIMEOUT_SECONDS))
-pollers = [asyncio.Lock() for _ in steps.NAMES]
+runner.HEARTBEAT_SECONDS = float(os.environ.get("HEARTBEAT", runner.HEARTBEAT_SECONDS))
+stopping.DRAIN_SECONDS = float(os.environ.get("DRAIN", stopping.DRAIN_SECONDS))
+stopping.LAST_STEP_SECONDS = float(os.environ.get("LAST_STEP", stopping.LAST_STEP_SECONDS))
+example = import_module("app")  # its router reads the last two
+app = example.app
+pollers = defaultdict(asyncio.Lock)
+real_perform = steps.perform
 
 
 async def perform(run, number):
     behavior, seconds = run.topic.split()
+    if behavior == "real":
+        return await real_perform(run, number)
+    if number == STEPS:
+        return None
     with open("steps.txt", "a") as log:
         print(run.id, number, os.getpid(), time.monotonic(), file=log)
-    async with pollers[number]:  # hundreds of polling runs would be a load of their own
-        while Path(f"hold-{number}").exists():
-            await asyncio.sleep(0.1)
-    await asyncio.sleep(float(seconds))
+    try:
+        async with pollers[number]:  # hundreds of polling runs would be a load of their own
+            while Path(f"hold-{number}").exists():
+                await asyncio.sleep(0.1)
+        await asyncio.sleep(float(seconds))
+    except asyncio.CancelledError:
+        Path(f"interrupted-{run.id}").write_text(str(time.monotonic()))
+        raise
     match behavior:
         case "kill":
             signal.raise_signal(signal.SIGKILL)
@@ -48,6 +68,19 @@ async def perform(run, number):
 
 
 steps.perform = perform
+
+
+@asynccontextmanager
+async def lifespan(api):
+    """Do what a wakeup does that comes just before the router's start, or just after its stop."""
+    async with example.lifespan(api):
+        await example.touch(uuid4())
+        yield
+        await example.touch(uuid4())
+
+
+if "UNTIMELY_WAKEUPS" in os.environ:
+    example.api.router.lifespan_context = lifespan
 
 
 def is_asked_for(fault):

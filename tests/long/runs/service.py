@@ -14,6 +14,7 @@ from sqlalchemy import create_engine, text
 from contrib import ROOT
 from contrib.cluster import free_ports
 from tests.support.programs import Program, children, environment, python
+from tests.support.servers import is_listening
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 
@@ -66,6 +67,10 @@ class Service:
             stack.callback(self.kill)
             self.start()
             token = (self.directory / "uring-node/token").read_text().strip()
+            self._cluster = {
+                "URING_ENDPOINTS": f"127.0.0.1:{self._node_port}",
+                "URING_TOKEN": token,
+            }
             self.client = stack.enter_context(Client(f"127.0.0.1:{self._node_port}", token=token))
             options = {"headers": {"Connection": "close"}, "timeout": WAIT_SECONDS}
             http = httpx.Client(base_url=self.url, trust_env=False, **options)
@@ -87,6 +92,16 @@ class Service:
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
         self.program.kill()
+
+    @contextmanager
+    def other_worker(self):
+        """Yield the URL of a further worker, which has to forward requests for the current runs."""
+        (port,) = free_ports(1)
+        command = python("-m", "uvicorn", f"--port={port}", "--no-access-log", APP)
+        options = {"cwd": self.directory, "env": self._variables | self._cluster}
+        with Program(command, self.directory / f"worker-{port}.log", **options):
+            wait_until(lambda: is_listening(port), "the other worker")
+            yield f"http://127.0.0.1:{port}"
 
     def replace_workers(self):
         old = self.workers()
@@ -114,6 +129,17 @@ class Service:
 
     def show(self, run):
         return self.http.get(f"/runs/{run}").raise_for_status().json()
+
+    def cancel(self, run, url=""):
+        return self.http.post(f"{url}/runs/{run}/cancel").raise_for_status().json()
+
+    def interrupted_at(self, run):
+        """Wait until a step of the run has been cancelled, and return the monotonic time."""
+        read = (self.directory / f"interrupted-{run}").read_text
+        return float(wait_until(read, "the step's cancellation", ignoring=FileNotFoundError))
+
+    def wait_for_log(self, text, times=1):
+        wait_until(lambda: self.program.output.count(text) >= times, text, interval=0.1)
 
     def sql(self, statement, **values):
         with self.engine.begin() as connection:
@@ -182,9 +208,10 @@ class Service:
         wait_until(lambda: not self.keys(), "the keys' release", interval=0.2)
 
     def warnings(self):
-        """Return the workers' warnings, except those of the outbox about a busy machine."""
+        """Return the workers' warnings, except notices of an orderly stop or a busy outbox."""
         lines = self.program.output.partition("Started server process")[2].splitlines()[1:]
-        return [line for line in lines if line and not re.search("INFO|outbox", line)]
+        expected = "INFO|outbox|drains on SIGTERM|is draining|is stopping|cut nothing|sent SIGINT"
+        return [line for line in lines if line and not re.search(expected, line)]
 
 
 def family(pid):
