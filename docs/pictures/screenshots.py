@@ -50,7 +50,7 @@ IN_DOCUMENTS = (
 """By state and look; a healthy cluster has no name of its own."""
 TOPS = {"-cluster": "#cluster", "-load": "#partitions"}
 """Where a picture in the documents begins, unless that is the top of the page."""
-HEIGHTS = {"": 1140, "-trouble": 1200, "-jobs": 520, "-not-a-member": 360}
+HEIGHTS = {"": 1490, "-trouble": 1200, "-jobs": 520, "-not-a-member": 360}
 """The pictures in the documents that need a window of another height."""
 VNODES = 64
 START_SECONDS = 180.0
@@ -266,6 +266,7 @@ class Scene:
             await self.wait(HISTORY_SECONDS / 2)
             self._start_worker(name)
         yield "-cluster"  # while the timeline still shows the election
+        await page.until_text("Healthy")
         await self.grow_catalogue(page)
         await page.evaluate(FOLD)  # to make room for the named ring
         yield ""

@@ -10,6 +10,8 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from itertools import count
 from pathlib import Path
 
@@ -66,13 +68,25 @@ async def serve_carts(endpoints: str, name: str) -> None:
     """Run a web worker that keeps some shopping carts in memory."""
     client = AsyncClient(endpoints)
     router = Router(Starlette(), "carts", key="/carts/{key}", client=client, idle=3600, ttl=TTL)
-    server = uvicorn.Server(uvicorn.Config(router, port=0))
+    server = uvicorn.Server(uvicorn.Config(router, port=0, access_log=False))
     serving = asyncio.create_task(server.serve())
     while not server.started:
         await asyncio.sleep(0.1)
     for number in range(CARTS[name]):
         await router.claim(f"{name}-{number}")
+    port = server.servers[0].sockets[0].getsockname()[1]
+    threading.Thread(target=visit_carts, args=(port,), daemon=True).start()
     await serving
+
+
+def visit_carts(port: int) -> None:
+    """Request the carts of all web workers through this one, forever."""
+    while True:
+        owner = random.choice(list(CARTS))
+        with suppress(OSError), closing(HTTPConnection("127.0.0.1", port)) as connection:
+            connection.request("GET", f"/carts/{owner}-{random.randrange(20)}")
+            connection.getresponse().read()
+        time.sleep(0.3)
 
 
 def take_orders(part: Partition) -> None:
