@@ -12,7 +12,8 @@ from uring.client.partitions.load_meter import SAMPLE_SECONDS, LoadMeter
 
 def measured(rates, inherited=None):
     """Return the load after each sample."""
-    meter, loads = LoadMeter(0.0, inherited), []
+    meter, loads = LoadMeter(inherited), []
+    meter.sample(0.0)
     for number, rate in enumerate(rates, 1):
         meter.add(rate * SAMPLE_SECONDS)
         meter.sample(number * SAMPLE_SECONDS)
@@ -42,10 +43,21 @@ class MeterTests(SynchronousTestCase):
         self.assertEqual(measured([300], inherited=100), [140])
 
     def test_a_late_sample_is_averaged_over_the_elapsed_time(self):
-        meter = LoadMeter(0.0)
+        meter = LoadMeter()
+        meter.sample(0.0)
         meter.add(600)
         meter.sample(60.0)
         self.assertEqual(meter.load(), 10)
+
+    def test_the_start_of_the_work_does_not_lower_its_load(self):
+        """The work starts 2.9 s before a sample, and adds its load after each second."""
+        meter = LoadMeter()
+        meter.add(2)
+        meter.sample(2.9)
+        self.assertIsNone(meter.load())
+        meter.add(SAMPLE_SECONDS)
+        meter.sample(2.9 + SAMPLE_SECONDS)
+        self.assertEqual(meter.load(), 1)
 
 
 class WorkerTests(PartitionsTestCase):

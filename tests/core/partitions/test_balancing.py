@@ -49,7 +49,7 @@ class BalancingTests(SynchronousTestCase):
 
     @slow
     def test_steady_loads_write_nothing(self):
-        fleet = balanced(seconds=80)
+        fleet = balanced(seconds=120)  # the first samples have then left the average
         writes = fleet.writes
         fleet.run(60)
         self.assertEqual(fleet.writes, writes)
@@ -70,7 +70,7 @@ class BalancingTests(SynchronousTestCase):
     @slow
     def test_join(self):
         """A new worker gets its share at once, also if nobody is much too full without it."""
-        fleet = balanced(count=128, workers=10, skew=0.4)
+        fleet = balanced(count=128, workers=10, skew=0.4, seconds=60)
         fleet.start("new", balance="load")
         fleet.run(1)
         (new,) = [each for each in fleet.view()["workers"] if each["id"] == 11]

@@ -34,9 +34,9 @@ class LoadMeter:
     below them.
     """
 
-    _sampled_at: float
     _inherited: float | None = None
     """The load measured by the partition's previous owner, if any."""
+    _sampled_at: float | None = field(default=None, init=False)
     _sum: float = field(default=0.0, init=False)
     _lock: threading.Lock = field(factory=threading.Lock, init=False)
     _samples: deque[float] = field(factory=lambda: deque(maxlen=ERRATIC_SAMPLES), init=False)
@@ -48,15 +48,23 @@ class LoadMeter:
             self._sum += amount
 
     def sample(self, now: float) -> None:
-        """Take a sample.  Call this every SAMPLE_SECONDS."""
-        seconds = now - self._sampled_at
+        """Take a sample.  Call this every SAMPLE_SECONDS.
+
+        The first call only begins the measurement.  Work adds its load once it is done, so a sample
+        that began with the work would be too low, and the next owner would inherit that error.
+        """
+        began = self._sampled_at
         samples = self._samples
-        if seconds < SAMPLE_SECONDS / 2:
+        if began is not None and now - began < SAMPLE_SECONDS / 2:
             return
         with self._lock:
-            rate = self._sum / seconds
+            amount = self._sum
             self._sum = 0.0
             self._sampled_at = now
+        if began is None:
+            return
+        seconds = now - began
+        rate = amount / seconds
         if not samples and self._inherited is not None:
             samples.extend([self._inherited] * INHERITED_SAMPLES)
         # If the event loop was blocked for several intervals, add one sample for each interval.

@@ -382,7 +382,7 @@ class Membership:
     def _add(self, number: int, item: Item, about: dict[str, Any]) -> None:
         meter = None
         if self._worker.balance == "load":
-            meter = LoadMeter(self._runtime.seconds(), about.get("load"))
+            meter = LoadMeter(about.get("load"))
         part = Partition(
             calls=self._calls,
             runtime=self._runtime,
