@@ -302,6 +302,13 @@ class TombstoneWorkTests(SynchronousTestCase):
             list(iterate_state(self.database.reading, b"", NAMES[20], with_values=False))
         self.assertEqual(self.db.seek.call_count, 2)
 
+    def test_a_large_value_is_copied_only_once(self):
+        self.fill()
+        self.db.value_bytes, self.db.value = 1 << 20, Mock(wraps=self.db.value)
+        items = list(iterate_state(self.database.reading, NAMES[0], NAMES[20]))
+        self.assertEqual([len(value) for _, value in items], [1 << 20] * 20)
+        self.assertLessEqual(self.db.value.call_count, 21)  # the walk also sees the next key
+
     @slow
     def test_queue(self):
         """Keys are added at the end, and deleted at the front."""

@@ -25,7 +25,7 @@ from uring.raft_node.store.leveldb import (
     seek_all,
 )
 from uring.raft_node.store.records import APPENDED_END, COVERED, DATA
-from uring.raft_node.store.tombstones import Gaps
+from uring.raft_node.store.tombstones import CopiedValue, Gaps
 from uring.raft_node.store.value_log import Files, ValueLog, resolve
 from uring.utils.batching import batched
 
@@ -264,13 +264,16 @@ def _chunks(
                     opened.close()
                     cursor = opened.enter_context(open_cursor(source.db))
                     gaps = source.gaps
-                    rest = gaps.walk(cursor, DATA + start, DATA + stop)
+                    copied = CopiedValue()
+                    rest = gaps.walk(cursor, DATA + start, DATA + stop, copied)
                 names = islice(rest, count_max)
                 if cached is None:
                     items = [(name[_DATA_BYTES:], b"") for name in names]
                     size = 0
                 else:
-                    items, size = _with_values(names, cursor, source.files, cached, bytes_max)
+                    items, size = _with_values(
+                        names, cursor, copied, source.files, cached, bytes_max
+                    )
             yield items
             if len(items) < count_max and size <= bytes_max:
                 return
@@ -283,6 +286,7 @@ def _chunks(
 def _with_values(
     names: Iterator[bytes],
     cursor: Cursor,
+    copied: CopiedValue,
     files: Files,
     cached: Callable[[bytes], bytes | None],
     bytes_max: int,
@@ -298,7 +302,7 @@ def _with_values(
         key = name[_DATA_BYTES:]
         value = cached(key)
         if value is None:
-            value = cursor.value()
+            value = copied.value if copied.key == name else cursor.value()
             # The value may be a pointer into the value log, but only for an append-only key.
             # Clients' keys sort after APPENDED_END, so they can skip the call.
             if name < APPENDED_END:

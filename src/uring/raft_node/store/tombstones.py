@@ -52,6 +52,17 @@ class Gap(NamedTuple):
         return self.start[:-1] if self.start.endswith(b"\x00") else None
 
 
+@define(eq=False)
+class CopiedValue:
+    """The last value that a walk has copied to learn its size.  It is valid only for that cursor.
+
+    A reader that needs the value takes it from here, because a second copy would double its time.
+    """
+
+    key: bytes = END
+    value: bytes = b""
+
+
 _START = attrgetter("start")
 _STOP = attrgetter("stop")
 _ENTRIES = attrgetter("entries")
@@ -71,11 +82,14 @@ class Gaps:
     def copy(self) -> Gaps:
         return Gaps(self._gaps)
 
-    def walk(self, cursor: Cursor, start: bytes, stop: bytes) -> Iterator[bytes]:
+    def walk(
+        self, cursor: Cursor, start: bytes, stop: bytes, copied: CopiedValue | None = None
+    ) -> Iterator[bytes]:
         """Move ``cursor`` through the keys with ``start <= key < stop``, yielding each key.
 
         Known gaps are skipped with a seek, and unusually slow steps are recorded as new gaps.
         """
+        copied = copied or CopiedValue()
         while True:
             gap = self._from(start)
             if gap.start <= start:
@@ -85,7 +99,7 @@ class Gaps:
                 return
             last_before_gap = gap.previous
             used = thread_time()
-            key = self._seek(cursor, start, used)
+            key = self._seek(cursor, start, used, copied)
             while key < stop:
                 yield key
                 if key == last_before_gap:
@@ -95,7 +109,7 @@ class Gaps:
                 cursor.next()
                 key = cursor.key() if cursor.valid() else END  # key_at(), inlined for speed
                 if perf_counter() - began > SLOW_SECONDS:
-                    self._add_if_slow(cursor, previous + b"\x00", began, used)
+                    self._add_if_slow(cursor, previous + b"\x00", began, used, copied)
                     used = thread_time()
                 if key >= gap.stop:
                     gap = self._from(key)
@@ -104,7 +118,7 @@ class Gaps:
                 return
             start = gap.stop
 
-    def _seek(self, cursor: Cursor, start: bytes, used: float) -> bytes:
+    def _seek(self, cursor: Cursor, start: bytes, used: float, copied: CopiedValue) -> bytes:
         """Move ``cursor`` to the first key at or after ``start``, and return that key."""
         began = perf_counter()
         cursor.seek(start)
@@ -118,10 +132,12 @@ class Gaps:
                 # it only once the slow seeks have together cost more than it will.
                 start = step_back(cursor) + b"\x00"
                 cursor.seek(key)
-            self._add_if_slow(cursor, start, began, used)
+            self._add_if_slow(cursor, start, began, used, copied)
         return key
 
-    def _add_if_slow(self, cursor: Cursor, start: bytes, began: float, used: float) -> None:
+    def _add_if_slow(
+        self, cursor: Cursor, start: bytes, began: float, used: float, copied: CopiedValue
+    ) -> None:
         """Record a gap from ``start`` to the cursor if skipping deleted keys made the move slow.
 
         ``began`` is the ``perf_counter()`` just before the move.  ``used`` is an earlier reading of
@@ -132,7 +148,9 @@ class Gaps:
         if seconds > SLOW_SECONDS and cursor.valid():
             # Subtract the time for reading the value.  Otherwise every large value would be
             # mistaken for a gap, and iterators would do a needless seek there.
-            seconds -= len(cursor.value()) * BYTE_SECONDS
+            copied.key = cursor.key()
+            copied.value = cursor.value()
+            seconds -= len(copied.value) * BYTE_SECONDS
         if seconds > SLOW_SECONDS:
             self._add(Gap(start, key_at(cursor), seconds / ENTRY_SECONDS))
 
