@@ -238,3 +238,17 @@ class RingProblemTests(SiteTestCase):
         ring = {"name": "r", "size": 8, "suspended": 0, "pending": 4, "workers": [worker]}
         (finding,) = check_named_ring(ring)
         self.assertIn("cannot move to it", finding.text)
+
+    def test_the_advice_for_many_absent_workers_reads_each_one_only_a_few_times(self):
+        class Worker(dict):
+            def get(self, *arguments):
+                reads.append(self["name"])
+                return super().get(*arguments)
+
+        reads = []
+        fields = {"weight": 1, "alive": False, "vnodes": 0, "missing": 0}
+        workers = [Worker(fields, name=f"w{number}") for number in range(100)]
+        ring = {"name": "r", "size": 8, "suspended": 8, "pending": 0, "workers": workers}
+        (finding,) = check_named_ring(ring)
+        self.assertIn("'w99'", finding.next[-1])
+        self.assertLess(reads.count("w99"), 10)

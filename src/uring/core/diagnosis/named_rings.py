@@ -147,6 +147,7 @@ def _suspended(ring: Mapping[str, Any]) -> Finding:
 
 def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
     absent = [each for each in ring["workers"] if not each["alive"]]
+    has_backup = any(each.get("backup") for each in ring["workers"])
     dry_run = (
         f"{ring_command('recover', ring['name'], '--dry-run')}  # shows what --force would choose"
     )
@@ -156,7 +157,7 @@ def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
         start = f"start the worker {each['name']!r}"
         # A forced recovery chooses among the copies of the running workers.
         step = f"{start} first" if disputed else f"if that leaves vnodes suspended, {start}"
-        if any(worker.get("backup") for worker in ring["workers"]):
+        if has_backup:
             yield f"{step}, or if its disk is lost, run: {load_command(ring['name'], each['name'])}"
         else:
             yield f"{step}, from a backup if necessary, or give up its data: {_abandon(ring, each)}"
