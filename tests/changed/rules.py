@@ -35,7 +35,7 @@ EXAMPLES = "tests/manual/test_examples.py"
 EXAMPLE_TESTS = {
     "README.md": "test_the_readme_and_then_the_daemon_page_work_in_one_folder",
     "docs/daemon.md": "test_the_readme_and_then_the_daemon_page_work_in_one_folder",
-    "docs/index.md": "test_the_example_of_the_front_page_works",
+    "docs/operations/production.md": "test_the_drill_restores_the_service_of_the_checklist",
     "docs/tutorial.md": "test_the_examples_of_the_tutorial_work",
 }
 

@@ -39,7 +39,7 @@ RUNS = {
     "recipes": Run("recipes", "Run schedules, locks and elections while processes are killed"),
     "recovery": Run("recovery", "Take the cluster or PostgreSQL back in time, and repair it"),
     "rings": Run("rings", "Add, remove and kill a ring's workers, and restore their cluster"),
-    "runs": Run("runs", "Kill, pause and replace the workers of examples/runs; needs PostgreSQL"),
+    "runs": Run("runs", "Disturb the workers of examples/runs; needs PostgreSQL and nginx"),
     "schema": Run("schema", "Check a real cluster against its OpenAPI description"),
     "shop": Run("shop", "Kill the processes of the Django example; needs Redis and PostgreSQL"),
     "sim": Run("sim", "Simulate clusters", "--seeds 1000"),

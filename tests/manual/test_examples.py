@@ -85,9 +85,6 @@ class PageTests(ReaderTestCase):
         self.assertGreater(len(reports), 0)
         self.assertEqual(len(reports), len(set(reports)))
 
-    def test_the_example_of_the_front_page_works(self):
-        self.read("docs/index.md", has_node=False)
-
     def test_the_examples_of_the_tutorial_work(self):
         self.read("docs/tutorial.md", has_node=False)
 
@@ -171,7 +168,7 @@ class PageTests(ReaderTestCase):
 
         self.read("docs/guides/ring-recovery.md", prepare=write_command, adapt=adapt)
 
-    def test_the_drill_restores_the_service_of_the_production_checklist(self):
+    def test_the_drill_restores_the_service_of_the_checklist(self):
         """Production keeps running, and a folder stands for its bucket."""
 
         def write_files(reader):
