@@ -153,6 +153,12 @@ class RingProblemTests(SiteTestCase):
         steps = "\n".join(finding["next"])
         self.assertRegex(steps, r"\Astart the worker 'b' first.*\n.*--dry-run.*\n.*--force.*\Z")
 
+    async def test_after_a_total_loss_the_backup_is_named_before_giving_up(self):
+        await self.store([(8, Vnode(1, "suspended"))], running="")
+        steps = (await self.findings())[0]["next"]
+        self.assertIn("--from BACKUP --everything", steps[1])
+        self.assertRegex(steps[2], "--from BACKUP --lost a.* abandon ")
+
     async def test_kept_copies_explain_why_a_removed_worker_is_still_listed(self):
         runs = [(8, Vnode(1, "begun", B, B, copies=(Copy(A, "kept", "1"),)))]
         await self.store(runs, running="b")

@@ -190,7 +190,9 @@ def _find_successors(loss: Loss, state: RingState | None) -> list[str]:
 def _describe(
     loss: Loss, successors: list[str], vnodes: list[int], complete_at: float | None
 ) -> str:
-    names = (f"the new {name}" if name in successors else name for name in loss.lost)
+    # They come last, or "the new" would seem to apply to the following names too.
+    names = [name for name in loss.lost if name not in successors]
+    names += (f"the new {name}" for name in successors)
     removal = f"remove {', '.join(names)} for good, and " if loss.lost else ""
     if not vnodes:
         return f"{removal}load nothing, because no vnode needs the backup"

@@ -147,20 +147,24 @@ def _suspended(ring: Mapping[str, Any]) -> Finding:
 
 def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
     absent = [each for each in ring["workers"] if not each["alive"]]
-    has_backup = any(each.get("backup") for each in ring["workers"])
     dry_run = (
         f"{ring_command('recover', ring['name'], '--dry-run')}  # shows what --force would choose"
     )
     if disputed < ring["suspended"]:
         yield ring_command("recover", ring["name"])
+    if absent and len(absent) == len(ring["workers"]):
+        everything = ring_command("recover", ring["name"], "--from", "BACKUP", "--everything")
+        yield f"{everything}  # only if all workers' disks are lost, and they had backup="
     for each in absent:
         start = f"start the worker {each['name']!r}"
         # A forced recovery chooses among the copies of the running workers.
         step = f"{start} first" if disputed else f"if that leaves vnodes suspended, {start}"
-        if has_backup:
-            yield f"{step}, or if its disk is lost, run: {load_command(ring['name'], each['name'])}"
-        else:
-            yield f"{step}, from a backup if necessary, or give up its data: {_abandon(ring, each)}"
+        load = load_command(ring["name"], each["name"])
+        # Only running workers report their backup, so the ring may have one that nobody knows of.
+        yield (
+            f"{step}, or if its disk is lost, run: {load}  # without backup=, restore its data, "
+            f"or give it up: {_abandon(ring, each)}"
+        )
     if disputed:
         yield dry_run
         yield f"{_force(ring)}  # keeps the losing copies; add --prefer WORKER to choose"
