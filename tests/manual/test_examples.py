@@ -182,7 +182,9 @@ class PageTests(ReaderTestCase):
             page = re.sub(r"(?m)^   ", "", page).replace("/mnt/backups", "~/backups")
             page = page.replace("```bash\nexport", "<!-- everywhere -->\n```bash\nexport", 1)
             page = page.replace("BACKUP=copy", "BACKUP=copy; unset URING_BACKUP_DIR")
-            page = page.replace("aws s3 sync --delete", "rm -rf copy; cp -a")
+            page = re.sub(
+                r"aws s3 sync .*\n.*aws s3 sync .*", "rm -rf copy; cp -a bucket copy", page
+            )
             page = re.sub(r"-- uring (?=.*--everything)", "-- python hurried.py ", page)
             return page.replace("## After a loss", BEFORE_DRILL)
 
