@@ -11,6 +11,7 @@ from uring.client.routers.counting import mistakes, monitor, traffic
 from uring.client.routers.counting.monitor import TICK_SECONDS, Monitor
 from uring.client.routers.counting.traffic import Tally
 from uring.client.workers import reports
+from uring.core.recipes.routers import report_key
 from uring.core.recipes.worker_reports import KEY_LENGTH, RoutingReport, WorkerReport
 from uring.errors import DiskFull, Unavailable
 
@@ -52,7 +53,7 @@ class MonitorTestCase(TableScenario):
         if self.is_refusing:
             raise Unavailable("on purpose")
         for lease, value in enumerate(self.others, 2):
-            yield SimpleNamespace(lease=lease, value=value)
+            yield SimpleNamespace(key=report_key(prefix, lease), lease=lease, value=value)
 
     async def has_recorded_keys(self):
         return False
