@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import tty
 from contextlib import suppress
 from pathlib import Path
@@ -15,6 +16,14 @@ from tests.manual.pages import WrongPage
 from tests.support.waiting import WAIT_SECONDS, TimedOut
 
 _STYLE = re.compile(r"\x1b\[[\d;?]*[A-Za-z]")
+
+_START_SHELL = """
+import os, signal
+for number in (signal.SIGINT, signal.SIGPIPE, signal.SIGXFSZ):
+    signal.signal(number, signal.SIG_DFL)
+os.execl("/bin/bash", "/bin/bash", "--noprofile", "--norc")
+"""
+"""Tests in the background ignore Ctrl-C, and a shell cannot undo that.  Python ignores the rest."""
 
 
 class Terminal:
@@ -32,8 +41,7 @@ class Terminal:
         tty.setraw(theirs)
         lifeline, self._lifeline = os.pipe()
         self._shell = subprocess.Popen(
-            # Tests that were started in the background would pass on that Ctrl-C is ignored.
-            ["/usr/bin/env", "--default-signal=INT", "/bin/bash", "--noprofile", "--norc"],
+            [sys.executable, "-I", "-S", "-c", _START_SHELL],
             cwd=folder,
             env=environment,
             stdin=subprocess.PIPE,
