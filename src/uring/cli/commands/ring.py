@@ -112,9 +112,9 @@ def size(
     client: Client, settings: Settings, name: str, vnodes: int | None, hold: bool | None
 ) -> None:
     """Print the number of vnodes, or create the ring with VNODES.  The size can never change."""
-    if vnodes is not None or hold is not None:
-        _configure(client, name, vnodes or _read_size(client, name), hold)
     found = vnodes or _read_size(client, name)
+    if vnodes is not None or hold is not None:
+        _configure(client, name, found, hold)
     show(settings, {"size": found}, found)
 
 
