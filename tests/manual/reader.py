@@ -20,7 +20,7 @@ _INTERRUPTED = re.compile(
     rf"(?:{re.escape(_TRACEBACK)}:\n(?: .*\n)+asyncio.exceptions.CancelledError\n\nDuring .*\n\n)?"
     rf"{re.escape(_TRACEBACK)}:\n(?: .*\n)+KeyboardInterrupt\n"
 )
-"""What Python prints after Ctrl-C."""
+"""The traceback that Python prints after Ctrl-C."""
 _PROCESS = r"\b471[1-9]\b"
 _WILDCARDS = {
     r"\.\.\.": ".*",

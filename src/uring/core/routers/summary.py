@@ -51,7 +51,7 @@ class Summary(TypedDict):
 
 
 class _Router(NamedTuple):
-    """What is read about a router before its workers' reports."""
+    """A router's workers and their key counts, without their reports."""
 
     name: str
     workers: list[WorkerView]
