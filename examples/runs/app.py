@@ -6,7 +6,7 @@ uring up -- uvicorn app:app --workers 3
 import json
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Annotated
 
@@ -63,8 +63,7 @@ async def wake(wakeup: TimerRun) -> None:
 async def touch(run_id: str) -> None:
     # The response does not matter: after a 502 or 503, the next wakeup tries again.
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as http:
-        with suppress(RuntimeError):  # the router starts after the wakeups, and stops before them
-            await http.get(f"http://localhost/runs/{run_id}")
+        await http.get(f"http://localhost/runs/{run_id}")
 
 
 @api.get("/")

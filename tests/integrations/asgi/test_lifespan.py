@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from contextlib import asynccontextmanager, nullcontext
+from functools import partial
 
 from fastapi import FastAPI, Request
 from fastapi.testclient import TestClient
@@ -13,7 +14,7 @@ from tests.integrations.asgi.support import NAME, Conversation, RouterTestCase, 
 from tests.selection import slow
 from tests.support.servers import HOST
 from uring.core.recipes.routers import workers_prefix
-from uring.integrations.asgi import Router
+from uring.integrations.asgi import Router, SessionRouter
 from uring.integrations.asgi.lifespan import ServerLifespan
 
 
@@ -107,6 +108,23 @@ class ProtocolTests(LifespanTestCase):
         with self.assertRaises(RuntimeError):
             await second.lifespan
         self.assertEqual((await worker.request("/rooms/k")).status, 200)
+
+    async def test_a_request_during_the_applications_startup_or_shutdown_gets_503(self):
+        @asynccontextmanager
+        async def lifespan(app):
+            responses.append(await server.request("/rooms/k"))
+            yield
+            responses.append(await server.request("/rooms/k"))
+
+        for create in (partial(Router, key="/rooms/{key}"), partial(SessionRouter, cookie="s")):
+            responses = []
+            server = Server(create(FastAPI(lifespan=lifespan), NAME))
+            await server.start()
+            await server.shut_down()
+            self.assertEqual([each.status for each in responses], [503, 503])
+            self.assertIn("starts after", responses[0].text)
+            with self.assertRaises(RuntimeError):
+                await server.request("/rooms/k")
 
     async def test_the_shutdown_closes_a_client_that_the_router_has_created(self):
         async def record_close():

@@ -30,11 +30,18 @@ from uring.integrations.asgi.signals import on_exit_signal
 from uring.integrations.asgi.threads import check_thread_libraries
 from uring.integrations.asgi.worker import AsgiWorker
 
-NOT_RUNNING = (
+NO_LIFESPAN = (
     "the router is not running, because it has received no lifespan events; wrap the outermost "
     "application instead of a mounted one, run uvicorn or granian with the lifespan enabled, and "
     "in tests, use `with TestClient(app) as client:`"
 )
+OUTSIDE_LIFETIME = (
+    "the router is not running, because it starts after the application and stops before it"
+)
+
+
+class NotRunning(RuntimeError):
+    """The application is starting up or shutting down, so the same call can succeed later."""
 
 
 class Middleware(ABC):
@@ -54,6 +61,7 @@ class Middleware(ABC):
         self._context = context_of(self.client)
         self._drain = check_seconds("drain", drain, 0, TTL_SECONDS_MAX)
         self._workers: dict[asyncio.AbstractEventLoop, AsgiWorker] = {}
+        self._lifespan_loops: list[asyncio.AbstractEventLoop] = []
         warn_if_bypassed(app, type(self).__name__)
 
     @abstractmethod
@@ -76,10 +84,7 @@ class Middleware(ABC):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         kind = scope["type"]
         if kind == "lifespan":
-            scope.setdefault("state", {})
-            running = self._run(scope, contextvars.copy_context())
-            with inside_router():
-                await ServerLifespan(running, receive, send).run(self.app, scope)
+            await self._lifespan(scope, receive, send)
             return
         worker = self._workers.get(asyncio.get_running_loop()) if self._workers else None
         if worker is not None:
@@ -90,6 +95,12 @@ class Middleware(ABC):
                 send = closing_connection(scope, send)
         try:
             key = self._key_of(scope) if kind in ("http", "websocket") else None
+            if key is not None:
+                worker = worker or self._worker()
+        except NotRunning as error:
+            text = f"the request was not executed: {error}"
+            await answer(scope, send, HTTPStatus.SERVICE_UNAVAILABLE, text)
+            return
         except InvalidKey as error:
             if worker is not None:
                 worker.monitor.traffic.requests["rejected"] += 1
@@ -99,7 +110,7 @@ class Middleware(ABC):
             with Claims():
                 await self.app(scope, receive, _count_keyless(worker, scope, send))
             return
-        worker = worker or self._worker()
+        assert worker is not None
         tally = self._tally_for(worker.monitor, key, scope)
         try:
             await worker.handle(key, scope, receive, send, tally)
@@ -111,10 +122,24 @@ class Middleware(ABC):
                 tally.count()
 
     def _worker(self) -> AsgiWorker:
-        worker = self._workers.get(asyncio.get_running_loop())
-        if worker is None:
-            raise RuntimeError(NOT_RUNNING)
-        return worker
+        loop = asyncio.get_running_loop()
+        worker = self._workers.get(loop)
+        if worker is not None:
+            return worker
+        if loop in self._lifespan_loops:
+            raise NotRunning(OUTSIDE_LIFETIME)
+        raise RuntimeError(NO_LIFESPAN)
+
+    async def _lifespan(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope.setdefault("state", {})
+        running = self._run(scope, contextvars.copy_context())
+        loop = asyncio.get_running_loop()
+        self._lifespan_loops.append(loop)
+        try:
+            with inside_router():
+                await ServerLifespan(running, receive, send).run(self.app, scope)
+        finally:
+            self._lifespan_loops.remove(loop)
 
     @asynccontextmanager
     async def _run(self, scope: Scope, variables: contextvars.Context) -> AsyncIterator[None]:
