@@ -161,6 +161,13 @@ class AgeTests(BackupTestCase):
         self.report("a", reported_at=NOW - 100)
         self.assertRegex((await self.failures())["a"], "105 s old: it names no cause")
 
+    async def test_the_advice_to_fix_the_cause_needs_a_known_cause(self):
+        await self.start("a")
+        for cause, advice in ("the folder is full", "^fix the cause"), ("", "may be catching up"):
+            self.report("a", age=61, cause=cause)
+            (finding,) = (await self.ring(READ))["findings"]
+            self.assertRegex(finding["next"][0], advice)
+
     async def test_a_workers_clock_that_is_ahead_does_not_lower_the_age(self):
         await self.start("a")
         self.report("a", reported_at=NOW + 100)

@@ -92,10 +92,13 @@ def _overdue(backup: Mapping[str, Any]) -> tuple[str, str, str]:
     text = "has no known backup of some vnodes"
     if backup["age"] is not None:
         text = f"has a backup that is {backup['age']:,.0f} s old"
+    advice = "fix the cause, and the worker continues by itself"
+    if not backup["cause"]:
+        advice = "check again in a few minutes, because it may be catching up after a start or load"
     return (
         f"{text}: {backup['cause'] or _TOO_SLOW}",
         backup.get("damage") or f"its backup_interval is {backup['interval']:g} s",
-        f"fix the cause, and the worker continues by itself; see {_CAUSES}",
+        f"{advice}; see {_CAUSES}",
     )
 
 
