@@ -63,7 +63,8 @@ class Pool:
         """Whether the worker accepts connections, but has not answered for a while."""
         self.peer = peer
         self._context = context
-        self._failure: StepFailed | None = None
+        self._failure = ""
+        self._has_timed_out = False
         self._runtime = context.runtime
         self._owners = owners
         self._problems = problems
@@ -185,7 +186,7 @@ class Pool:
     async def _report_failure(self) -> None:
         peer = self.peer
         # Ask only once, because a blocked worker's backlog of connections soon fills up.
-        is_accepting = isinstance(self._failure, StepTimedOut) and (
+        is_accepting = self._has_timed_out and (
             self.is_silent or await _accepts_connections(peer.address)
         )
         if self.failing_since == math.inf:
@@ -217,7 +218,8 @@ class Pool:
         return None
 
     def _note_failure(self, error: StepFailed) -> None:
-        self._failure = error
+        self._failure = str(error)
+        self._has_timed_out = isinstance(error, StepTimedOut)
         self.refusal = EXITED if _shows_exit(error) else UNREACHABLE
         self.failing_since = min(self.failing_since, self._runtime.seconds())
         # A request on an open connection would have an unknown outcome.  A new one fails safely.
