@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import ctypes
 import multiprocessing
 import time
 from contextlib import contextmanager
 from http.client import HTTPConnection
+from pathlib import Path
 
 from tests.support.waiting import wait_until
 
@@ -18,39 +20,61 @@ REQUESTS = (
 )
 
 
-def _probe(address, requests, clock, longest, failures, rounds):
-    connection, end = HTTPConnection(address, timeout=60), time.monotonic() + SECONDS_MAX
+class Waits(ctypes.Structure):
+    """The probe's results so far.  The times are in seconds."""
+
+    _fields_ = (
+        ("longest", ctypes.c_double),
+        ("longest_elapsed", ctypes.c_double),  # by the wall clock, instead of the given one
+        ("failures", ctypes.c_int),
+        ("rounds", ctypes.c_int),
+    )
+
+
+def queued_seconds(pid):
+    """Return how long a process's main thread has been ready to run, but had no CPU."""
+    return int(Path(f"/proc/{pid}/schedstat").read_text().split()[1]) / 1e9
+
+
+def unqueued_clock(pid):
+    """Return the time on a clock that stops while the process's main thread waits for a CPU."""
+    return time.monotonic() - queued_seconds(pid)
+
+
+def _probe(address, requests, clock, waits):
+    connection = HTTPConnection(address, timeout=60)
+    end = time.monotonic() + SECONDS_MAX
     while time.monotonic() < end:
         for request in requests:
             began = clock()
+            sent_at = time.monotonic()
             connection.request(*request)
             response = connection.getresponse()
             response.read()
-            failures.value += response.status >= 300
-            longest.value = max(longest.value, clock() - began)
-        rounds.value += 1
+            waits.failures += response.status >= 300
+            waits.longest_elapsed = max(waits.longest_elapsed, time.monotonic() - sent_at)
+            waits.longest = max(waits.longest, clock() - began)
+        waits.rounds += 1
         time.sleep(PAUSE_SECONDS)
 
 
 @contextmanager
-def probing(address, requests=REQUESTS, clock=time.monotonic):
-    """Yield the longest wait in seconds, and the number of errors, as shared values.
+def probing(address, clock, requests=REQUESTS):
+    """Yield the :class:`Waits`, which are complete after the block.
 
     The client has a process of its own, so that the test's own work does not delay it.
     """
-    longest = multiprocessing.Value("d", 0.0, lock=False)
-    failures = multiprocessing.Value("i", 0, lock=False)
-    rounds = multiprocessing.Value("i", 0, lock=False)
-    arguments = (address, requests, clock, longest, failures, rounds)
+    waits = multiprocessing.RawValue(Waits)
+    arguments = (address, requests, clock, waits)
     process = multiprocessing.Process(target=_probe, args=arguments, daemon=True)
     process.start()
     try:
-        yield longest, failures
+        yield waits
         time.sleep(0.5)  # the other nodes, and the disk, may still be at work
         # A request that is still waiting may have the longest delay of all.
-        seen = rounds.value
-        wait_until(lambda: rounds.value > seen or not process.is_alive(), "the probe's answer")
-        failures.value += not process.is_alive()
+        seen = waits.rounds
+        wait_until(lambda: waits.rounds > seen or not process.is_alive(), "the probe's answer")
+        waits.failures += not process.is_alive()
     finally:
         process.kill()
         process.join()

@@ -152,11 +152,11 @@ def checks(directory):
             node.commands([{"Put": {"key": "probe", "store": ""}}])
             clock = partial(cpu_seconds_of, server.pid)
             for title, request in case(node):
-                with probing(server.address, READS, clock) as (longest, failures):
+                with probing(server.address, clock, READS) as waits:
                     began = clock()
                     request()
                 line = (
                     f"{name}, {title}: {clock() - began:.1f} s of CPU time, "
-                    f"longest delay {longest.value * 1000:.0f} ms, {failures.value} errors"
+                    f"longest delay {waits.longest * 1000:.0f} ms, {waits.failures} errors"
                 )
-                yield line, longest.value <= CPU_SECONDS_MAX and not failures.value
+                yield line, waits.longest <= CPU_SECONDS_MAX and not waits.failures
