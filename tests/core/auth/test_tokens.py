@@ -1,12 +1,16 @@
 """The rules for adding, storing and finding access tokens."""
 
+from functools import partial
+
 import msgspec
+from twisted.internet.defer import Deferred
 
 from tests.core.auth.token_support import ADMIN, READER, TokenTestCase
 from uring.core.auth import tokens
 from uring.core.auth.tokens import NO_SECRET, Token, digest
+from uring.core.engine.requests import update
 from uring.core.keyspace.limits import KEY_BYTES_MAX
-from uring.errors import BadRequest, Conflict
+from uring.errors import BadRequest, Conflict, NotFound
 
 
 class AddingTests(TokenTestCase):
@@ -54,6 +58,14 @@ class AddingTests(TokenTestCase):
     def test_a_name_that_cannot_be_encoded_is_refused(self):
         token = Token("a" * 16, digest("x"), "admin", name="\ud800")
         self.assert_refused(token, BadRequest, "surrogate")
+
+
+class RemovingTests(TokenTestCase):
+    def test_a_name_in_place_of_an_id_is_refused_with_advice(self):
+        self.add(Token(ADMIN.id, ADMIN.digest, "admin", name="shop"))
+        removing = update(self.engine, tokens.QUERY, partial(tokens.remove, name="shop"))
+        failure = self.failureResultOf(Deferred.fromCoroutine(removing), NotFound)
+        self.assertIn("uring token list", failure.getErrorMessage())
 
 
 class FindingTests(TokenTestCase):

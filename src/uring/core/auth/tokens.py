@@ -46,6 +46,7 @@ TOKENS_MAX = 1024
 """The maximum number of tokens.  It is limited because every node keeps them all in memory."""
 PREFIXES_MAX = 16
 NAME_BYTES_MAX = 255
+UNKNOWN_ID = 'the token does not exist; pass its ID, which "uring token list" shows'
 RETRIES_MAX = 100
 """The maximum number of requests that are retried per tick while they wait for a leader.  This many
 retries take about 10 ms.  Retrying all requests at once could block the node for so long that no
@@ -191,7 +192,7 @@ def remove(found: RangeResult, name: str, presumed: tuple[Token, ...] = ()) -> T
     tokens = load(found, presumed)
     rest = tuple(token for token in tokens if token.id != name)
     if len(rest) == len(tokens):
-        raise NotFound("the token does not exist")
+        raise NotFound(UNKNOWN_ID)
     if rest and not any(token.role == "admin" for token in rest):
         raise Conflict(
             "this is the last token with the role admin; remove all other tokens first, or add "

@@ -12,6 +12,7 @@ from twisted.logger import Logger
 from twisted.web.http import Request
 from zope.interface import implementer
 
+from uring.core.auth.tokens import UNKNOWN_ID
 from uring.core.engine.interface import BackupSource
 from uring.errors import NotFound, UringError
 from uring.request_handlers.arguments import Arguments
@@ -135,7 +136,7 @@ class ClusterRoutes(Routes):
         for token in found:
             if token["id"] == token_id:
                 return as_json(request, 200, token)
-        raise NotFound("the token does not exist")
+        raise NotFound(UNKNOWN_ID)
 
     @app.route("/tokens/<token_id>", methods=["DELETE"])
     async def remove_token(self, request: Request, token_id: str) -> bytes:
