@@ -49,6 +49,20 @@ class NamedNodeTests(ServiceTestCase):
         self.start_privately("host:2")
         self.assertEqual(locator.look_again().endpoints, ("host:2",))
 
+    def test_a_folder_whose_data_has_moved_advises_unsetting_the_variable(self):
+        stop = self.start_privately("shop:1")
+        stop()
+        (self.folder / "node").rename(self.root / "separate-node")
+        obstacle = choose_named(self.folder).obstacle
+        self.assertIn("unset the variable", obstacle)
+        self.assertNotIn("start it", obstacle)
+
+    def test_a_folder_whose_first_start_was_interrupted_advises_starting_it(self):
+        stop = self.start_privately("shop:1")
+        stop()
+        (self.folder / "node").rename(self.folder / "node.new")
+        self.assertIn("start it", choose_named(self.folder).obstacle)
+
     def test_a_copy_of_the_folder_does_not_lead_to_the_original(self):
         self.start_privately("shop:1")
         copy = shutil.copytree(self.folder, self.root / "copy")

@@ -48,6 +48,11 @@ def _why_absent(folder: Path) -> str:
     except OSError as error:
         return f"which cannot be used ({error.strerror}); correct the variable"
     if "token" in names:
+        if not {"node", "node.new"}.intersection(names):
+            return (
+                "whose data is missing; if it has moved to a separate node, unset the variable.  "
+                'Otherwise, "uring up" explains how to restore it'
+            )
         return 'whose "uring up -- COMMAND" is not running; start it'
     if "journal" in names and folder.name == "node":
         return f"which is only a part of the node's folder; set it to {folder.parent}"

@@ -13,6 +13,7 @@ from attrs import frozen
 
 from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file
 from uring.client.local_choice import assignment
+from uring.client.local_cluster import FOLDER_VARIABLE
 from uring.utils.system.volumes import VOLUME_ENTRIES
 
 PARENT_LOCK = "up.lock"
@@ -125,9 +126,9 @@ class NodeFolder:
         if not (self.data.exists() or self._unfinished_data.exists()):
             raise ValueError(
                 f"{self.data} is missing, although a node has run here.  If it has moved to a "
-                'separate node, run the command without "uring up".  Else put it back, or restore '
-                f"it with: {assignment(self.path)} uring restore BACKUP --replace.  To start an "
-                "empty cluster instead, choose a new folder"
+                f'separate node, run the command without "uring up" and {FOLDER_VARIABLE}.  '
+                f"Otherwise, put it back, or restore it with: {assignment(self.path)} uring "
+                "restore BACKUP --replace.  To start an empty cluster instead, choose a new folder"
             )
 
     def _prepare_token(self) -> None:
