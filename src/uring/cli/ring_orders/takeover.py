@@ -45,7 +45,7 @@ class Takeover:
         self._backup = backup
         self._has_old_peers = has_old_peers
         self._activity = self._read_activity()
-        self._seconds = silence_needed(backup.read_progress()[0], INTERVAL_SECONDS)
+        self._seconds = silence_needed(backup, backup.read_progress()[0], INTERVAL_SECONDS)
         self._deadline = time.monotonic() + self._seconds
 
     def wait_for_silence(self, state: RingState | None) -> None:

@@ -6,9 +6,10 @@ import shutil
 from msgspec.structs import replace
 
 from tests.client.named_rings.backups.both_stores import for_both_stores
-from tests.client.named_rings.backups.support import HOUR, BackupTestCase
+from tests.client.named_rings.backups.support import HOUR, SIZE, BackupTestCase, Machine
 from tests.client.named_rings.folders.support import content, fill
 from uring.client.named_rings.backups.child.scratch import Scratch
+from uring.client.named_rings.backups.reading import silence
 from uring.client.named_rings.backups.records import Pass, Progress
 from uring.client.named_rings.errors import BackupError
 
@@ -62,6 +63,53 @@ class ClaimTests(BackupTestCase):
         self.a.back_up()
         self.clone_the_disk()
         self.assert_takes_over_after(3 * HOUR)
+
+    def add_slow_worker(self):
+        """Every vnode gets a manifest, because one without could belong to any worker."""
+        for vnode in range(SIZE):
+            self.a.back_up(vnode=vnode)
+        self.clone_the_disk()
+        slow = Machine(self, "slow", token=3)
+        slow.opening = replace(slow.opening, interval=HOUR)
+        return slow
+
+    def test_the_interval_of_a_removed_worker_does_not_count_even_if_its_clock_was_ahead(self):
+        slow = self.add_slow_worker()
+        self.clock_error = HOUR
+        slow.back_up()
+        self.clock_error = 0
+        self.a.back_up()
+        self.assert_takes_over_after(60)
+
+    def test_the_interval_of_an_owner_counts_even_if_its_passes_are_incomplete(self):
+        self.assertTrue(self.add_slow_worker().back_up({"x": b"3"}, mapped=["x"]).stale)
+        self.assert_takes_over_after(3 * HOUR)
+
+    def test_every_interval_counts_if_a_newest_manifest_is_damaged(self):
+        number = self.add_slow_worker().back_up(vnode=2).number
+        (self.backup / f"2/{number}.json").write_bytes(b"damaged")
+        self.assert_takes_over_after(3 * HOUR)
+
+    def test_a_worker_that_gets_a_vnode_during_the_wait_prolongs_it(self):
+        slow = self.add_slow_worker()
+        self.assert_refused()
+        slow.back_up()
+        self.assert_takes_over_after(3 * HOUR)
+
+    def test_the_vnodes_are_read_only_at_first_and_once_in_each_silence(self):
+        slow = self.add_slow_worker()
+        reads = []
+        self.after_each(silence, "read_states", lambda: reads.append(1))
+        self.assert_refused()
+        self.assertEqual(reads, [])  # all intervals are equal
+        self.b.restart()
+        for _ in range(3):
+            slow.back_up()
+            self.assert_refused(after=50)
+        self.assertEqual(len(reads), SIZE)
+        for _ in range(3):
+            self.assert_refused(after=60)
+        self.assertEqual(len(reads), 2 * SIZE)
 
     def test_failing_passes_are_no_silence(self):
         self.clone_the_disk()

@@ -10,7 +10,11 @@ import time
 
 from uring.client.named_rings.backups.layout import BackupFolder
 from uring.client.named_rings.backups.messages import Open
-from uring.client.named_rings.backups.reading.silence import activity_of, silence_needed
+from uring.client.named_rings.backups.reading.silence import (
+    SILENT_SECONDS,
+    activity_of,
+    silence_needed,
+)
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.restored import Restored
 from uring.client.named_rings.folders.tree import shown
@@ -21,6 +25,9 @@ class Claim:
         self._root = root
         self._activity = ""
         self._silent_since = 0.0
+        self._needed = 0.0
+        self._needed_for = ""
+        """The activity for which ``_needed`` was determined."""
 
     def check(self, backup: BackupFolder, request: Open, is_remembered: bool) -> None:
         """Raise BackupError unless this worker may claim a backup that is not its cluster's."""
@@ -44,8 +51,12 @@ class Claim:
         if (activity := activity_of(backup, progress)) != self._activity:
             self._activity = activity
             self._silent_since = time.monotonic()
-        needed = silence_needed(progress, request.interval)
-        if time.monotonic() < self._silent_since + needed:
+        silent = time.monotonic() - self._silent_since
+        # This can read every vnode, which is too costly for each round beside a running ring.
+        if not self._needed_for or (silent >= SILENT_SECONDS and self._needed_for != activity):
+            self._needed = silence_needed(backup, progress, request.interval)
+            self._needed_for = activity
+        if silent < (needed := self._needed):
             advice = f"this worker takes it over once nobody has written to it for {needed:,.0f} s"
             raise _refusal(backup, advice)
 

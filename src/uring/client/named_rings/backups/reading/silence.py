@@ -5,8 +5,9 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection
 
-from uring.client.named_rings.backups.layout import BackupFolder
-from uring.client.named_rings.backups.records import Progress, seal
+from uring.client.named_rings.backups.layout import BackupFolder, VnodeFolder
+from uring.client.named_rings.backups.reading.history import read_states
+from uring.client.named_rings.backups.records import Manifest, Progress, seal
 
 SILENT_SECONDS = 60.0
 SILENT_INTERVALS = 3
@@ -19,7 +20,29 @@ def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
     return hashlib.sha256(b"".join(parts)).hexdigest()
 
 
-def silence_needed(progress: Collection[Progress], usual_interval: float) -> float:
-    """Return the seconds without activity after which nobody uses the backup."""
-    interval = max((each.interval or usual_interval for each in progress), default=0)
-    return max(SILENT_SECONDS, SILENT_INTERVALS * interval)
+def silence_needed(
+    backup: BackupFolder, progress: Collection[Progress], usual_interval: float
+) -> float:
+    """Return the seconds without activity after which nobody uses the backup.
+
+    A progress file outlives its worker, so only those who have last backed up some vnode count.
+    """
+    waits = {
+        each.worker: max(SILENT_SECONDS, SILENT_INTERVALS * (each.interval or usual_interval))
+        for each in progress
+    }
+    if len(set(waits.values())) > 1:  # otherwise, reading every vnode would change nothing
+        vnodes = map(backup.vnode, range(backup.header.size))
+        writers = set(backup.store.tasks.map(_last_writer, vnodes))
+        if None not in writers:
+            waits = {worker: wait for worker, wait in waits.items() if worker in writers}
+    return max(waits.values(), default=SILENT_SECONDS)
+
+
+def _last_writer(folder: VnodeFolder) -> str | None:
+    """Return None if it could be anybody.
+
+    The progress files cannot tell, because they lack incomplete passes, and clocks can differ.
+    """
+    newest = next(read_states(folder), None)
+    return newest.owner.worker if isinstance(newest, Manifest) else None
