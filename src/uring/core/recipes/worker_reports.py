@@ -83,6 +83,8 @@ class BackupReport(Stored, frozen=True):
     """The backup's URL.  A folder has none, because each machine can mount it elsewhere."""
     unprunable: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
     """Why the worker cannot delete earlier states from its bucket."""
+    checks_loads: bool = False
+    """Whether the worker's release checks the time in an order."""
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""
