@@ -140,6 +140,33 @@ class OrderTests(Refusals):
         self.assertEqual(self.state().vnodes[1].generation, generation)
         self.assertEqual(self.state().waiting, [])
 
+    def times(self):
+        return [each.complete_at for each in self.state().orders.values()]
+
+    def test_only_a_command_with_a_time_changes_that_of_a_load(self):
+        self.stop("b")
+        self.order(lost=["b"], complete_at=20)
+        self.order(skip_damaged=True)
+        self.add_loader("c")
+        self.assertEqual(self.times(), [20])
+        for time in 10, 30, 0:
+            self.order(complete_at=time)
+            self.assertEqual(self.times(), [time])
+
+    def test_a_forced_recovery_keeps_the_time_of_a_load(self):
+        self.stop("b")
+        self.order(lost=["b"], complete_at=20)
+        self.dispute("a", 1)
+        self.recover(force=True)
+        self.assertEqual(self.times(), [20])
+
+    def test_a_repeated_command_can_pin_an_earlier_manifest_but_no_later_one(self):
+        self.announce_loader("b")
+        self.load_everything(force=True, manifests=[(0, 5), (1, 5)], complete_at=20)
+        self.order(manifests=[(0, 3), (1, 6)], complete_at=10)
+        self.assertEqual([each.manifest for each in self.state().orders.values()], [3, 5])
+        self.assertEqual(self.times(), [10, 10])
+
     def test_leftovers_do_not_keep_a_suspended_vnode_from_being_loaded(self):
         self.marks["a"][1] = Mark("dropped", self.marks["a"][1].generation, found=PROVISIONAL)
         self.dispute("a", 1)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+import math
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
@@ -14,6 +15,7 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.progress import warn
 from uring.cli.ring_orders import ordering
+from uring.cli.ring_orders.old_releases import warn_of_old_releases
 from uring.cli.ring_orders.takeover import Takeover, belongs_to
 from uring.cli.ring_orders.waiting import show_outcome, wait_for
 from uring.cli.ring_output import describe_vnodes
@@ -25,6 +27,7 @@ from uring.client.internal import change_ring
 from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.sync import Client, Ring
 from uring.core.recipes.rings import Order, RingState, ring_command
+from uring.errors import BadRequest
 from uring.utils.inputs.escaping import printable
 
 WARNINGS_MAX = 20
@@ -55,7 +58,10 @@ def recover_from(
         takeover = Takeover(reader.backup, state is not None and _uses(client, name, header.id))
     with _surveyed(ring, loss):
         vnodes = ordering.send(ring, "LoadVnodes", header, dry_run=True, **loss._asdict())
-    result, manifests = _review(reader, vnodes)
+    pinned = _pinned(state, header.id)
+    result, manifests = _review(reader, vnodes, pinned)
+    if result["complete_at"]:
+        warn_of_old_releases(client, name, state)
     if loss.skip_damaged:
         result["skipped"] = _find_damage(reader, manifests)
     result["successors"] = _find_successors(loss, state)
@@ -70,8 +76,16 @@ def recover_from(
     if takeover is not None:
         takeover.wait_for_silence(state)
     with _surveyed(ring, loss):
-        pins = list(manifests.items()) if loss.everything else []
-        ordering.send(ring, "LoadVnodes", header, manifests=pins, **loss._asdict())
+        pins = [each for each in manifests.items() if loss.everything or each[0] in pinned]
+        fields = {"manifests": pins, **loss._asdict()}
+        try:
+            ordering.send(
+                ring, "LoadVnodes", header, complete_at=result["complete_at"] or 0, **fields
+            )
+        except BadRequest as error:
+            if "complete_at" not in str(error):  # a node before 0.16.0 does not know it
+                raise
+            ordering.send(ring, "LoadVnodes", header, **fields)
     # This comes last, because it would let a new ring without orders start empty.
     if takeover is not None:
         takeover.finish(ordering.read_state(ring))
@@ -140,9 +154,23 @@ def _surveyed(ring: Ring, loss: Loss) -> Iterator[None]:
         change_ring(ring, "RecoverRing", survey=False)
 
 
-def _review(reader: Reader, vnodes: list[int]) -> tuple[dict[str, Any], dict[int, int]]:
+def _pinned(state: RingState | None, backup_id: str) -> dict[int, int]:
+    """Return the manifests that an earlier --everything has chosen, and that are still to load."""
+    return {
+        number: order.manifest
+        for number, order in (state.orders.items() if state else ())
+        if order.manifest and order.backup == backup_id and order.kind != "rollback"
+    }
+
+
+def _review(
+    reader: Reader, vnodes: list[int], pinned: Mapping[int, int]
+) -> tuple[dict[str, Any], dict[int, int]]:
     """Warn of what the backup lacks.  Return the command's result, and each vnode's manifest."""
     choices, faults = choose_all(reader, vnodes)
+    passed = [it for it in choices if choices[it].number > pinned.get(it, math.inf)]
+    for number, (states, _) in reader.for_each(reader.list_states, passed).items():
+        choices.update((number, each) for each in states if each.number == pinned[number])
     warnings = [f"vnode {number} will stay closed: {texts[0]}" for number, texts in faults.items()]
     for number, choice in choices.items():
         warnings += (f"{number}/{gap}" for gap in describe_gaps(choice))

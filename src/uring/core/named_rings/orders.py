@@ -15,7 +15,9 @@ LOST_MAX = 64
 ROLLED_BACK_MAX = 256
 
 
-def load_lost(draft: Draft, order: Order, lost: Collection[str]) -> None:
+def load_lost(
+    draft: Draft, order: Order, manifests: Mapping[int, int], lost: Collection[str]
+) -> None:
     """Remove the ``lost`` workers, and order every vnode that no other worker holds."""
     _require_format(draft)
     names = [
@@ -35,12 +37,17 @@ def load_lost(draft: Draft, order: Order, lost: Collection[str]) -> None:
     for number, vnode in enumerate(draft.vnodes):
         if vnode.phase != "begun":
             continue
-        renewed = _renewed(vnode.order, order)
+        renewed = _renewed(vnode.order, order, manifests.get(number))
         is_stuck = vnode.is_only_in_backup and (number in waiting or renewed != vnode.order)
         if vnode.owner in slots or is_stuck:
             draft.order(number, NOBODY, renewed)
         elif vnode.order is not None and vnode.order.kind == "replace":
-            again = replace(vnode.order, skips_damaged=renewed.skips_damaged)
+            again = replace(
+                vnode.order,
+                manifest=renewed.manifest or vnode.order.manifest,
+                skips_damaged=renewed.skips_damaged,
+                complete_at=renewed.complete_at,
+            )
             draft.vnodes[number] = replace(vnode, order=again)
     for name in names:
         owned = draft.owned_by(draft.members[name])
@@ -66,7 +73,7 @@ def load_everything(
         raise Conflict(f"this ring has suspended vnodes with data of their own; see: {command}")
     for number, vnode in enumerate(draft.vnodes):
         if vnode.phase == "new" or (vnode.is_only_in_backup and vnode.order != order):
-            draft.order(number, NOBODY, _renewed(vnode.order, order))
+            draft.order(number, NOBODY, _renewed(vnode.order, order, manifests.get(number)))
         elif vnode.order is None:
             owner = _require_loader(draft, number)
             if not (force or (owner in draft.reports and draft.processes[owner].is_empty)):
@@ -178,12 +185,17 @@ def _require_loader(draft: Draft, number: int) -> str:
     return name
 
 
-def _renewed(previous: Order | None, order: Order) -> Order:
+def _renewed(previous: Order | None, order: Order, manifest: int | None) -> Order:
     """Return a load that continues an earlier order for the whole vnode."""
     if previous is None or previous.backup != order.backup or previous.kind == "rollback":
         return order
-    skips_damaged = order.skips_damaged or previous.skips_damaged
-    return replace(order, manifest=previous.manifest, skips_damaged=skips_damaged)
+    return replace(
+        order,
+        # An older copy of the backup lacks the pinned state.  A later state could be an empty one.
+        manifest=min(previous.manifest, manifest or previous.manifest),
+        skips_damaged=order.skips_damaged or previous.skips_damaged,
+        complete_at=previous.complete_at if order.complete_at is None else order.complete_at,
+    )
 
 
 def _forget_failures(draft: Draft) -> None:

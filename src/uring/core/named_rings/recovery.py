@@ -18,7 +18,6 @@ from uring.core.recipes.rings import (
     DoubtfulVnode,
     Mark,
     Member,
-    Order,
     ReportedCopy,
     Vnode,
     base_generation,
@@ -343,7 +342,7 @@ def _force(draft: Draft, number: int, marks: Marks, prefer: str | None) -> None:
     winner = likely_owner(draft.vnodes[number], marks, draft.id, prefer)
     if winner is None and (order := draft.vnodes[number].order) is not None:
         _set_aside_all(draft, number, marks)
-        draft.order(number, NOBODY, Order(order.backup, skips_damaged=order.skips_damaged))
+        draft.order(number, NOBODY, replace(order, kind="load", manifest=0))
         return
     _keep_all(draft, number, marks, winner)
     if winner is None:

@@ -212,6 +212,12 @@ class Order(Struct, frozen=True, array_like=True, gc=False):
     skips_damaged: bool = False
     is_cancelled: bool = False
     """Only the owner knows whether its swap has begun, so it also ends a cancelled order."""
+    complete_at: float | None = None
+    """The Unix time before which the newest state must have every write, as the command has shown.
+
+    A copy of a backup has the same ID, so only this tells an older one.  It does not apply to a
+    pinned ``manifest``.  Releases before 0.16.0 ignore it, and their nodes erase it.
+    """
 
 
 class Vnode(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):

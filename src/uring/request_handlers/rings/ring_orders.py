@@ -66,18 +66,21 @@ class LoadVnodes(FromBackup, frozen=True, kw_only=True):
     manifests: Annotated[list[tuple[Number, Revision]], Meta(max_length=SIZE_MAX)] = []
     force: bool = False
     skip_damaged: bool = False
+    complete_at: Annotated[float, Meta(ge=0, le=1e11)] | None = None
+    """If it is None, the open orders keep their time."""
 
     @property
     def is_for_successor(self) -> bool:
         return self.everything
 
     def issue(self, draft: Draft) -> None:
-        order = Order(self.backup, skips_damaged=self.skip_damaged)
-        orders.load_lost(draft, order, self.lost)
+        order = Order(self.backup, skips_damaged=self.skip_damaged, complete_at=self.complete_at)
+        manifests = dict(self.manifests)
+        orders.load_lost(draft, order, manifests, self.lost)
         # A repetition must not replace what the ring has loaded and served since.
         is_known = not {*draft.state.lineages, *draft.superseded}.isdisjoint(self.lineages)
         if self.everything and not is_known:
-            orders.load_everything(draft, order, dict(self.manifests), self.lineages, self.force)
+            orders.load_everything(draft, order, manifests, self.lineages, self.force)
 
 
 class RollBackVnode(FromBackup, frozen=True, kw_only=True):

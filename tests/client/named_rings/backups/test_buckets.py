@@ -329,6 +329,13 @@ class LoadTests(BucketTestCase):
         self.assertEqual(self.download(self.loads[1]._replace(token=2)), {"x": b"later"})
         self.assertEqual(os.listdir(self.b.root / PREFETCHED_NAME), [])
 
+    def test_an_upcoming_vnode_that_is_older_than_promised_is_not_fetched_early(self):
+        order = Order(self.loads[0].order.backup, complete_at=self.a.began)
+        newest, older = Load(SIZE - 1, 1, order), Load(0, 1, order)
+        self.download(newest, older)
+        self.wait_for_prefetches()
+        self.assert_fails(BackupError, "older copy", self.download, older)
+
     def test_a_damaged_upcoming_vnode_fails_only_its_own_download(self):
         self.chunks()[0].write_bytes(b"damaged")
         self.assertEqual(self.download(*self.loads), {"x": b"0"})

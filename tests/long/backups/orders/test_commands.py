@@ -1,6 +1,9 @@
 """The commands and their errors with real workers, but with one node and no further faults."""
 
+import operator
+import re
 import shlex
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -8,6 +11,7 @@ from click.testing import CliRunner
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.long.backups import VNODES
 from tests.long.backups.load import send_all
 from tests.long.backups.orders import commands, mistakes, sites
 from tests.long.backups.site import running_site
@@ -17,9 +21,11 @@ from tests.support.disk import directory_in_memory
 from tests.support.waiting import wait_until
 from uring.cli.exit_codes import CONFLICT
 from uring.cli.main import main
-from uring.cli.ring_orders import rolling_back, waiting
+from uring.cli.ring_orders import old_releases, ordering, rolling_back, waiting
 from uring.client.internal import change_ring, ring_state_of
 from uring.client.named_rings.backups.reading import silence
+from uring.core.recipes import problems
+from uring.errors import BadRequest
 
 
 def _run_here(*arguments):
@@ -101,8 +107,114 @@ class CommandTests(SynchronousTestCase):
             question = site.uring("ring", *loss.arguments, "--ring", site.ring.name).stderr
             self.assertEqual("already recovered" in question, is_new, question)
             self.assertEqual("remove the new b" in question, is_new, question)
+            self.assertNotIn("older copy", question)
             self.check(loss.recover(site))
         self.assertEqual(commands.run(site, *loss.arguments)["successors"], [])
+
+    def stop(self, name):
+        self.site.workers[name].kill()
+        self.end_lease(name)
+
+    def write_after_a_copy(self):
+        """Return a copy of the backup that lacks the last writes.  The worker a is then dead."""
+        site = self.site
+        commands.begin(site, "a")
+        self.stop("a")
+        older = shutil.copytree(site.backup, site.directory / "older")
+        commands.begin(site, "a")
+        self.stop("a")
+        return older
+
+    def swap_the_backup_for(self, older):
+        newer = self.site.backup.rename(self.site.directory / "newer")
+        older.rename(self.site.backup)
+        return newer
+
+    def start_refusing_loader(self):
+        """Return the cause, which the log, the doctor and the ring's commands all name."""
+        site = self.site
+        loader = site.start_worker("a")
+        wait_until(lambda: len(ring_state_of(site.ring).all_missing) == VNODES, "the refusals")
+        wait_until(lambda: "older copy" in site.uring("--text", "doctor").stdout, "the finding")
+        self.assertIn("older copy", loader.output)
+        for command in ["show"], ["wait", "--timeout", 0.1]:
+            done = site.uring("--text", "ring", *command, "--ring", site.ring.name)
+            self.assertIn("older copy", done.stdout + done.stderr)
+        return site.uring("--text", "doctor").stdout
+
+    def check_recovered(self):
+        site = self.site
+        send_all(site, "write")
+        site.restores.expect_every_write()
+        wait_until(lambda: not site.uring("doctor").returncode, "a healthy doctor")
+        self.check(*site.check_end())
+
+    def test_a_loader_with_an_older_copy_serves_every_write_once_its_backup_is_corrected(self):
+        site = self.site
+        older = self.write_after_a_copy()
+        self.check(commands.give_up(site, site.workers["a"]).recover(site))
+        site.storage_options["backup"] = older
+        self.start_refusing_loader()
+        self.stop("a")
+        for report in site.client.keys(problems.PREFIX):  # the doctor would show it for a while
+            site.client.revoke(report.lease)
+        site.storage_options["backup"] = site.backup
+        site.add("a")
+        self.check_recovered()
+
+    def test_the_printed_command_makes_a_loader_serve_its_older_copy(self):
+        site = self.site
+        newer = self.swap_the_backup_for(self.write_after_a_copy())
+        commands.give_up(site, site.workers["a"])
+        commands.run(site, "recover", "--from", newer, "--lost", "a")
+        (command,) = set(
+            re.findall(r"run: uring ring (recover .*?--from \S+)", self.start_refusing_loader())
+        )
+        commands.run(site, *shlex.split(command))
+        self.check_recovered()
+
+    def test_a_repeated_command_shows_and_pins_the_state_that_replaces_an_empty_start(self):
+        def recover(backup):
+            arguments = "recover", "--from", backup, "--everything"
+            result = commands.run(site, *arguments, codes=[CONFLICT])
+            orders = ring_state_of(site.ring).orders.values()
+            return result["complete_at"], [(each.kind, each.manifest) for each in orders]
+
+        site = self.site
+        self.patch(waiting, "RETRY_SECONDS", 0)
+        newer = self.swap_the_backup_for(self.write_after_a_copy())
+        commands.give_up_all(site)
+        site.ring.delete()
+        site.ring.create(VNODES)
+        with commands.moved_away(site.backup):
+            site.add("b")
+        first_time, first_orders = recover(newer)
+        wait_until(lambda: "older copy" in site.workers["b"].output, "the refusal")
+        with commands.moved_away(site.backup):  # the loader cannot finish
+            older = site.backup.with_suffix(".away")
+            time, orders = recover(older)
+            self.assertLess(time, first_time)
+            self.assertTrue(all(map(operator.lt, orders, first_orders)), orders)
+            again, same_orders = recover(newer)
+            self.assertLessEqual(again, time)
+            self.assertEqual(same_orders, orders)
+        site.wait_until_balanced()
+        site.restores.expect_every_write()
+
+    def test_a_load_succeeds_with_a_node_that_rejects_its_time(self):
+        def change_as_0_15(ring, operation, **fields):
+            if "complete_at" in fields:
+                raise BadRequest("Object contains unknown field `complete_at`")
+            return change_ring(ring, operation, **fields)
+
+        commands.begin(self.site, "a")
+        self.stop("a")
+        self.patch(ordering, "change_ring", change_as_0_15)
+        loss = commands.give_up(self.site, self.site.workers["a"])
+        self.patch(old_releases, "FIRST_RELEASE", (1000, 0))
+        done = self.site.uring("ring", *loss.arguments, "--ring", self.site.ring.name, "--yes")
+        self.assertIn("on a node, an older copy", done.stderr)
+        self.assertEqual(commands.open_orders(self.site), loss.vnodes)
 
     def test_one_command_recovers_a_tenant_a_machine_or_the_site(self):
         site = self.site

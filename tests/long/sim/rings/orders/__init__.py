@@ -12,7 +12,7 @@ The runs have the workers, the common faults and the checks of the parent packag
 ``guarantees.py`` adds these checks ("orders"):
 
 - A vnode is loaded only if no surviving worker holds it, and is closed until the commit.
-- It then has every write of the backup, even after a forced recovery.
+- It then has every write of the backup, even after a forced recovery.  No load loses its time.
 - A rollback takes effect unless it is cancelled, and is never repeated over newer writes.  It gives
   up only the writes of the tenants that it names.
 - Replaced files are deleted only after a discard, and a lost directory never joins.

@@ -109,6 +109,7 @@ class OrderGuarantees(Guarantees):
         earlier[number, tenure] = earlier.get((number, previous), previous)
 
     def _load_ordered(self, number, before, vnode):
+        self._check(vnode.order.complete_at is not None, f"the load of vnode {number} has no time")
         if vnode.token == before.token:
             return
         self.freshness.decided(number)

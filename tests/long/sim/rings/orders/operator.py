@@ -28,6 +28,8 @@ class OrderOperator(RingOperator):
     async def _order(self, operation, **fields):
         world = self.world
         fields |= {"backup": ID, "size": world.ring_size, "lineages": sorted(world.backup.lineages)}
+        if operation == "LoadVnodes":  # each command's time differs, which renews the open orders
+            fields["complete_at"] = world.now
         await self._calls.change(operation, **fields)
         self._did(operation, fields)
         if self.random.random() < REPEAT_SHARE:

@@ -98,8 +98,9 @@ class Downloader:
             )
         if not header.lineages & request.lineages:
             raise BackupError(
-                f"{location} still belongs to the earlier ring; run the command with --everything "
-                "again, on this very backup"
+                f"{location} still belongs to the earlier ring.  If it is an older copy than the "
+                "command has read, correct this worker's backup=.  Otherwise, run the command with "
+                "--everything again, on this very backup"
             )
         self._identity.forget_other(header)
         return self._reader

@@ -17,6 +17,7 @@ from uring.client.named_rings.backups.layout import (
     BackupFolder,
     VnodeFolder,
     check_ring,
+    complete_at,
     passes_of,
     read_header,
 )
@@ -29,6 +30,7 @@ from uring.client.named_rings.backups.reading.history import (
     overtaken,
     read_newest,
     read_states,
+    too_old,
 )
 from uring.client.named_rings.backups.reading.silence import activity_of
 from uring.client.named_rings.backups.records import (
@@ -159,7 +161,7 @@ class Reader:
     def read_ordered(self, vnode: int, order: Order) -> Manifest:
         folder = self.backup.vnode(vnode)
         if not order.manifest:
-            return read_newest(folder, passes_of(vnode, self._progress))
+            return self._read_newest(folder, order.complete_at or 0)
         intact = (each for each in read_states(folder) if isinstance(each, Manifest))
         manifest = next((each for each in intact if each.number == order.manifest), None)
         if manifest is None:
@@ -169,6 +171,18 @@ class Reader:
         names.update([parent for name in names for parent in parents_of(name)])
         entries = {name: entry for name, entry in manifest.entries.items() if name in names}
         return replace(manifest, entries=entries)
+
+    def _read_newest(self, folder: VnodeFolder, promised: float) -> Manifest:
+        """Raise BackupError unless the state has every write from before ``promised``."""
+        for is_repeated in False, True:
+            if is_repeated:  # an idle vnode's time may have risen since this reader was created
+                self._progress, self.damaged_progress = self.backup.read_progress()
+            passes = passes_of(folder.vnode, self._progress)
+            manifest = read_newest(folder, passes)
+            found = complete_at(manifest, passes)
+            if (found or 0) >= promised:
+                return manifest
+        raise too_old(self.backup, found, promised, bool(self.damaged_progress))
 
     def check(self, vnode: int) -> tuple[Choice, list[str]]:
         """Verify what a restore would use.  Without ``before``, also verify the earlier states.
