@@ -151,7 +151,10 @@ _FINDINGS = {
     ),
     Kind.NOTICE: (
         "The cluster works, but a named ring with `hold` is loading vnodes from its backup, or is "
-        "not upgraded yet, or its files have no backup on another file system, or a router's "
+        "not upgraded yet, or its files have no backup on another file system, or one of its "
+        "workers cannot rule out "
+        "[a copy of its disk](../guides/ring-backup-troubleshooting.md#if-a-disk-was-copied), or a "
+        "router's "
         "workers report a [probable mistake](router.md#notices), or their reports cannot be read.",
         "[Upgrade the ring](named-rings.md#upgrading-a-ring), "
         "[back it up](../guides/ring-files.md), or "
@@ -207,7 +210,8 @@ _FINDINGS = {
         f"intervals old. Or a ring worker's backup is older than {OVERDUE_INTERVALS} times its "
         f"`backup_interval`, and older than {OVERDUE_SECONDS_MIN:g} s. The finding also appears if "
         "a worker cannot begin its backup, has stopped making one, has a damaged database, may not "
-        "delete from its bucket, or does not write to the same backup as the ring's other workers.",
+        "delete from its bucket, does not write to the same backup as the ring's other workers, or "
+        "finds that a snapshot or a clone of its disk has written there.",
         "For a member, check the `--backup-dir` disk, and make a manual backup. For a ring worker, "
         "[fix the cause that the finding names]"
         "(../guides/ring-backup-troubleshooting.md#when-the-doctor-fails).",

@@ -136,6 +136,7 @@ class AgeTests(BackupTestCase):
         self.report("b", age=0)
         expected = {"id": "one", "age": 5, "interval": 10, "failing": False, "cause": ""}
         expected |= {"damage": "", "locked": "", "local": False, "bucket": "", "unprunable": ""}
+        expected |= {"notice": "", "conflict": None}
         self.assertEqual(await self.backups(), {"a": expected, "b": expected | {"age": 0}})
         self.assertEqual(await self.failures(), {})
         self.assertEqual(await self.metrics(), ({"a": 5, "b": 0}, {"r": 0}))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from uring.errors import Conflict
@@ -44,6 +44,14 @@ class DamagedBackup(BackupError):
 class Overtaken(BackupError):
     def __init__(self) -> None:
         super().__init__("another process has changed its backup during the pass")
+
+
+class CopiedDisk(BackupError):
+    """Another copy of the worker's disk has written to the backup.  ``steps`` are the ways out."""
+
+    def __init__(self, message: str, steps: Iterable[str]) -> None:
+        super().__init__(message)
+        self.steps = tuple(step.encode(errors="replace").decode() for step in steps)
 
 
 class BucketError(BackupError):

@@ -69,7 +69,14 @@ class Reports:
         finally:
             self._is_writing = False
 
+    async def read(self, lease: int) -> WorkerReport | None:
+        """Raises UringError."""
+        return (await self._read_under(report_key(self._prefix, lease))).get(lease)
+
     async def read_all(self) -> dict[int, WorkerReport]:
         """Return each worker's report by its lease.  Raises UringError."""
-        items = self._context.lease_calls(self._ttl).keys(self._prefix)
+        return await self._read_under(self._prefix)
+
+    async def _read_under(self, prefix: str) -> dict[int, WorkerReport]:
+        items = self._context.lease_calls(self._ttl).keys(prefix)
         return decode_reports(self._prefix, [item async for item in items])

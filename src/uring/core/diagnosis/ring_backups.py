@@ -12,6 +12,7 @@ from uring.core.recipes.worker_reports import describe_locking
 
 GUIDE = "docs/guides/ring-files.md"
 TROUBLESHOOTING = "docs/guides/ring-backup-troubleshooting.md"
+_COPIES = f"{TROUBLESHOOTING}#if-a-disk-was-copied"
 _CAUSES = f"{TROUBLESHOOTING}#when-the-doctor-fails"
 NAMES_MAX = 5
 _TOO_SLOW = (
@@ -21,17 +22,22 @@ _TOO_SLOW = (
 
 
 def check_backups(ring: Mapping[str, Any]) -> Iterator[Finding]:
-    for worker, (text, evidence, advice) in find_failing_backups(ring).items():
+    for worker, (text, evidence, *advice) in find_failing_backups(ring).items():
         subject = ring_worker_subject(ring["name"], worker)
-        yield Finding(Kind.FAILING_BACKUPS, subject, text, [evidence], [advice])
+        yield Finding(Kind.FAILING_BACKUPS, subject, text, [evidence], advice)
 
 
 def backup_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
     yield from _unprotected_files(ring)
     for worker in ring["workers"]:
-        if locked := (worker.get("backup") or {}).get("locked"):
+        backup = worker.get("backup") or {}
+        name = ring_worker_subject(ring["name"], worker["name"])
+        if notice := backup.get("notice"):
+            text = f"the worker {notice}"
+            yield Finding(Kind.NOTICE, f"the disk of {name}", text, next=[f"see {_COPIES}"])
+        if locked := backup.get("locked"):
             # The doctor shows one notice for each subject, and the worker's router may have one.
-            subject = f"the backup of {ring_worker_subject(ring['name'], worker['name'])}"
+            subject = f"the backup of {name}"
             text = f"the worker {describe_locking(locked)}"
             yield Finding(Kind.NOTICE, subject, text, next=[f"see {GUIDE}#sqlite-databases"])
 
@@ -52,7 +58,7 @@ def _unprotected_files(ring: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(Kind.NOTICE, subject, text, [workers], [advice])
 
 
-def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, str]]:
+def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
     """Return the text, the evidence and the advice for each worker whose backup is failing."""
     running = [each for each in ring["workers"] if each["alive"]]
     backups = {each["name"]: each["backup"] for each in running if each.get("backup")}
@@ -62,12 +68,14 @@ def find_failing_backups(ring: Mapping[str, Any]) -> dict[str, tuple[str, str, s
     places = {name: (it["id"], it.get("bucket", "")) for name, it in backups.items() if it["id"]}
     counts = Counter(places.values())
     usual = max(counts, key=counts.__getitem__, default=None)
-    failing = {}
+    failing: dict[str, tuple[str, ...]] = {}
     for name in (each["name"] for each in running):
         backup = backups.get(name)
         if backup is None:
             if not ring["unchecked"]:
                 failing[name] = _without_backup(next(iter(backups)))
+        elif conflict := backup.get("conflict"):
+            failing[name] = _conflicting(conflict)
         elif backup["failing"]:
             failing[name] = _overdue(backup)
         elif places.get(name, usual) != usual:
@@ -85,6 +93,15 @@ def _without_backup(peer: str) -> tuple[str, str, str]:
         f"reports no backup, although the worker {peer!r} makes one",
         "the writes to its vnodes are lost with its disk",
         "pass the same backup= to its FolderStorage, which needs uring 0.13.0, and restart it",
+    )
+
+
+def _conflicting(conflict: Mapping[str, Any]) -> tuple[str, ...]:
+    return (
+        f"has no current backup: {conflict['text']}",
+        "a copy has the same IDs as its original, so only their sequence numbers differ",
+        *conflict["steps"],
+        f"see {_COPIES}",
     )
 
 

@@ -31,6 +31,11 @@ FEW_ENTRIES = 500
 """Rings that have more runs and workers than this in total are summarized in a thread."""
 
 
+class ConflictSummary(TypedDict):
+    text: str
+    steps: list[str]
+
+
 class BackupSummary(TypedDict):
     id: str
     """It is empty while the worker cannot use the backup."""
@@ -44,6 +49,8 @@ class BackupSummary(TypedDict):
     local: bool
     bucket: str
     unprunable: str
+    notice: str
+    conflict: ConflictSummary | None
 
 
 class WorkerSummary(TypedDict):
@@ -253,6 +260,7 @@ def _backup(report: BackupReport | None) -> BackupSummary | None:
     if report is None:
         return None
     now = time.time()
+    conflict = report.conflict
     return {
         "id": report.id,
         "age": round(report.age_at(now), 1) if report.is_known else None,
@@ -264,6 +272,10 @@ def _backup(report: BackupReport | None) -> BackupSummary | None:
         "local": report.is_local,
         "bucket": report.bucket,
         "unprunable": report.unprunable,
+        "notice": report.notice,
+        "conflict": None
+        if conflict is None
+        else {"text": conflict.text, "steps": [*conflict.steps]},
     }
 
 

@@ -75,8 +75,8 @@ def ring_command(action: str, ring: str, *arguments: str) -> str:
     return shlex.join(["uring", "ring", action, "--ring", ring, *arguments])
 
 
-def load_command(ring: str, worker: str) -> str:
-    return ring_command("recover", ring, "--from", "BACKUP", "--lost", worker)
+def load_command(ring: str, worker: str, backup: str = "BACKUP") -> str:
+    return ring_command("recover", ring, "--from", backup, "--lost", worker)
 
 
 def base_generation(ring_id: int) -> int:

@@ -1,7 +1,7 @@
 """The small report that a worker publishes for operators, under its lease.
 
-A report is only shown.  One that cannot be written harms nothing, and a missing one means that the
-worker's figures are unknown.
+A report that cannot be written harms nothing, and a missing one means that the worker's figures are
+unknown.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ RATES_SECONDS = 2.5 * REPORT_SECONDS
 """How long a report's rates hold.  A worker with further requests would have replaced it."""
 KEYS_SHOWN = 5
 KEY_LENGTH = 100
+STEP_LENGTH = 30_000
+"""Enough for a command with five paths of the greatest length."""
 TOO_MANY = "there are more reports than can be read"
 
 Route: TypeAlias = Literal["local", "forwarded", "keyless", "rejected", "unavailable", "failed"]
@@ -54,6 +56,14 @@ def describe_locking(databases: str) -> str:
         "copying or replacing it can lose them, or corrupt it.  To avoid that, keep a connection "
         "open in the key's lifespan"
     )
+
+
+class BackupConflict(Stored, frozen=True):
+    """Two copies of a worker's disk, or of the backup, between which an operator must choose."""
+
+    text: Annotated[str, Meta(max_length=TEXT_LENGTH)]
+    steps: Annotated[tuple[Annotated[str, Meta(max_length=STEP_LENGTH)], ...], Meta(max_length=10)]
+    """The ways out.  They have paths of the worker's machine."""
 
 
 class BackupReport(Stored, frozen=True):
@@ -85,12 +95,19 @@ class BackupReport(Stored, frozen=True):
     """Why the worker cannot delete earlier states from its bucket."""
     checks_loads: bool = False
     """Whether the worker's release checks the time in an order."""
+    sequence: _Count = 0
+    """The number of its last progress record that the backup has confirmed."""
+    notice: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
+    """Why it cannot rule out a copy of its disk.  This continues a sentence about the worker."""
+    conflict: BackupConflict | None = None
 
     def age_at(self, now: float) -> float:
         """Return the age at a Unix time.  It keeps rising if the worker's reports stop."""
         return self.age + max(0.0, now - self.reported_at)
 
     def is_failing(self, now: float) -> bool:
+        if self.conflict is not None:
+            return True
         if self.cause and not (self.is_known or self.id):
             return True  # otherwise, each restart would begin another period of grace
         return self.age_at(now) > overdue_seconds(self.interval)

@@ -79,8 +79,13 @@ def replace_file(path: str | os.PathLike[str], content: bytes, mode: int | None 
     staged = os.fspath(path) + STAGED_SUFFIX
     with suppress(FileNotFoundError):
         os.unlink(staged)
-    write_new_file(staged, content, mode)
-    os.replace(staged, path)
+    try:
+        write_new_file(staged, content, mode)
+        os.replace(staged, path)
+    except OSError:
+        with suppress(OSError):
+            os.unlink(staged)
+        raise
     sync_directory(os.path.dirname(path) or os.curdir)
 
 

@@ -27,6 +27,7 @@ from uring.client.named_rings.backups.child import (
     live_database,
     owned_vnode,
     pruning,
+    sequence,
 )
 from uring.client.named_rings.backups.copier import Copier
 from uring.client.named_rings.backups.messages import (
@@ -43,6 +44,7 @@ from uring.client.named_rings.backups.records import Owner, Pass, seal
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import snapshot
 from uring.client.named_rings.folders.restored import RESTORED_NAME
+from uring.client.named_rings.folders.root import RECORD_NAME
 
 RING = "files"
 SIZE = 4
@@ -136,6 +138,7 @@ class Machine:
         self.root = test.base / name / "vnodes"
         self.folder = self.root / "1"
         self.folder.mkdir(parents=True)
+        (self.root / RECORD_NAME).touch()
         self.directory = test.base / name / "ring"
         self.directory.mkdir()
         self.owner = Owner(name, token, lease=1)
@@ -160,7 +163,7 @@ class Machine:
     def ask(self, request):
         reply = self.copier.answer(request)
         if isinstance(reply, Failed):
-            raise BackupError(reply.reason)
+            raise reply.as_error()
         return reply
 
     def open(self, **changes):
@@ -214,6 +217,7 @@ class BackupTestCase(FolderTestCase):
             listing,
             live_database,
             owned_vnode,
+            sequence,
         ):
             self.patch(module, "time", fake_time)
         self.patch(snapshot, "TICK_SECONDS", 0.005)

@@ -23,7 +23,7 @@ from tests.selection import slow
 from tests.support.buckets.faults import refusal
 from tests.support.buckets.proxy import Reply
 from uring.client.named_rings.backups.child.capture import Capture
-from uring.client.named_rings.backups.messages import Done, Download, Identify
+from uring.client.named_rings.backups.messages import Done, Download, Identify, StoreProgress
 from uring.client.named_rings.backups.stores.bucket import PRUNE_SECONDS
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.swapping import PREFETCHED_NAME, Swap
@@ -144,13 +144,22 @@ class MemoryTests(BucketTestCase):
         requests = self.record()
         self.clock.advance(HOUR / 2)
         self.run_round(self.a)
-        self.assertEqual([each.path.rpartition("/")[2] for each in requests], ["backup.json"])
+        names = [each.path.rpartition("/")[2] for each in requests]
+        self.assertEqual(names, ["backup.json", next(self.backup.glob("worker-*")).name])
         self.clock.advance(HOUR / 2)
         self.run_round(self.a)
         listed = {
             re.search(r"prefix=backup%2F(\d*)", it.target)[1] for it in requests if it.is_listing
         }
         self.assertEqual(listed, {"", *map(str, range(SIZE))})
+
+    def test_an_idle_round_makes_six_requests(self):
+        self.run_round(self.a)
+        requests = self.record()
+        self.a.opening = replace(self.a.opening, peer="b")
+        self.run_round(self.a)
+        self.a.ask(StoreProgress({}))
+        self.assertEqual(sorted(each.method for each in requests), [*["GET"] * 5, "PUT"])
 
     @slow
     def test_a_busy_vnode_is_pruned_every_ten_minutes(self):

@@ -455,6 +455,7 @@ class DatabaseTests(BackupTestCase):
         add_note(self.path, bytes(3 * CHUNK_BYTES))
         self.patch(live_database, "ATTEMPTS_BEFORE_SHARED_LOCK", 0)
         self.a.open()
+        before = content(self.backup)
         held = []
 
         def note(holds_database):
@@ -465,4 +466,4 @@ class DatabaseTests(BackupTestCase):
         self.a.on_heartbeat = note
         self.a.stage()
         self.assertGreater(len(held), 3)
-        self.assertEqual({name for each in held for name in each}, {"backup.json"})
+        self.assertEqual(held, [before] * len(held))

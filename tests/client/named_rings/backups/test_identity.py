@@ -94,6 +94,7 @@ class IdentityTests(BackupTestCase):
         patch.restore()
         self.a.open()
         self.a.restart()
+        self.a.open()
         patch.patch()
         self.assert_refuses("has no hard links", self.a.stage)
 

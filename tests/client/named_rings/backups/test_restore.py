@@ -45,7 +45,7 @@ class CommandTestCase(BackupTestCase):
         self.root = self.base / "new/vnodes"
         for vnode in range(SIZE):
             self.a.back_up({"x": b"%d" % vnode}, vnode)
-        self.all = content(self.a.root)
+        self.all = {name: it for name, it in content(self.a.root).items() if name[0].isdecimal()}
 
     def run_command(self, *words, form="--text"):
         return CliRunner().invoke(main, [form, "-e", "127.0.0.1:1", *map(str, words)])

@@ -308,6 +308,7 @@ class RecoveryTests(WorkerTestCase):
             self.assertIn("--force --prefer b", restored["next"][-1])
             self.assertTrue(self.ring.recover(force=True, prefer="b"))
             self.write(b, 3, "three")
+        self.assertEqual(core_of(b)._backup._rounds.status().notice, "")
         self.restore("all")
         self.assertEqual(notes(self.base / "all/3/db"), ["one", "two", "three"])
         self.assertEqual(self.warnings, "")

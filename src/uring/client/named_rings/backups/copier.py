@@ -30,6 +30,7 @@ from uring.client.named_rings.backups.child.identity import Identity
 from uring.client.named_rings.backups.child.owned_vnode import OwnedVnode
 from uring.client.named_rings.backups.child.pruning import Pruner
 from uring.client.named_rings.backups.child.scratch import HEARTBEAT_SECONDS, Heartbeat, Scratch
+from uring.client.named_rings.backups.child.sequence import Sequence
 from uring.client.named_rings.backups.layout import (
     BackupFolder,
     complete_at,
@@ -54,16 +55,20 @@ from uring.client.named_rings.backups.messages import (
     Working,
 )
 from uring.client.named_rings.backups.reading.history import describe_damage
-from uring.client.named_rings.backups.records import Manifest, Owner, Pass, Progress
+from uring.client.named_rings.backups.records import (
+    PROGRESS_SECONDS,
+    Manifest,
+    Owner,
+    Pass,
+    Progress,
+)
 from uring.client.named_rings.backups.stores.location import open_store
-from uring.client.named_rings.errors import BackupError, BucketError
+from uring.client.named_rings.errors import BackupError, BucketError, CopiedDisk
 from uring.utils.system.descriptors import close_inherited
 
 SCRATCH_NAME = "backup-scratch"
 """The folder in the worker's directory where copies wait until they are stored."""
 PARENT_CHECK_SECONDS = 0.2
-PROGRESS_SECONDS = 10.0
-"""How often a long pass shows other clusters that the backup is in use."""
 _ABSENT_NAME = ".absent"
 
 
@@ -89,6 +94,7 @@ class Copier:
         self._thread = threading.current_thread()
         self._store = open_store(backup, self._heartbeat)
         self._identity = Identity(self._store, root, directory)
+        self._sequence = Sequence(root, directory)
         self._downloader = Downloader(self._store, root, self._identity)
         self._scratch = Scratch(os.path.join(directory, SCRATCH_NAME), self._heartbeat)
         self._id = ""
@@ -124,6 +130,8 @@ class Copier:
                     return self._downloader.identify()
                 case Download():
                     return self._downloader.download(request)
+        except CopiedDisk as error:
+            return Failed(str(error), error.steps)
         except (BackupError, OSError) as error:
             return Failed(str(error))
 
@@ -144,16 +152,31 @@ class Copier:
             self._clock = BackupClock(self._progress)
             self._vnodes = {}
         self._clock.catch_up(self._progress)
+        if is_new:  # another copy of this disk must find out before the first pass
+            self._try_writing_progress()
         self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
-        return Opened(self._id, self._look_up(request), self._is_local(), self._try_deleting())
+        return Opened(
+            self._id,
+            self._look_up(request),
+            self._is_local(),
+            self._try_deleting(),
+            self._sequence_of(request.peer),
+        )
 
     def _open_backup(self, request: Open) -> BackupFolder:
         try:
-            return self._identity.open(request)
+            return self._identity.open(request, self._sequence.open)
         except BackupError as error:
             if not isinstance(error, BucketError):  # another cluster may be writing to it
                 self._id = ""
             raise
+
+    def _sequence_of(self, peer: str) -> int | None:
+        with suppress(BackupError, OSError):  # this worker's own backup may work all the same
+            if peer:
+                record = self._backup.progress_of(peer)
+                return 0 if record is None else record.sequence
+        return None
 
     def _try_deleting(self) -> str:
         """Return why a bucket refuses that.  Its passes would succeed while it grows forever."""
@@ -213,6 +236,7 @@ class Copier:
                 Pruner(folder, self._keep, self._clock),
                 LastResort(lambda name: self._on_last_resort(f"{vnode}/{name}")),
                 lambda: self._identity.check(self._backup),
+                self._sequence.check,
                 self._warn,
             )
         return self._vnodes[vnode]
@@ -220,7 +244,13 @@ class Copier:
     def _capture(self, request: Stage, draft: Draft, vnode: OwnedVnode) -> Staged:
         source = os.path.join(self._root, str(request.vnode))
         patterns = self._opening.patterns
-        manifest = Capture(source, request, patterns, draft, self._scratch, vnode.last_resort).run()
+        adopted_at = self._sequence.adopted_at
+        capture = Capture(
+            source, request, patterns, draft, self._scratch, vnode.last_resort, adopted_at
+        )
+        if capture.replaces_other_disk:
+            self._sequence.note_replaced_files()
+        manifest = capture.run()
         if draft.previous is None or _must_publish(request, manifest, draft.previous):
             draft.stage(replace(manifest, lag=self._clock.lag()))
         elif draft.has_retired and vnode.may_prune:
@@ -263,29 +293,40 @@ class Copier:
         self._send_heartbeat(holds_database)
         # The backup's folder could hang while writers wait for the database.
         if not holds_database and time.monotonic() >= self._progress_due_at:
-            with suppress(BackupError, OSError):  # pruning must still be able to free a full disk
-                self._write_progress({})
+            self._try_writing_progress()
             self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
             self._send_heartbeat()
 
-    def _write_progress(self, passes: dict[int, Pass]) -> None:
+    def _try_writing_progress(self) -> None:
+        with suppress(BackupError, OSError):  # pruning must still be able to free a full disk
+            self._write_progress({})
+
+    def _write_progress(self, passes: dict[int, Pass]) -> int:
+        """Return the record's sequence number."""
         opening = self._opening
         self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
         self._identity.check(self._backup)
+        previous = self._backup.progress_of(opening.worker)
+        number = self._sequence.advance(previous)
         lag = self._clock.lag()
-        progress = Progress(self._id, opening.worker, passes, opening.interval, time.time(), lag)
-        self._backup.add_progress(progress)
+        progress = Progress(
+            self._id, opening.worker, passes, opening.interval, time.time(), lag, number
+        )
+        self._backup.add_progress(progress, previous)
+        return number
 
     def _store_progress(self, request: StoreProgress) -> Done:
-        self._write_progress(request.passes)
+        number = self._write_progress(request.passes)
         warning = self._warning
         self._warning = ""
-        return Done(warning)
+        return Done(warning, number, self._sequence.notice)
 
 
 def _must_publish(request: Stage, manifest: Manifest, previous: Manifest) -> bool:
     """A new lease always does, so that what an earlier process has staged can never count."""
     if request.is_in_doubt or manifest.owner != previous.owner:
+        return True
+    if manifest.adopted_at != previous.adopted_at:
         return True
     return (manifest.stale, manifest.entries) != (previous.stale, previous.entries)
 

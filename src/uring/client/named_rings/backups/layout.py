@@ -162,13 +162,13 @@ class BackupFolder:
         damaged = [self.store.path_of(name) for name in names if found[name] is None]
         return list(filter(None, found.values())), damaged
 
-    def add_progress(self, progress: Progress) -> None:
+    def progress_of(self, worker: str) -> Progress | None:
+        return self._read_progress(_progress_name(worker))
+
+    def add_progress(self, progress: Progress, previous: Progress | None = None) -> None:
         """Keep the passes of other vnodes, which count until their next owners have made one."""
-        digest = hashlib.sha256(progress.worker.encode()).hexdigest()
-        name = f"worker-{digest[:16]}.json"
-        previous = self._read_progress(name)
-        kept = {} if previous is None else previous.passes
-        self.store.write(name, seal(replace(progress, passes=kept | progress.passes)))
+        passes = progress.passes if previous is None else previous.passes | progress.passes
+        self.store.write(_progress_name(progress.worker), seal(replace(progress, passes=passes)))
 
     def _read_progress(self, name: str) -> Progress | None:
         try:
@@ -176,6 +176,10 @@ class BackupFolder:
         except FileNotFoundError:
             return None
         return progress if progress is not None and progress.backup == self.header.id else None
+
+
+def _progress_name(worker: str) -> str:
+    return f"worker-{hashlib.sha256(worker.encode()).hexdigest()[:16]}.json"
 
 
 def passes_of(vnode: int, progress: Iterable[Progress]) -> list[Pass]:

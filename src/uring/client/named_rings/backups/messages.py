@@ -8,6 +8,7 @@ import msgspec
 
 from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.records import Header, Owner, Pass
+from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.named_rings.orders.source import Load
 
 
@@ -34,6 +35,8 @@ class Open(Message, frozen=True):
     """The vnodes for which the worker does not know the age of the backup."""
     owners: dict[int, Owner] = {}
     """The served vnodes, so that the child can prepare their passes in parallel."""
+    peer: str = ""
+    """The worker whose progress record is compared with its reports, if any."""
 
 
 class Opened(Message, frozen=True):
@@ -43,6 +46,8 @@ class Opened(Message, frozen=True):
     """Whether the backup is on the same file system as the storage's root."""
     unprunable: str = ""
     """Why nothing can be deleted from the backup, if that is so."""
+    peer_sequence: int | None = None
+    """The number in the peer's record, 0 without a record, or None if it cannot be read."""
 
 
 class Stage(Message, frozen=True):
@@ -107,10 +112,19 @@ class Download(Message, frozen=True):
 
 class Done(Message, frozen=True):
     warning: str = ""
+    sequence: int = 0
+    """The number of the progress record that was stored, if any."""
+    notice: str = ""
+    """Why a copy of the disk could go unnoticed, or could have, if that is so."""
 
 
 class Failed(Message, frozen=True):
     reason: str
+    steps: tuple[str, ...] = ()
+    """Those of a :class:`CopiedDisk`."""
+
+    def as_error(self) -> BackupError:
+        return CopiedDisk(self.reason, self.steps) if self.steps else BackupError(self.reason)
 
 
 class Working(Message, frozen=True):

@@ -19,6 +19,8 @@ FORMAT = 1
 CHUNK_BYTES = 1 << 20
 TENURE_GAP_SECONDS = 0.002
 """Lets a ``--before`` in milliseconds separate two tenures, whatever their workers' clocks say."""
+PROGRESS_SECONDS = 10.0
+"""How often a long pass writes its progress, to show others that the backup is in use."""
 
 _Count: TypeAlias = Annotated[int, Meta(ge=0, le=1 << 62)]
 _Time: TypeAlias = Annotated[float, Meta(ge=0, le=1e11)]
@@ -98,7 +100,7 @@ class Manifest(Struct, frozen=True, omit_defaults=True):
     """Identifies the tenure, which lasts while the vnode keeps its worker, token and folder.
 
     It is the time of the tenure's first manifest, but always later than that of the one before.
-    A newly damaged database also begins a tenure.
+    A newly damaged database, or another ``adopted_at``, also begins a tenure.
     """
     lost_files: int
     """How many files of the previous tenure's last manifest this tenure has begun without."""
@@ -109,6 +111,8 @@ class Manifest(Struct, frozen=True, omit_defaults=True):
     """How far the :class:`BackupClock` was behind ``time``."""
     predecessors: dict[int, _Time | None] | None = None
     """In a bucket, the numbers of the earlier manifests, with their times if those are known."""
+    adopted_at: _Time = 0.0
+    """That of the owner's :class:`DiskSequence`, or 0 if it had none."""
 
     def follows(self, number: int, time: float) -> bool:
         """Return False for a *stray*, which a late PUT has created under a pruned number."""
@@ -153,10 +157,27 @@ class Progress(Struct, frozen=True):
     time: _Time = 0.0
     """When the record was written.  It shows that the worker runs, even if all passes fail."""
     lag: float = 0.0
+    sequence: _Count = 0
+    """See ``child/sequence.py``.  Releases before 0.16.0 have none."""
 
     @property
     def is_of_0_13(self) -> bool:
         return not self.interval
+
+
+class DiskSequence(Struct, frozen=True):
+    """The highest sequence number that a worker has used for one backup.  Its root keeps it."""
+
+    worker: str
+    number: _Count
+    adopted_at: _Time
+    """When the root had no number, and took the backup's.  It identifies the series of numbers."""
+    was_damaged: bool = False
+    """Whether that was because this record was damaged."""
+    has_replaced_files: bool = False
+    """Whether the root has since continued a vnode that another series had backed up."""
+    overtaken_at: _Time | None = None
+    """The time of the record that has proven another copy of the disk, if one has."""
 
 
 class _Sealed(Struct):
@@ -164,7 +185,7 @@ class _Sealed(Struct):
     content: msgspec.Raw
 
 
-def seal(record: Manifest | Progress) -> bytes:
+def seal(record: Struct | dict[str, object]) -> bytes:
     content = msgspec.json.encode(record)
     return msgspec.json.encode(_Sealed(hashlib.sha256(content).hexdigest(), msgspec.Raw(content)))
 

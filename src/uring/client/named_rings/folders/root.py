@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
+from urllib.parse import quote
 
 from msgspec.structs import replace
 
@@ -28,6 +30,22 @@ from uring.utils.system.durable_files import create_directory, sync, sync_direct
 RECORD_NAME = "worker.json"
 RESTORING_NAME = ".restoring"
 """The folder in which ``uring ring restore`` prepares the vnodes."""
+_SEQUENCE_NAME = re.compile(r"backup-sequence-.*\.json(\.tmp)?")
+
+
+def sequence_path(root: str, backup_id: str) -> str:
+    """The file is not hidden, so that a shell's ``*`` copies and deletes it with the vnodes."""
+    return os.path.join(root, f"backup-sequence-{quote(backup_id, safe='')}.json")
+
+
+def is_sequence_name(name: str) -> bool:
+    return _SEQUENCE_NAME.fullmatch(name) is not None
+
+
+def forget_sequences(root: str) -> None:
+    """Call it only for a root without vnodes, which cannot be an outdated copy of any."""
+    for name in filter(is_sequence_name, os.listdir(root)):
+        Path(root, name).unlink(missing_ok=True)
 
 
 class _Record(Stored, frozen=True):

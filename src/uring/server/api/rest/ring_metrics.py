@@ -28,7 +28,7 @@ _GAUGES = {
     "copies_kept": "Copies of vnodes that workers keep until an admin discards them",
     "workers": "Running workers",
     "workers_stuck": "Workers with a stuck handoff, including dead targets",
-    "backups_failing": "Running workers whose backup is overdue, missing or in another folder",
+    "backups_failing": "Running workers whose backup is overdue, missing, refused or elsewhere",
 }
 
 

@@ -9,6 +9,6 @@
   ``draft.py`` stores the copies, and publishes its successor.  ``pruning.py`` deletes old ones, by
   the time of ``backup_clock.py``.
 - ``identity.py`` makes sure that this is the right backup, and ``claim.py`` that no other cluster
-  uses it.
+  uses it.  ``sequence.py`` makes sure that no other copy of this disk does.
 - ``downloader.py`` reads the vnodes that the worker must load.
 """

@@ -30,13 +30,20 @@ class Capture:
         draft: Draft,
         scratch: Scratch,
         last_resort: LastResort,
+        adopted_at: float,
     ) -> None:
         previous = draft.previous
         self._folder = folder
         self._request = request
         self._patterns = patterns
         self._draft = draft
-        self._is_same_tenure = previous is not None and _continues(previous, request)
+        self._adopted_at = adopted_at
+        is_same_owner = previous is not None and _continues(previous, request)
+        self.replaces_other_disk = False
+        """Whether the vnode has not moved, and yet another disk has made its previous manifest."""
+        if previous is not None and is_same_owner:
+            self.replaces_other_disk = previous.adopted_at not in (0, adopted_at)
+        self._is_same_tenure = is_same_owner and not self.replaces_other_disk
         self._contents = Contents(folder, self._previous_entries(), patterns, draft, scratch)
         previous_at = None if previous is None else previous.moment
         self._databases = Databases(self._contents, last_resort, previous_at)
@@ -90,13 +97,16 @@ class Capture:
             lost_files=0,
             entries=self._contents.finish(),
             stale=stale,
+            adopted_at=self._adopted_at,
         )
         if previous is None:
             return manifest
         if stale:
             manifest = replace(manifest, complete_at=previous.complete_at)
         # New damage ends the tenure, so that every release's pruning keeps the state before it.
-        if self._is_same_tenure and not self._databases.has_new_damage:
+        # So does a root's first number, because a snapshot from before it looks the same.
+        is_in_doubt = self._databases.has_new_damage or previous.adopted_at != self._adopted_at
+        if self._is_same_tenure and not is_in_doubt:
             return replace(
                 manifest, owned_since=previous.owned_since, lost_files=previous.lost_files
             )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 
@@ -45,8 +45,11 @@ class Identity:
         self._memory_path = os.path.join(directory, MEMORY_NAME)
         self._claim = Claim(root)
 
-    def open(self, request: Open) -> BackupFolder:
-        """Return the ring's backup.  Raises BackupError if the store has anything else."""
+    def open(self, request: Open, check_disk: Callable[[BackupFolder, Open], None]) -> BackupFolder:
+        """Return the ring's backup.  Raises BackupError if the store has anything else.
+
+        ``check_disk`` is called before the claim moves, which an outdated copy must not cause.
+        """
         memory = self._read_memory()
         header = read_header(self._store)
         found = None if header is None else header.id
@@ -63,9 +66,11 @@ class Identity:
                 "load it with uring ring recover --everything, or keep it for restores, and give "
                 "this ring a new, empty folder or prefix"
             )
-        if header.cluster != request.cluster:
+        if is_foreign := header.cluster != request.cluster:
             is_remembered = memory is not None and memory.id == header.id
             self._claim.check(BackupFolder(self._store, header), request, is_remembered)
+        check_disk(BackupFolder(self._store, header), request)
+        if is_foreign:
             # If two clusters do this together, the first one's next check fails.
             header = msgspec.structs.replace(header, cluster=request.cluster)
             write_header(self._store, header)

@@ -12,6 +12,7 @@ from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.child.pruning import Pruner
 from uring.client.named_rings.backups.layout import VnodeFolder, complete_at, passes_of
 from uring.client.named_rings.backups.records import Owner
+from uring.client.named_rings.errors import CopiedDisk
 
 
 class OwnedVnode:
@@ -24,6 +25,7 @@ class OwnedVnode:
         pruner: Pruner,
         last_resort: LastResort,
         check_identity: Callable[[], None],
+        check_disk: Callable[[], None],
         warn: Callable[[str], None],
     ) -> None:
         self.owner = owner
@@ -33,6 +35,7 @@ class OwnedVnode:
         self._store = folder.store
         self._pruner = pruner
         self._check_identity = check_identity
+        self._check_disk = check_disk
         self._warn = warn
         self._pruning: Future[None] | None = None
         self._prune_at = next_look_at(folder)
@@ -61,6 +64,7 @@ class OwnedVnode:
         self.cache.forget()
         try:
             self._check_identity()
+            self._check_disk()
             self._pruner.note_manifest(draft.number)
             self.cache.remember(draft.publish())
         finally:
@@ -99,8 +103,11 @@ class OwnedVnode:
 
     def _prune(self) -> None:
         try:
+            self._check_disk()
             self._pruner.prune()
         except FileNotFoundError:
             pass  # another worker is pruning it
+        except CopiedDisk:
+            pass  # the round fails with that
         except Exception as error:  # nobody else would see it
             self._warn(f"old manifests and chunks cannot be deleted: {error}")

@@ -127,12 +127,12 @@ def too_old(
     backup: BackupFolder, found: float | None, promised: float, has_damage: bool
 ) -> BackupError:
     """The text must fit in a worker's report, so it has the backup's path only once."""
-    reach = "has no complete state" if found is None else f"ends at {_local_time(found)}"
+    reach = "has no complete state" if found is None else f"ends at {local_time(found)}"
     cause = "has a damaged progress file, or is" if has_damage else "is"
     command = ring_command("recover", backup.header.ring, "--from", backup.path)
     return BackupError(
         f"this worker's backup= {cause} an older copy: it {reach}, but the command has promised "
-        f"every write from before {_local_time(promised)}.  Correct backup=, and restart the "
+        f"every write from before {local_time(promised)}.  Correct backup=, and restart the "
         f"worker.  Or, to give up the later writes, run: {command}"
     )
 
@@ -163,14 +163,14 @@ def choose(
     if earliest is None:
         raise DamagedBackup(damage[0]) if damage else _no_manifest(folder)
     if chosen is None:
-        moment = _local_time(earliest + 1)
+        moment = local_time(earliest + 1)
         raise BackupError(f"no state is kept from before that time; the earliest needs {moment}")
     if before is None:
         _check_newest(folder, chosen, passes)
     return chosen, _describe(chosen, passes, _find_losses(earlier[::-1]), damage)
 
 
-def _local_time(seconds: float) -> str:
+def local_time(seconds: float) -> str:
     return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection
 
+from msgspec.structs import asdict
+
 from uring.client.named_rings.backups.layout import BackupFolder, VnodeFolder
 from uring.client.named_rings.backups.reading.history import read_states
 from uring.client.named_rings.backups.records import Manifest, Progress, seal
@@ -16,8 +18,15 @@ SILENT_INTERVALS = 3
 def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
     """Return a text that changes in each round of each worker.  No clocks need to agree."""
     header = backup.header
-    parts = [header.id.encode(), header.cluster.encode(), *sorted(map(seal, progress))]
+    parts = [header.id.encode(), header.cluster.encode(), *sorted(map(_without_number, progress))]
     return hashlib.sha256(b"".join(parts)).hexdigest()
+
+
+def _without_number(progress: Progress) -> bytes:
+    """A restore stores the hash for a worker, and either one can be of 0.15.1."""
+    fields = asdict(progress)
+    del fields["sequence"]
+    return seal(fields)
 
 
 def silence_needed(

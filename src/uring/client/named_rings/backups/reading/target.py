@@ -10,7 +10,12 @@ from pathlib import Path
 
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.restored import RESTORED_NAME
-from uring.client.named_rings.folders.root import RECORD_NAME, RESTORING_NAME
+from uring.client.named_rings.folders.root import (
+    RECORD_NAME,
+    RESTORING_NAME,
+    forget_sequences,
+    is_sequence_name,
+)
 from uring.client.named_rings.folders.tree import remove_folder, shown
 from uring.utils.system.durable_files import create_directory, sync_directory
 
@@ -46,6 +51,7 @@ def filling(target: Path) -> Iterator[str]:
             sync_directory(str(staged))
             if exists:
                 _check_empty(target)
+                forget_sequences(str(target))
             else:
                 staged.rename(target)
         except BaseException:
@@ -57,10 +63,14 @@ def filling(target: Path) -> Iterator[str]:
 
 
 def _check_empty(target: Path) -> None:
-    if not target.is_dir() or not _IGNORED.issuperset(os.listdir(target)):
+    if not (target.is_dir() and all(map(_is_ignored, os.listdir(target)))):
         raise BadTarget(
             f"{shown(str(target))} is not an empty folder; move it aside, or name a new one"
         )
+
+
+def _is_ignored(name: str) -> bool:
+    return name in _IGNORED or is_sequence_name(name)
 
 
 def _move_content(staged: Path, target: Path) -> None:

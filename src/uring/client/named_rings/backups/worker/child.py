@@ -88,7 +88,7 @@ class Child:
             self.kill()
             raise BackupError("its child process has exited; see the worker's log") from None
         if isinstance(reply, Failed):
-            raise BackupError(reply.reason)
+            raise reply.as_error()
         assert isinstance(reply, kind), reply
         return reply
 

@@ -31,17 +31,18 @@ from uring.client.named_rings.backups.worker.child import Child
 from uring.client.named_rings.backups.worker.inbox import Inbox
 from uring.client.named_rings.backups.worker.status import (
     Coverage,
+    PeerRecord,
     Reading,
     Results,
     Status,
     StatusView,
 )
-from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.named_rings.folders.snapshot import mapped_paths
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.serving.gates import Ownership
 from uring.client.problems import LOG_SECONDS
-from uring.core.recipes.worker_reports import describe_locking, overdue_seconds
+from uring.core.recipes.worker_reports import BackupConflict, describe_locking, overdue_seconds
 
 PAUSE_SECONDS = 0.1
 """The shortest pause between two rounds."""
@@ -115,6 +116,9 @@ class Rounds:
 
     def status(self) -> Status:
         return self._view.status(self._resources.gates.served(), self._seconds())
+
+    def peer_record(self) -> PeerRecord | None:
+        return self._results.peer_record
 
     # -- in the thread -----------------------------------------------------------------------------
 
@@ -197,6 +201,10 @@ class Rounds:
             self._results.id = ""
             raise
         self._results.id = opened.id
+        self._results.conflict = None
+        self._results.peer_record = PeerRecord(
+            opened.id, opening.peer, opened.peer_sequence, self._seconds()
+        )
         self._results.is_local = opened.is_local
         self._results.unprunable = opened.unprunable
         self._cluster = opening.cluster
@@ -227,6 +235,8 @@ class Rounds:
 
     def _recover_from(self, error: Exception) -> str:
         """Prepare for the next attempt, and return the reason to report."""
+        if isinstance(error, CopiedDisk):
+            self._results.conflict = BackupConflict(str(error), error.steps)
         if isinstance(error, BackupError | OSError):
             return str(error)
         self._child.kill()  # its next reply could belong to the interrupted request
@@ -316,8 +326,16 @@ class Rounds:
             self._results.coverage[vnode] = coverage
         self._unstored.clear()
         self._results.failure = ""
+        self._results.sequence = done.sequence
+        self._note_notice(done.notice)
         if warning := done.warning or self._results.unprunable:
             self._log(warning)
+
+    def _note_notice(self, text: str) -> None:
+        resources = self._resources
+        if text and text != self._results.notice:
+            resources.runtime.log.warn("{subject} {text}", subject=resources.subject, text=text)
+        self._results.notice = text
 
     def _note_last_resort(self, path: str) -> None:
         resources = self._resources

@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 from attrs import Factory, define
 
+from uring.core.recipes.worker_reports import BackupConflict
+
 LONG_PASS_SECONDS = 30.0
 
 
@@ -26,6 +28,15 @@ class Reading(NamedTuple):
     since: float
 
 
+class PeerRecord(NamedTuple):
+    """What a round has found of a peer's progress."""
+
+    backup: str
+    peer: str
+    sequence: int | None
+    read_at: float
+
+
 class Status(NamedTuple):
     """The backup of the vnodes that are served now; see :class:`BackupReport`."""
 
@@ -37,6 +48,9 @@ class Status(NamedTuple):
     locked: str
     is_local: bool
     unprunable: str
+    sequence: int
+    notice: str
+    conflict: BackupConflict | None
 
 
 @define
@@ -51,6 +65,10 @@ class Results:
     id: str = ""
     is_local: bool = False
     unprunable: str = ""
+    sequence: int = 0
+    notice: str = ""
+    conflict: BackupConflict | None = None
+    peer_record: PeerRecord | None = None
     failure: str = ""
     """Why the last round could not open the backup, or store its progress."""
     reading: Reading | None = None
@@ -92,6 +110,9 @@ class StatusView:
             ", ".join(sorted(name for name, until in results.locked.items() if now < until)),
             results.is_local,
             results.unprunable,
+            results.sequence,
+            results.notice,
+            results.conflict,
         )
 
     def _delay(self, now: float) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -12,14 +13,16 @@ from uring.client.named_rings.backups.messages import Open
 from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.backups.stores.location import is_bucket
 from uring.client.named_rings.backups.worker.child import Child
+from uring.client.named_rings.backups.worker.peer_check import PeerCheck
 from uring.client.named_rings.backups.worker.rounds import Rounds
-from uring.client.named_rings.backups.worker.status import Status
+from uring.client.named_rings.backups.worker.status import PeerRecord, Status
+from uring.client.named_rings.folders.root import forget_sequences
 from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.problems import Problem
 from uring.core.recipes.problems import TEXT_LENGTH
-from uring.core.recipes.worker_reports import BackupReport
+from uring.core.recipes.worker_reports import BackupConflict, BackupReport
 from uring.errors import UringError
 
 REVIEW_SECONDS = 1.0
@@ -51,6 +54,9 @@ class WorkerBackup:
         resources.gates.on_open = self._rounds.note_arrival
         resources.storage.before_call = self._rounds.interrupt
         resources.storage.link.before_creating = self._rounds.note_new_folder
+        self._peer_check = PeerCheck(resources)
+        self._peer_record: PeerRecord | None = None
+        self._logged_steps: tuple[str, ...] = ()
         self._has_started = False
         self._is_running = False
         self._lease = 0
@@ -77,6 +83,10 @@ class WorkerBackup:
         self._rounds.stop()
         self._problem.withdraw()
         await self._wait_for_thread(None)
+        if self._membership.has_left:  # it may return after another machine has had its name
+            with suppress(OSError):
+                forget = partial(forget_sequences, self._options.root)
+                await self._resources.runtime.to_thread(forget)
 
     async def _wait_for_thread(self, seconds: float | None) -> bool:
         return await self._resources.changes.until(lambda: not self._is_running, seconds)
@@ -133,14 +143,10 @@ class WorkerBackup:
         if self._has_outcome and now < self._review_at:
             return
         status = self._rounds.status()
+        status = status._replace(conflict=status.conflict or self._peer_check.conflict)
         report = self._report_of(status, now)
         is_failing = report.is_failing(report.reported_at)
-        if is_failing:
-            self._problem.report(f"has no current backup: {report.cause or 'it takes too long'}")
-        elif report.damage:
-            self._problem.report(f"has a damaged database: {report.damage}")
-        else:
-            self._problem.resolve()
+        self._update_problem(report, is_failing)
         if not self._has_outcome and (status.is_known or status.cause):
             self._has_outcome = True
             self._reports.hurry()
@@ -152,6 +158,36 @@ class WorkerBackup:
         await self._reports.publish(session.lease, backup=self._reported[2])
         if not status.id:
             await self._find_backup(session)
+        await self._check_peer(session)
+
+    def _update_problem(self, report: BackupReport, is_failing: bool) -> None:
+        if is_failing:
+            cause = report.cause if report.conflict is None else report.conflict.text
+            self._problem.report(f"has no current backup: {cause or 'it takes too long'}")
+        elif report.damage:
+            self._problem.report(f"has a damaged database: {report.damage}")
+        else:
+            self._problem.resolve()
+        self._log_steps(report.conflict)
+
+    def _log_steps(self, conflict: BackupConflict | None) -> None:
+        """They are too long for a problem's text, and nodes before 0.16.0 do not show them."""
+        resources = self._resources
+        steps = () if conflict is None else conflict.steps
+        if steps != self._logged_steps:
+            self._logged_steps = steps
+            self._reports.hurry()
+            for step in steps:
+                text = "{subject} needs an operator for its backup: {step}"
+                resources.runtime.log.error(text, subject=resources.subject, step=step)
+
+    async def _check_peer(self, session: Session) -> None:
+        found = self._rounds.peer_record()
+        if found is not None and found is not self._peer_record:
+            self._peer_record = found
+            await self._peer_check.review(session.state.processes, found)
+            inbox = self._rounds.inbox
+            inbox.opening = replace(inbox.opening, peer=self._peer_check.wanted)
 
     def _report_of(self, status: Status, now: float) -> BackupReport:
         return BackupReport(
@@ -167,6 +203,9 @@ class WorkerBackup:
             bucket=self.bucket,
             checks_loads=True,
             unprunable=status.unprunable[:TEXT_LENGTH],
+            sequence=status.sequence,
+            notice=status.notice[:TEXT_LENGTH],
+            conflict=status.conflict,
         )
 
     async def _find_backup(self, session: Session) -> None:

@@ -1,0 +1,120 @@
+"""Real workers report a copy of their disk or of their backup, and the printed ways out work."""
+
+import shlex
+import shutil
+import subprocess
+
+from tests.client.named_rings.backups.both_stores import InBucket
+from tests.client.named_rings.backups.support import SIZE, notes
+from tests.client.named_rings.backups.worker_support import WorkerTestCase
+from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.client.named_rings.backups.worker import peer_check
+
+
+class CopyTestCase(WorkerTestCase):
+    def findings(self, part="findings"):
+        return self.client.all_rings()[0][part]
+
+    def wait_for_finding(self, text):
+        return wait_until(
+            lambda: next((it for it in self.findings() if text in it["text"]), None), text
+        )
+
+    def wait_until_healthy(self, *names):
+        def is_healthy():
+            reports = map(self.report_of, names)
+            is_known = all(it.get("id") and it["age"] is not None for it in reports)
+            return is_known and not (self.findings() or self.client.health().notices)
+
+        wait_until(is_healthy, "current backups")
+
+    def backed_up_notes(self):
+        self.restore("all")
+        return notes(self.base / "all/1/db")
+
+
+class SnapshotTests(CopyTestCase):
+    def setUp(self):
+        super().setUp()
+        self.root = self.base / "a/vnodes"
+        with self.join("a") as a:
+            self.write(a, 1, "old")
+        shutil.copytree(self.root, self.base / "snapshot")
+        with self.join("a") as a:
+            self.write(a, 1, "newer")
+        shutil.rmtree(self.root)
+        (self.base / "snapshot").rename(self.root)
+
+    def printed(self, start):
+        steps = self.wait_for_finding("another copy of its disk")["next"]
+        return next(it for it in steps if it.startswith(start))
+
+    def run_printed(self, line):
+        for command in line.partition("  # ")[0].split(" && "):
+            words = shlex.split(command)
+            if words[0] == "uring":
+                result = self.uring(*words[2:], "--yes")
+                self.assertEqual(result.exit_code, 0, result.output)
+            else:
+                subprocess.run(words, check=True)
+
+    def test_the_worker_keeps_serving_and_continues_once_its_disk_is_kept(self):
+        with self.join("a") as a:
+            keep = self.printed("rm ")
+            self.wait_for_notice("another copy of its disk")
+            self.write(a, 1, "afterwards")
+            self.run_printed(keep)
+            self.wait_until_healthy("a")
+            wait_until(lambda: "no sequence number" in str(self.findings("notices")), "the notice")
+        self.assertEqual(self.backed_up_notes(), ["old", "afterwards"])
+
+    def test_loading_the_backup_keeps_the_disks_own_writes(self):
+        with self.join("a") as a:
+            load = self.printed("uring ring recover")
+            self.write(a, 1, "afterwards")
+        self.run_printed(load)
+        with self.join("a") as a:
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+            self.write(a, 1, "last")
+            self.wait_until_healthy("a")
+            self.assertEqual(self.report_of("a")["notice"], "")
+        self.assertEqual(self.backed_up_notes(), ["old", "newer", "last"])
+        (aside,) = self.base.glob("a/vnodes.*")
+        self.assertEqual(notes(aside / "1/db"), ["old", "afterwards"])
+
+
+class BucketSnapshotTests(InBucket, SnapshotTests):
+    pass
+
+
+class SeveralWorkersTests(CopyTestCase):
+    def test_a_worker_that_has_kept_the_original_of_a_moved_backup_is_reported(self):
+        self.patch(peer_check, "BEHIND_SECONDS", 0)
+        with self.join("a"), self.join("b"):
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+            self.wait_until_healthy("a", "b")
+        original = self.backup
+        self.backup = shutil.copytree(original, self.base / "moved")
+        with self.join("a"):
+            with self.join("b", backup=original) as b:
+                self.wait_for_finding("another copy of the backup than the worker 'b'")
+                self.write(b, SIZE - 1, "one")
+            with self.join("b"):
+                self.wait_until_healthy("a", "b")
+        self.restore("all")
+        self.assertEqual(notes(self.base / f"all/{SIZE - 1}/db"), ["one"])
+
+    def test_a_machine_that_has_left_can_return_after_another_has_had_its_name(self):
+        def join_and_leave():
+            with self.join("b") as b:
+                self.assertTrue(self.ring.wait(WAIT_SECONDS))
+                self.wait_until_healthy("a", "b")
+                self.assertTrue(b.leave(WAIT_SECONDS))
+
+        with self.join("a"):
+            join_and_leave()
+            (self.base / "b").rename(self.base / "first")
+            join_and_leave()
+            shutil.rmtree(self.base / "b")
+            (self.base / "first").rename(self.base / "b")
+            join_and_leave()
