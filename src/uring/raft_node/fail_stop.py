@@ -18,7 +18,8 @@ from uring.raft_node.store.failures import StoreFailed
 
 DISK_REMEDY = (
     "check that the disk of the data directory is mounted, has space and works, and start the node "
-    'again; if its data is gone, see "A member that lost its disk" in docs/operations/members.md'
+    'again; if its data is gone, see "A member that lost its disk" in docs/operations/members.md, '
+    "or restore a backup if it was the only member"
 )
 
 
@@ -50,15 +51,15 @@ class Runner:
         try:
             work(*arguments)
         except ProgramTooOld as problem:
-            self._stop(str(problem))
+            self.stop(str(problem))
         except LogDiverged as problem:
             self.is_running = False
             self.on_diverged(problem.text)
         except StoreFailed as problem:
-            self._stop(f"the store has failed: {problem}; {DISK_REMEDY}")
+            self.stop(f"the store has failed: {problem}; {DISK_REMEDY}")
         except Exception as error:
             self.log.failure("the node cannot continue")
-            self._stop(f"{type(error).__name__}: {error}")
+            self.stop(f"{type(error).__name__}: {error}")
 
     def run_in_thread(self, thread: Thread, job: Job, what: str, then: Callable[[], None]) -> None:
         """Run ``job.write`` in ``thread``, then call ``then`` in the reactor thread.
@@ -80,12 +81,13 @@ class Runner:
         if not isinstance(result, Failure):
             return self.is_running
         if isinstance(result.value, StoreFailed):
-            self._stop(f"{what}: {result.getErrorMessage()}; {DISK_REMEDY}")
+            self.stop(f"{what}: {result.getErrorMessage()}; {DISK_REMEDY}")
         else:
             self.log.failure(what, failure=result)
-            self._stop(f"{what}: {result.getErrorMessage()}")
+            self.stop(f"{what}: {result.getErrorMessage()}")
         return False
 
-    def _stop(self, reason: str) -> None:
+    def stop(self, reason: str) -> None:
+        """Stop working immediately, and exit."""
         self.is_running = False
         self.fail_stop(reason)

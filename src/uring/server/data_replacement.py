@@ -26,9 +26,11 @@ from uring.utils.system.durable_files import sync_directory
 STAGING = "restoring"
 REPLACED = "replaced-"
 """The prefix of the subdirectories with old data."""
+MARKER = "FILES-REPLACED"
+"""Keeps a node from starting on files that took the place of its own; see ``replaced_files.py``."""
 _NODE_FILES = (
     *(JOURNAL, JOURNAL_NEW, DATABASE, DATABASE_NEW, DATABASE_OLD, admin_token.FILE),
-    *("log", "state", "format-1", CONVERTING),
+    *("log", "state", "format-1", CONVERTING, MARKER),
 )
 """A node's files in either format, in the order in which they leave."""
 
@@ -67,7 +69,7 @@ def replace_data(path: Path, build: Callable[[Path], None]) -> str | None:
                     (each.rmdir if each.is_dir() else each.unlink)()
             raise
         replaced = _set_aside(path)
-        _move(_node_files(new)[::-1], new, path)
+        _move(node_files(new)[::-1], new, path)
         shutil.rmtree(staging)
         sync_directory(path)
     return replaced
@@ -76,8 +78,8 @@ def replace_data(path: Path, build: Callable[[Path], None]) -> str | None:
 def _set_aside(path: Path) -> str | None:
     # The fixed name lets a second attempt reunite the files that a crash has separated.
     partial = path / f"{REPLACED}partial"
-    names = _node_files(path)
-    if set(names) & set(_node_files(partial)):  # somebody has copied data back since that crash
+    names = node_files(path)
+    if set(names) & set(node_files(partial)):  # somebody has copied data back since that crash
         _name_by_time(partial)
     if not (names or partial.exists()):
         return None
@@ -96,7 +98,7 @@ def _name_by_time(directory: Path) -> str:
     return name
 
 
-def _node_files(path: Path) -> list[str]:
+def node_files(path: Path) -> list[str]:
     return [name for name in _NODE_FILES if os.path.lexists(path / name)]
 
 

@@ -13,11 +13,11 @@ from pathlib import Path
 from uring.core.keyspace.successor_revision import clock_revision
 from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.contents import list_backups
-from uring.raft_node.peers.address import advertised
 from uring.raft_node.store.directory import JOURNAL, has_format_1
 from uring.raft_node.store.failures import DirectoryError
 from uring.server.data_replacement import require_no_restore
 from uring.server.options import Settings
+from uring.server.start_command import restore_command
 
 _REFUSAL = "node {} has no data, and will not create an empty cluster, because"
 
@@ -85,11 +85,8 @@ def _find_objection(settings: Settings) -> str:
     except OSError as problem:
         evidence = f"it cannot look for backups in {folder} ({problem.strerror})"
         start_empty = f"create a readable folder (mkdir -p {folder})"
-    address = shlex.quote(advertised(settings.advertise or settings.endpoint))
-    data = shlex.quote(os.path.abspath(settings.data_dir))
     return (
         f"{refusal} {evidence}.  If a disk is not mounted, mount it and restart the node.  If the "
-        f'data is lost, stop the node and run "uring restore {folder} --replace --id '
-        f'{settings.node_id} --advertise {address} --data-dir {data}".  To start empty, '
+        f'data is lost, stop the node and run "{restore_command(settings)}".  To start empty, '
         f"{start_empty} and restart, or start once with URING_INITIAL_CHECK_BACKUPS=false"
     )

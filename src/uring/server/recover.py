@@ -27,7 +27,9 @@ from uring.raft_node.store.failures import StoreFailed
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE
 from uring.raft_node.store.transaction import StateTransaction
 from uring.server import new_cluster
+from uring.server.data_replacement import MARKER
 from uring.server.run_as_owner import as_owner
+from uring.utils.system.durable_files import sync_directory
 
 BATCH_BYTES = 4 * 1024 * 1024
 CONNECT_SECONDS = 1.0
@@ -175,8 +177,13 @@ def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:
     """
     if advertise is not None:
         parse(advertise)
-    if has_format_1(path):
-        return _convert(path, node_id, advertise)
+    copy = (_convert if has_format_1(path) else _copy_and_recover)(path, node_id, advertise)
+    (path / MARKER).unlink(missing_ok=True)
+    sync_directory(path)
+    return copy
+
+
+def _copy_and_recover(path: Path, node_id: int, advertise: str | None) -> Path:
     # Check that the node has stopped: opening the directory fails if it hasn't.  Close the
     # directory again before copying it, so that the copy is consistent.
     with opened(path, node_id):

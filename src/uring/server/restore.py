@@ -21,11 +21,11 @@ from uring.raft_node.store.directory import JOURNAL, LOCK, DataDirectory, open_d
 from uring.raft_node.store.failures import DirectoryInUse, StoreFailed
 from uring.raft_node.store.snapshots import DATABASE, SnapshotRejected, SnapshotSummary
 from uring.server import admin_token, new_cluster
-from uring.server.data_replacement import REPLACED, STAGING, replace_data
+from uring.server.data_replacement import MARKER, REPLACED, STAGING, replace_data
 from uring.server.run_as_owner import as_owner
 from uring.utils.system.volumes import VOLUME_ENTRIES
 
-_NO_DATA = frozenset((*VOLUME_ENTRIES, PARTIAL, STAGING, LOCK))
+_NO_DATA = frozenset((*VOLUME_ENTRIES, PARTIAL, STAGING, LOCK, MARKER))
 """File names to ignore when checking that a directory is empty."""
 
 

@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from attrs import evolve
 from twisted.internet import defer
 from twisted.internet.defer import DeferredList
 
@@ -39,7 +40,7 @@ from uring.raft_node.store.directory import DataDirectory
 from uring.raft_node.store.disk_thread import DiskThread
 from uring.raft_node.store.file_permissions import is_exposed
 from uring.request_handlers.timers import charts as timer_charts
-from uring.server import admin_token, initial_cluster
+from uring.server import admin_token, initial_cluster, replaced_files
 from uring.server.api.etcd.server import Publication
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest
@@ -63,6 +64,8 @@ class NodeService(ApiService):
         self._random = random.Random(os.urandom(16))
         self._bootstrap: Bootstrap | None = None
         self._has_objected = False
+        self.data_alias: Path | None = None
+        """The data directory as the user has named it, if the settings have its real path."""
 
     # -- starting --------------------------------------------------------------------------------
 
@@ -78,8 +81,16 @@ class NodeService(ApiService):
     def _open(self) -> None:
         """Load the certificates and open the data directory."""
         super()._open()
+        given = self.settings
+        self.settings = evolve(
+            given,
+            data_dir=replaced_files.anchored(given.data_dir),
+            backup_dir=given.backup_dir and replaced_files.anchored(given.backup_dir),
+        )
         self._directory = open_data(self.settings)
-        self._add(stop=self._directory.close)
+        alias = self.data_alias or replaced_files.spelled(given.data_dir)
+        self._files = replaced_files.FileWatch(self._directory, alias)
+        self._add(stop=self._close_directory)
         if self._directory.log.last_index() and not self._directory.identity.cluster_id:
             # A log without a cluster ID means that the process died while bootstrapping a cluster.
             # Finish the bootstrap.
@@ -107,6 +118,7 @@ class NodeService(ApiService):
         self._add(stop=partial(self._close_site, site))
         self._add(partial(self._listen, site, mesh.factory), self._stop_listening)
         self._add(node.start, partial(self._stop_node, node))
+        self._add_timer(replaced_files.CHECK_SECONDS, self._check_files, now=False)
         keeper = Keeper(node.engine, reactor, lambda: node.raft.is_leader)
         self._add(keeper.start, keeper.stop)
         take_over = TakeOver(node.engine, lambda: node.raft.is_leader)
@@ -260,6 +272,10 @@ class NodeService(ApiService):
         node.withdraw(evidence)
         mesh.stop()
 
+    def _check_files(self) -> None:
+        if reason := self._files.check():
+            self.node.context.runner.stop(reason)
+
     def release_caches(self) -> None:
         self.node.release_caches()
 
@@ -268,17 +284,15 @@ class NodeService(ApiService):
 
         ``data_exposed`` reports whether other users can access the data directory.
         """
-        path = self._directory.path
         try:
-            disk = shutil.disk_usage(path)
-            exposed = is_exposed(path)
-        except OSError as error:  # The data directory has disappeared.
+            disk = shutil.disk_usage(self._directory.log.journal.file.fileno())
+        except OSError as error:
             raise self._directory.state.health.fail(error) from error
         uptime = self.reactor.seconds() - self._started_at
         return {
             "disk_free": disk.free,
             "disk_total": disk.total,
-            "data_exposed": exposed,
+            "data_exposed": is_exposed(self._directory.path),
             "uptime": uptime,
             "wall_time": time.time(),
         }
@@ -300,6 +314,12 @@ class NodeService(ApiService):
         )
 
     # -- stopping --------------------------------------------------------------------------------
+
+    def _close_directory(self) -> None:
+        # A deployment may restart the node less than a second after it has replaced the files.
+        if reason := self._files.check():
+            self.log.critical("{reason}", reason=reason)
+        self._directory.close()
 
     async def _stop_archive(self, thread: DiskThread) -> None:
         with suppress(defer.TimeoutError):

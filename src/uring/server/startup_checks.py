@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+import shlex
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -28,7 +30,7 @@ from uring.raft_node.store.directory import (
     has_format_1,
     open_directory,
 )
-from uring.raft_node.store.failures import DirectoryError
+from uring.raft_node.store.failures import DirectoryDamaged, DirectoryError
 from uring.raft_node.store.snapshots import DATABASE
 from uring.server import admin_token
 from uring.server.certificate_checks import objections
@@ -36,8 +38,10 @@ from uring.server.data_replacement import require_no_restore
 from uring.server.empty_start import check_empty_start
 from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
+from uring.server.replaced_files import require_original
 from uring.server.run_as_owner import as_owner, reachable
 from uring.server.security import secure
+from uring.server.start_command import restore_command
 
 _log = Logger(namespace="uring.store")
 
@@ -48,6 +52,7 @@ def open_data(settings: Settings) -> DataDirectory:
     Raises DirectoryError or ValueError if this node can't use the directory, for example because it
     is locked or needs a newer release.
     """
+    require_original(settings)
     check_empty_start(settings)
     path = Path(settings.data_dir)
     size = settings.journal_mb << 20
@@ -60,7 +65,10 @@ def open_data(settings: Settings) -> DataDirectory:
             path=str(path),
             original=str(path / directories.ORIGINAL),
         )
-    directory = open_directory(settings.data_dir, settings.node_id, journal_bytes=size)
+    try:
+        directory = open_directory(settings.data_dir, settings.node_id, journal_bytes=size)
+    except DirectoryDamaged as problem:
+        raise DirectoryDamaged(f'{problem}: run "{restore_command(settings)}"') from problem
     directory.state.cache.limit = settings.cache_mb << 20
     try:
         require_finished(directory)
@@ -129,7 +137,16 @@ def problems(
         if settings.engine is None:
             checks.attempt(lambda: checks.open_data(path, place))
         checks.listen()
-    return [each.replace(str(place), str(existing)) for each in checks.problems]
+    # The real path may need quotes in a printed command, although its alias did not.
+    in_command = re.compile(rf'(--data-dir|"cd|"rm) ({re.escape(str(place))}[^\s"]*)')
+
+    def quoted(match: re.Match[str]) -> str:
+        return f"{match[1]} {shlex.quote(match[2].replace(str(place), str(existing)))}"
+
+    if place == existing:
+        return checks.problems
+    texts = (in_command.sub(quoted, each) for each in checks.problems)
+    return [each.replace(str(place), str(existing)) for each in texts]
 
 
 def backup_problem(settings: Settings) -> str | None:
@@ -207,6 +224,7 @@ class _Checks:
             open_data(self.settings).close()
             admin_token.read(path)
         else:
+            require_original(self.settings)
             check_empty_start(self.settings)
             try:
                 with TemporaryDirectory(prefix=".uring-check-", dir=existing) as new:

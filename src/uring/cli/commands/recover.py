@@ -59,8 +59,8 @@ def recover(
             copy = recover_node(path, node_id, advertise)
             click.echo(
                 f"Node {node_id} is now the only member of a new cluster.  {copy} has the "
-                "directory as it was before.\nStart the node as usual.  Then move away the data "
-                "directories of the others, start them with --peer, and add them."
+                "directory as it was before.\nStart the node as usual.  If there were other "
+                "members, move their data directories away, start them with --peer, and add them."
             )
         else:
             click.echo(warning(path, node_id))

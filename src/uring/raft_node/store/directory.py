@@ -18,6 +18,7 @@ from uring.raft_node.raft.types import Snapshot
 from uring.raft_node.store.database import Database
 from uring.raft_node.store.disk_thread import Job
 from uring.raft_node.store.failures import (
+    DirectoryDamaged,
     DirectoryError,
     DirectoryInUse,
     Health,
@@ -263,22 +264,26 @@ def explained(directory: Path) -> Iterator[None]:
     try:
         yield
     except (plyvel.Error, StoreFailed, OSError) as error:
-        raise DirectoryError(f"{directory}: {_explain(error)}") from error
+        raise _explain(directory, error) from error
 
 
-def _explain(error: BaseException) -> str:
+def _explain(directory: Path, error: BaseException) -> DirectoryError:
     text = " ".join(str(error).split())
     if isinstance(error, OSError) and error.errno == errno.EROFS:
-        return "is on a file system that cannot be written to; mount it read-write"
-    if "No space left on device" in text:
-        return f"is on a disk that is full ({text}); make room and start again: nothing is lost"
-    if isinstance(error, PermissionError) or "Permission denied" in text:
-        return f"is not writable ({text}); give this user write permission"
-    if isinstance(error, NotADirectoryError | FileExistsError):
-        return f"is not a directory ({text}); name another data directory"
-    if isinstance(error, plyvel.Error | StoreDamaged):
-        return (
-            f"is damaged ({text}); keep it for inspection, remove this node from the cluster "
-            "and add it again with an empty directory"
+        why = "is on a file system that cannot be written to; mount it read-write"
+    elif "No space left on device" in text:
+        why = f"is on a disk that is full ({text}); make room and start again: nothing is lost"
+    elif isinstance(error, PermissionError) or "Permission denied" in text:
+        why = f"is not writable ({text}); give this user write permission"
+    elif isinstance(error, NotADirectoryError | FileExistsError):
+        why = f"is not a directory ({text}); name another data directory"
+    elif isinstance(error, plyvel.Error | StoreDamaged):
+        # The list of members is in the damaged files.
+        return DirectoryDamaged(
+            f"{directory}: is damaged ({text}); keep it for inspection.  If the cluster has other "
+            'members, see "A member that lost its disk" in docs/operations/members.md.  If this is '
+            "its only member, restore a backup"
         )
-    return f"cannot be used ({text}); repair the disk and start again"
+    else:
+        why = f"cannot be used ({text}); repair the disk and start again"
+    return DirectoryError(f"{directory}: {why}")

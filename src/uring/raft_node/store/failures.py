@@ -28,6 +28,10 @@ class DirectoryError(Exception):
     """The data directory cannot be used.  The message is one line with the path and a remedy."""
 
 
+class DirectoryDamaged(DirectoryError):
+    """The data directory's files are corrupt."""
+
+
 class DirectoryInUse(DirectoryError):
     """Another process has locked the data directory."""
 

@@ -94,6 +94,13 @@ class JournalFile:
         # Disable readahead.  It fills the cache with large pages, which slow down small writes.
         disable_readahead(self._descriptor)
 
+    def is_at(self, path: Path) -> bool:
+        """Return whether ``path`` leads to the file that is open."""
+        return os.path.samestat(os.stat(path), os.fstat(self._descriptor))
+
+    def fileno(self) -> int:
+        return self._descriptor
+
     def read(self, offset: int, size: int) -> bytes:
         return os.pread(self._descriptor, size, offset)
 

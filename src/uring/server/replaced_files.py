@@ -1,0 +1,140 @@
+"""Notices that a running node's files were replaced, and keeps it from starting on the new ones.
+
+A deployment can swap the folder that contains the data directory, or overwrite it with rsync or
+tar.  The node would keep writing to the files that it has open, which no restart finds again.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shlex
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from attrs import define, field
+
+from uring.raft_node.store.directory import JOURNAL, DataDirectory, has_data
+from uring.raft_node.store.failures import DirectoryError, StoreFailed
+from uring.raft_node.store.journal import PAGE
+from uring.server.data_replacement import MARKER, REPLACED, node_files
+from uring.server.options import Settings
+from uring.server.start_command import recover_command, restore_command
+from uring.utils.system.durable_files import sync_directory, write_new_file
+
+CHECK_SECONDS = 1.0
+_ONLY_MEMBER = b"The files of a cluster's only member were replaced while it was running.\n"
+_ANY_MEMBER = b"A node's files were replaced while it was running.\n"
+
+
+def anchored(path: str) -> str:
+    """Return ``path`` such that it stays the same if the working directory changes or moves."""
+    try:
+        os.stat(os.getcwd())
+    except OSError:  # The user may enter the working directory, but not its parents.
+        return path
+    return str(Path(path).absolute())
+
+
+def spelled(path: str) -> Path:
+    """Return ``path`` with the symbolic links by which the shell entered the working directory."""
+    with suppress(KeyError, OSError):
+        if os.path.samefile(os.environ["PWD"], os.curdir):
+            return Path(os.environ["PWD"], path)
+    return Path(anchored(path))
+
+
+@define(eq=False)
+class FileWatch:
+    directory: DataDirectory
+    alias: Path
+    """Another path of the directory, which the next start may use.
+
+    A deployment may point its links at a release without a node, or with one of its own.  So only a
+    copy of this node's files counts there.
+    """
+    _has_noticed: bool = field(default=False, init=False)
+
+    def check(self) -> str | None:
+        """Return why the node must stop, the first time that its files turn out to be replaced."""
+        if self._has_noticed or (path := self._replaced_path()) is None:
+            return None
+        self._has_noticed = True
+        reason = f"{path}: the node's files were replaced, moved or deleted while it was running"
+        # LevelDB creates and deletes files by name, so a last flush would damage the new ones.
+        self.directory.state.health.fail(StoreFailed(reason))
+        try:
+            self._mark(path)
+        except OSError as problem:
+            return (
+                f"{reason}, and {MARKER} cannot be written there ({problem.strerror}).  Before you "
+                "start the node again, check that its disk is mounted and has the original files, "
+                'because a copy may lack recent writes; see "When a node\'s files were replaced" '
+                "in docs/operations/emergencies.md"
+            )
+        return (
+            f"{reason}, so recent writes may be missing from what is there now.  Check that its "
+            "disk is mounted.  The next start says how to continue"
+        )
+
+    def _replaced_path(self) -> Path | None:
+        file = self.directory.log.journal.file
+        try:
+            if not file.is_at(self.directory.path / JOURNAL):
+                return self.directory.path
+        except OSError as problem:
+            if problem.errno in (errno.ENOENT, errno.ESTALE):
+                return self.directory.path
+        with suppress(OSError):
+            if not file.is_at(self.alias / JOURNAL):
+                with (self.alias / JOURNAL).open("rb") as other:
+                    if other.read(PAGE) == file.read(0, PAGE):
+                        return self.alias
+        return None
+
+    def _mark(self, path: Path) -> None:
+        # A missing folder is not created, or "mv" would put the original inside it.
+        is_alone = set(self.directory.state.member_addresses) == {self.directory.identity.node_id}
+        with suppress(FileExistsError):
+            write_new_file(path / MARKER, _ONLY_MEMBER if is_alone else _ANY_MEMBER)
+        sync_directory(path)
+
+
+def require_original(settings: Settings) -> None:
+    """Raise DirectoryError if the data directory has taken the place of a running node's."""
+    path = Path(settings.data_dir).absolute()
+    if not os.path.exists(path / MARKER):
+        return
+    raise DirectoryError(
+        f"{path}: the node's files were replaced or deleted while it was running, so writes that "
+        "it has acknowledged may be missing here.  If you still have the original directory, put "
+        f"it back, or mount its disk.  {_ways_out(settings, path)}"
+    )
+
+
+def _ways_out(settings: Settings, path: Path) -> str:
+    is_alone = False
+    with suppress(OSError):
+        is_alone = (path / MARKER).read_bytes() == _ONLY_MEMBER
+    if has_data(path):
+        alone = (
+            "continue with these files under higher fencing tokens: run "
+            f'"{recover_command(settings)}"'
+        )
+    else:
+        alone = (
+            f'restore a backup: run "{restore_command(settings)}".  To start empty, run "rm '
+            f'{shlex.quote(str(path / MARKER))}", and add --initial-from-clock'
+        )
+    if is_alone:
+        return f"Otherwise, {alone}"
+    aside = REPLACED + time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    node_id = settings.node_id
+    return (
+        f'Otherwise, if a majority of the members work, run "cd {shlex.quote(str(path))} && mkdir '
+        f'{aside} && mv {" ".join(node_files(path))} {aside}", start the node with --peer and '
+        f'without --bootstrap, and run "uring members remove {node_id} && uring members add '
+        f'{node_id}".  If the majority is lost, read docs/operations/lost-quorum.md, and on one '
+        f"node only, {alone}"
+    )
