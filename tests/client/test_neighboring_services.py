@@ -76,7 +76,7 @@ class NeighborTests(ServiceTestCase):
     def test_a_slow_start_is_not_reported_as_a_hang(self):
         self.patch(node, "SILENT_SECONDS", 0)
         with patch("subprocess.Popen", return_value=Mock(returncode=None)):
-            starting = node.SupervisedNode(Mock(), 0, Mock(getsockname=lambda: ("", 1)))
+            starting = node.SupervisedNode(Mock(), 0, Mock(getsockname=lambda: ("", 1)), Mock())
         self.addCleanup(starting.close)
         with redirect_stderr(io.StringIO()) as output:
             starting.check()

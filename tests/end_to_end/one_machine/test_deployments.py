@@ -117,6 +117,21 @@ class ReleaseTests(UpTestCase):
         self.assertFails(self.complete(*URING, "restore", backups, "--replace"), 0, "no data to")
         self.assertEqual(self.up("--", "true").returncode, 0)
 
+    def test_a_link_that_is_pointed_at_a_copy_stops_the_node_until_it_is_recovered(self):
+        up = self.start(*IDLE)
+        up.wait_for("started")
+        up.log = up.log.resolve()
+        shutil.copytree(self.first, self.top / "copy")
+        self.deploy("2")
+        (self.top / "copy").rename(self.data)
+        up.wait_for("uring recover")
+        up.stop()
+        refused = self.up("--", "true")
+        self.assertFails(refused, 6, "were replaced")
+        command = re.search(r'"uring (recover .*?)"', refused.stderr)[1]
+        self.assertEqual(self.complete(*URING, *command.split()).returncode, 0)
+        self.assertEqual(self.up("--", *URING, "doctor").returncode, 0)
+
     def test_a_link_to_an_unmounted_disk_is_refused(self):
         self.data.symlink_to(self.top / "disk/node")
         self.assertFails(self.up("--", "true"), 6, "mount its disk")

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
+from pathlib import Path
 
 from uring.cli.one_machine import signals
 from uring.cli.one_machine.folder import NodeFolder
@@ -50,12 +51,14 @@ def listen(port: int | None) -> socket.socket:
 class SupervisedNode:
     """Starts the node.  The caller reaps :attr:`process`, and calls :meth:`check` regularly."""
 
-    def __init__(self, folder: NodeFolder, lock: int, listener: socket.socket) -> None:
+    def __init__(self, folder: NodeFolder, lock: int, listener: socket.socket, alias: Path) -> None:
         self.address = f"{HOST}:{listener.getsockname()[1]}"
         self.is_ready = False
         self.has_failed = False
         """Whether the node cannot start, and is not tried again."""
         self._folder = folder
+        self._alias = alias
+        """The folder's path before its symbolic links were resolved."""
         self._lock = lock
         self._listener = listener
         self._has_served = False
@@ -66,7 +69,7 @@ class SupervisedNode:
     def _start(self) -> None:
         # Running workers may hold locks, which a new, empty node would grant again.
         mode = "reopen" if self._has_served else "create"
-        arguments = [str(self._folder.path), str(self._listener.fileno()), mode]
+        arguments = [str(self._folder.path), str(self._listener.fileno()), mode, str(self._alias)]
         self._channel, other = socket.socketpair()
         self._channel.setblocking(False)
         self._asked_at = time.monotonic()

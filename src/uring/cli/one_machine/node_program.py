@@ -33,6 +33,7 @@ from uring.server.data_replacement import require_no_restore
 from uring.server.log_format import text_line
 from uring.server.options import Options, Settings
 from uring.server.process import STOP_SECONDS, NodeProcess, configure_process
+from uring.server.replaced_files import require_original
 from uring.server.watchdog import exit_after
 from uring.utils.inputs.token_files import read_token
 
@@ -102,7 +103,7 @@ def _show_warning(event: LogEvent) -> None:
             os.write(2, f"uring: node: {text_line(event)}".encode())
 
 
-def main(folder: NodeFolder, listener: socket.socket, may_create: bool) -> None:
+def main(folder: NodeFolder, listener: socket.socket, may_create: bool, alias: NodeFolder) -> None:
     from twisted.internet import reactor
 
     gc.freeze()
@@ -121,6 +122,8 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool) -> None:
                 f"{folder.data} has lost its data; put it back, or restore it with: "
                 f"{assignment(folder.path)} uring restore BACKUP --replace"
             )
+        node.data_alias = alias.data
+        require_original(evolve(node.settings, data_dir=str(alias.data)))
     except (DirectoryError, OSError, UsageError, ValueError) as problem:
         raise SystemExit(f"uring: {problem}") from None
     node.startService()
@@ -130,5 +133,10 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool) -> None:
 
 
 if __name__ == "__main__":
-    path, descriptor, mode = sys.argv[1:]
-    main(NodeFolder(Path(path)), socket.socket(fileno=int(descriptor)), mode == "create")
+    path, descriptor, mode, alias = sys.argv[1:]
+    main(
+        NodeFolder(Path(path)),
+        socket.socket(fileno=int(descriptor)),
+        mode == "create",
+        NodeFolder(Path(alias)),
+    )

@@ -62,6 +62,7 @@ class Supervisor:
         # A deployment can change the links on the way while the node is running.
         self._folder = NodeFolder(Path(os.path.realpath(self._spelled)))
         self._directory = current_directory()
+        self._alias = Path(*start_directories()[-1:], folder or SERVICE_FOLDER)
         self._signals: SimpleQueue[int] = SimpleQueue()
         self._resources = ExitStack()
         is_nohup = signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
@@ -105,7 +106,7 @@ class Supervisor:
         for warning in placement_warnings(self._folder.path):
             warn(warning)
         self._record()
-        node = keep(closing(SupervisedNode(self._folder, lock, listener)))
+        node = keep(closing(SupervisedNode(self._folder, lock, listener, self._alias)))
         while not node.is_ready:
             self._exit_on_signal(_BUSY_SECONDS)
             _reap(node.process)
