@@ -94,7 +94,15 @@ class UserPath(click.Path):
         param: click.Parameter | None,
         context: click.Context | None,
     ) -> Any:
-        return super().convert(expand(value), param, context)
+        path = expand(value)
+        try:
+            if self.exists:
+                os.stat(path)
+        except PermissionError as error:  # click would say that the file does not exist
+            self.fail(f"{click.format_filename(path)}: {error.strerror}", param, context)
+        except OSError:
+            pass
+        return super().convert(path, param, context)
 
 
 class UserFile(click.File):

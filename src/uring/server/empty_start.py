@@ -13,11 +13,12 @@ from pathlib import Path
 from uring.core.keyspace.successor_revision import clock_revision
 from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.contents import list_backups
-from uring.raft_node.store.directory import JOURNAL, has_format_1
+from uring.raft_node.store.directory import JOURNAL, explained, has_format_1
 from uring.raft_node.store.failures import DirectoryError
 from uring.server.data_replacement import require_no_restore
 from uring.server.options import Settings
 from uring.server.start_command import restore_command
+from uring.utils.inputs.files import exists
 
 _REFUSAL = "node {} has no data, and will not create an empty cluster, because"
 
@@ -25,8 +26,9 @@ _REFUSAL = "node {} has no data, and will not create an empty cluster, because"
 def check_empty_start(settings: Settings) -> None:
     """Raise DirectoryError if the node has no data directory yet, and must not create one."""
     path = Path(settings.data_dir)
-    if os.path.exists(path / JOURNAL):
-        return
+    with explained(path):
+        if exists(path / JOURNAL):
+            return
     require_no_restore(path)
     if has_format_1(path):
         return

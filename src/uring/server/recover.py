@@ -29,6 +29,7 @@ from uring.raft_node.store.transaction import StateTransaction
 from uring.server import new_cluster
 from uring.server.data_replacement import MARKER
 from uring.server.run_as_owner import as_owner
+from uring.utils.inputs.files import exists
 from uring.utils.system.durable_files import sync_directory
 
 BATCH_BYTES = 4 * 1024 * 1024
@@ -163,7 +164,7 @@ def opened(path: Path, node_id: int) -> Iterator[DataDirectory]:
 
     Raises ValueError if ``path`` isn't a data directory, or DirectoryError if it can't be opened.
     """
-    if not (path / JOURNAL).is_file():
+    if not exists(path / JOURNAL):
         raise ValueError(f"{path} is not the data directory of a node; add --data-dir DIR")
     with as_owner(path) as place, closing(open_directory(place, node_id)) as directory:
         require_support(directory.state.cluster_version, VERSION)

@@ -43,6 +43,7 @@ from uring.server.options import Options, Settings
 from uring.server.security import secure
 from uring.server.start_command import twist_uring
 from uring.server.startup_checks import conversion_problem
+from uring.utils.inputs.files import exists
 
 INODES_MIN = 100
 
@@ -111,7 +112,7 @@ class LocalNode:
 
         Blocks for up to a second.
         """
-        if self.path.is_dir() and not os.access(self.path, os.R_OK | os.X_OK):
+        if self._is_unreadable():
             text = f"this user cannot read its data directory {self.path}"
             advice = "run the doctor as root, or as the user that the node runs as"
             return [*others, Finding(Kind.DIRECTORY, self.name, text, next=[advice])]
@@ -135,6 +136,14 @@ class LocalNode:
         if not runs and not any(each.kind == Kind.MEMBER_DOWN for each in found):
             found.append(self._not_running(can_start=not own))
         return found
+
+    def _is_unreadable(self) -> bool:
+        try:
+            os.listdir(self.path)
+            exists(self.path / LOCK)
+        except OSError as error:
+            return isinstance(error, PermissionError)
+        return False
 
     def _not_running(self, can_start: bool) -> Finding:
         if not has_data(self.path):

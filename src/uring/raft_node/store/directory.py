@@ -6,9 +6,10 @@ import errno
 import fcntl
 import os
 import shutil
+import stat
 import zlib
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
@@ -118,8 +119,12 @@ def has_format_1(path: Path) -> bool:
 
 
 def has_data(path: Path) -> bool:
-    """Return whether ``path`` is a node's data directory, in any format."""
-    return (path / JOURNAL).is_file() or has_format_1(path)
+    """Return whether ``path`` is a node's data directory, in any format.  Raises OSError."""
+    # Since Python 3.14, Path.is_file() would take "Permission denied" for a missing file.
+    with suppress(FileNotFoundError, NotADirectoryError):
+        if stat.S_ISREG((path / JOURNAL).stat().st_mode):
+            return True
+    return has_format_1(path)
 
 
 def open_directory(
