@@ -11,10 +11,11 @@ from pathlib import Path
 from unittest import mock
 
 from click.testing import CliRunner
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.selection import slow
 from tests.support.commands import put
+from tests.support.disk import directory_in_memory
 from tests.support.node_harness import make_harness
 from uring.cli.main import main
 from uring.cli.one_machine.folder import NodeFolder
@@ -241,6 +242,29 @@ class ServiceTests(RestoreTestCase):
             token = self.service.token_file.read_text()
             self.assertEqual(admin_token.read(self.service.data).id, token.partition(".")[0])
             shutil.rmtree(self.service.path)
+
+    @slow
+    def test_replacing_nothing_gets_a_warning_only_if_there_is_data_under_a_similar_name(self):
+        for name, options in (("new", []), ("new/data", ["--id=1", "--advertise=a:1"])):
+            machine = Path(self.mktemp())
+            machine.mkdir()
+            first = self.restore(self.file, "--replace", f"--data-dir={machine / name}", *options)
+            self.assertNotIn("no data to replace", first.stderr)
+            typo = machine / name.replace("new", "neww")
+            second = self.restore(self.file, "--replace", f"--data-dir={typo}", *options)
+            self.assertIn(f"did not mean {machine.absolute() / name}", second.stderr)
+
+    @slow
+    def test_root_gives_new_folders_to_the_owner_of_their_parent(self):
+        if os.geteuid() != 0:
+            raise SkipTest("only root can act as somebody else")
+        self.file.chmod(0o600)
+        for options in ([], ["--id=1", "--advertise=a:1"]):
+            parent = Path(self.enterContext(directory_in_memory()))
+            os.chown(parent, 12345, 12345)
+            result = self.restore(self.file, f"--data-dir={parent}/a/b/", *options)
+            self.assertIn("belongs to user 12345", result.stderr)
+            self.assertEqual({each.stat().st_uid for each in parent.rglob("*")}, {12345})
 
     @slow
     def test_a_separate_node_does_not_start_empty_above_the_restored_data(self):

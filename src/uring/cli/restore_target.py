@@ -6,18 +6,22 @@ import fcntl
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import takewhile
 from pathlib import Path
 
 import click
 from attrs import frozen
 
+from uring.cli.one_machine.earlier_nodes import start_directories
 from uring.cli.one_machine.folder import NODE_LOCK, PARENT_LOCK, NodeFolder
-from uring.client.local_cluster import SERVICE_FOLDER, named_folder
+from uring.client.local_cluster import SERVICE_FOLDER, folders_of, named_folder
 from uring.core.auth.tokens import is_id
-from uring.raft_node.store.directory import has_data
+from uring.raft_node.backup import hung_disk
+from uring.raft_node.store.directory import JOURNAL, has_data
 from uring.server.restore import Restored, check_target, restore_file
 from uring.server.run_as_owner import as_owner
 from uring.utils.inputs.addresses import without_scheme
+from uring.utils.inputs.files import exists
 from uring.utils.inputs.token_files import read_token
 
 _DEFAULT_FOLDER = Path(SERVICE_FOLDER)
@@ -32,7 +36,10 @@ class NodeTarget:
     address: str
 
     def restore(self, file: Path, replace: bool, progress: Callable[[int], None]) -> Restored:
-        return restore_file(file, self.data, self.node_id, self.address, progress, replace=replace)
+        with _created_for_owner(self.data):
+            return restore_file(
+                file, self.data, self.node_id, self.address, progress, replace=replace
+            )
 
 
 @frozen
@@ -48,12 +55,16 @@ class ServiceTarget:
     def restore(self, file: Path, replace: bool, progress: Callable[[int], None]) -> Restored:
         if not (self.folder.exists or self.folder.token_file.exists()):
             self._refuse_other_files()
-        self.folder.path.mkdir(0o700, parents=True, exist_ok=True)
-        with as_owner(self.folder.path) as place, self._stopped(place):
+        with (
+            file.open("rb") as backup,  # the folder's owner may be unable to open root's file
+            _created_for_owner(self.folder.path),
+            as_owner(self.folder.path) as place,
+            self._stopped(place),
+        ):
             folder = NodeFolder(place)
             token = _token_of(folder)
             return restore_file(
-                file, folder.data, 1, _ANY_ADDRESS, progress, replace=replace, token=token
+                backup, folder.data, 1, _ANY_ADDRESS, progress, replace=replace, token=token
             )
 
     def _refuse_other_files(self) -> None:
@@ -80,6 +91,45 @@ class ServiceTarget:
                         "would be lost; stop the service, and run this command again"
                     ) from None
             yield
+
+
+@contextmanager
+def _created_for_owner(path: Path) -> Iterator[None]:
+    """Create a missing folder, and remove it again if the block fails before it is used.
+
+    Root does so as the owner of the parent, who is the likeliest user of the node.
+    """
+    path = Path(os.path.realpath(path))
+    missing = list(takewhile(lambda each: not exists(each), (path, *path.parents)))
+    try:
+        if missing:
+            parent = missing[-1].parent
+            with as_owner(parent) as place:
+                (place / path.relative_to(parent)).mkdir(0o700, parents=True, exist_ok=True)
+        yield
+    except BaseException:
+        with suppress(OSError):
+            for each in missing:
+                each.rmdir()
+        raise
+
+
+def data_nearby(data: Path) -> Path | None:
+    """Return another node's data that the user may have meant by ``data``, which has none."""
+
+    def search() -> Path | None:
+        above = next(each for each in path.parents if exists(each))
+        # A typing error is in the first name that does not exist.
+        rest = path.relative_to(above).parts[1:]
+        similar = (each.joinpath(*rest) for each in sorted(above.iterdir()))
+        services = (NodeFolder(each).data for each in folders_of(*start_directories()))
+        candidates = (each for each in (*services, *similar) if os.path.exists(each / JOURNAL))
+        return next((each for each in candidates if each.resolve() != path.resolve()), None)
+
+    path = data.absolute()
+    with suppress(OSError):
+        return hung_disk.briefly(search)  # the neighbours may include a share
+    return None
 
 
 def find_target(
@@ -112,7 +162,7 @@ def _service_folder(data_dir: Path | None, names_node: bool) -> Path | None:
 
 
 def _has_served(folder: Path) -> bool:
-    return os.path.exists(folder / PARENT_LOCK)
+    return exists(folder / PARENT_LOCK)
 
 
 def _token_of(folder: NodeFolder) -> str | None:

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable
 from contextlib import closing, nullcontext
 from pathlib import Path
+from typing import BinaryIO
 
 from attrs import frozen
 
@@ -43,7 +44,7 @@ def check(path: Path) -> Manifest:
 
 
 def restore_file(
-    path: Path,
+    path: Path | BinaryIO,
     data_dir: Path,
     node_id: int,
     advertise: str,
@@ -63,7 +64,7 @@ def restore_file(
         data_dir = data_dir.resolve()
     _check_private_directory(data_dir)
     check_target(data_dir, replace)
-    with path.open("rb") as file:
+    with path.open("rb") if isinstance(path, Path) else nullcontext(path) as file:
         backup = BackupReader(file)
         if not backup.has_format_1 and backup.manifest.cluster_version > VERSION:
             raise ValueError(f"restore this backup with uring {backup.manifest.version} or newer")

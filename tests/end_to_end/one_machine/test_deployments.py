@@ -114,7 +114,9 @@ class ReleaseTests(UpTestCase):
         shutil.rmtree(self.first)
         self.assertFails(self.up("--", "true"), 6, f"uring restore {backups}")
         self.assertFalse(self.first.exists())
-        self.assertFails(self.complete(*URING, "restore", backups, "--replace"), 0, "no data to")
+        restored = self.complete(*URING, "restore", backups, "--replace")
+        self.assertFails(restored, 0, "access tokens")
+        self.assertNotIn("no data to", restored.stderr)
         self.assertEqual(self.up("--", "true").returncode, 0)
 
     def test_a_link_that_is_pointed_at_a_copy_stops_the_node_until_it_is_recovered(self):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from pathlib import Path
 
@@ -11,11 +12,12 @@ from uring.cli.commands.backup import file_errors
 from uring.cli.output import fields, local_time, show, show_text
 from uring.cli.parameter_types import UserPath
 from uring.cli.progress import progress_bar, warn
-from uring.cli.restore_target import NodeTarget, find_target
+from uring.cli.restore_target import NodeTarget, data_nearby, find_target
 from uring.cli.settings import Settings
 from uring.raft_node.backup.contents import Contents, find_fuller, newest_by_cluster, read_contents
 from uring.raft_node.store.directory import has_data
 from uring.utils.inputs.escaping import one_line
+from uring.utils.inputs.files import exists
 
 CLOCK_SECONDS = 5.0
 """How many seconds a backup's timestamp may be in the future before WRONG_CLOCK is shown."""
@@ -77,6 +79,8 @@ def restore(
             keys = contents.keys
         done = f"{file}: complete; cluster"
         if target is not None:
+            is_new = not exists(target.data)
+            meant = data_nearby(target.data) if replace and not has_data(target.data) else None
             with progress_bar("restoring", file.stat().st_size, "bytes") as progress:
                 restored = target.restore(file, replace, progress)
             manifest = restored.manifest
@@ -86,8 +90,13 @@ def restore(
             warn(OLD_TOKENS)
             if replaced and isinstance(target, NodeTarget):
                 warn(OTHER_MEMBERS)
-            if replace and not replaced:
-                warn(f"{target.data} had no data to replace; if you expected some, check its name")
+            if meant and not replaced:
+                warn(f"{target.data} had no data to replace; check that you did not mean {meant}")
+            if is_new and (owner := target.data.stat().st_uid) != os.geteuid():
+                warn(
+                    f"{target.data} belongs to user {owner}, like the folder above it; if the node "
+                    "runs as another user, use chown -R"
+                )
             done = f"{target.data}: restored from a backup of cluster"
     result = {"file": str(file), **fields(manifest, "cluster", "revision", "taken"), "keys": keys}
     if replaced:
@@ -99,7 +108,16 @@ def restore(
 
 def _choose(folder: Path) -> Contents:
     """Return the newest intact backup in ``folder``.  Raises ValueError rather than guess."""
-    newest = newest_by_cluster(folder, lambda path, problem: warn(f"skipped {path}: {problem}"))
+
+    def skip(path: Path, problem: Exception) -> None:
+        if isinstance(problem, PermissionError):  # the file is probably intact, and may be newer
+            raise ValueError(
+                f"{path.name}: {problem.strerror}; run this command as root or as the file's "
+                "owner, or name another file"
+            )
+        warn(f"skipped {path}: {problem}")
+
+    newest = newest_by_cluster(folder, skip)
     intact = sorted(filter(None, newest.values()), key=lambda each: -each.manifest.taken)
     if not intact and has_data(folder):
         raise ValueError(
