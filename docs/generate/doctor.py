@@ -21,6 +21,12 @@ _FINDINGS = {
         "The node cannot use its data directory.",
         "Check the directory's path, owner and permissions.",
     ),
+    Kind.STARTED_EMPTY: (
+        "`uring up -- COMMAND` has [created an empty cluster]"
+        "(../operations/one-node.md#when-the-node-has-no-data), although the service's data may be "
+        "elsewhere. Only `uring doctor` on that machine reports this.",
+        "Return to the earlier data, or keep the new cluster. The doctor prints both commands.",
+    ),
     Kind.PORT_TAKEN: (
         "Another process uses the node's port. Run `uring doctor` as root to identify the process.",
         "Choose another `--endpoint`. If the process is a proxy, check the node that it forwards "
@@ -150,13 +156,15 @@ _FINDINGS = {
         "`uring ring recover --force --prefer WORKER`.",
     ),
     Kind.NOTICE: (
-        "The cluster works, but a named ring with `hold` is loading vnodes from its backup, or is "
+        "The cluster works, but the node of `uring up -- COMMAND` makes no backups, or "
+        "a named ring with `hold` is loading vnodes from its backup, or is "
         "not upgraded yet, or its files have no backup on another file system, or one of its "
         "workers cannot rule out "
         "[a copy of its disk](../guides/ring-backup-troubleshooting.md#if-a-disk-was-copied), or a "
         "router's "
         "workers report a [probable mistake](router.md#notices), or their reports cannot be read.",
-        "[Upgrade the ring](named-rings.md#upgrading-a-ring), "
+        "[Set `URING_BACKUP_DIR`](../operations/one-node.md#back-up-and-restore-the-node), "
+        "[upgrade the ring](named-rings.md#upgrading-a-ring), "
         "[back it up](../guides/ring-files.md), or "
         "[troubleshoot the router](../guides/router-troubleshooting.md).",
     ),

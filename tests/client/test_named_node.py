@@ -101,3 +101,15 @@ class NamedNodeTests(ServiceTestCase):
         (self.folder / "node/journal").touch()
         self.assertIn(f"set it to {self.folder}", choose_named(self.folder / "node").obstacle)
         self.assertIn("Not a directory", choose_named(self.folder / "token").obstacle)
+
+    def test_a_program_waits_for_its_directorys_first_start_but_not_for_data_that_has_moved(self):
+        self.start(self.blog, "blog:1")
+        self.start(self.shop, "shop:1")()
+        (self.folder / "node").rename(self.folder / "node.new")
+        self.assertIn("start it", choose(self.shop).obstacle)
+        (self.folder / "node.new").rmdir()
+        self.assertIsNone(choose(self.shop).obstacle)
+
+    def test_a_restored_folder_without_a_token_advises_starting_it(self):
+        (self.folder / "node").mkdir(parents=True)
+        self.assertIn("is not running; start it", choose_named(self.folder).obstacle)

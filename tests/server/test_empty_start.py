@@ -16,7 +16,8 @@ from contrib.cluster import free_ports
 from tests.selection import slow
 from tests.support.commands import put
 from tests.support.waiting import TEST_SECONDS, until
-from uring.cli.one_machine.earlier_nodes import check_backups
+from uring.cli.one_machine.empty_start import EmptyStart
+from uring.cli.one_machine.folder import NodeFolder
 from uring.core.engine.requests import write
 from uring.core.keyspace.successor_revision import clock_revision
 from uring.raft_node.backup import contents, hung_disk
@@ -117,10 +118,16 @@ class EmptyStartTests(TestCase):
         self.assert_refused("not responding")
         self.assertRegex(sys.stderr.getvalue(), "waiting .*backups-1")
 
-    def test_uring_up_does_not_start_empty_beside_a_hung_share(self):
+    def test_uring_up_starts_empty_beside_a_hung_share_only_without_its_variable(self):
         self.hang(contents, "list_backups")
+        folder = self.path.absolute() / "uring-node"
+        start = EmptyStart(NodeFolder(folder), folder, ["--", "true"])
         with mock.patch.dict(os.environ, URING_BACKUP_DIR=f"{self.path}/backups-1"):
-            self.assertRaisesRegex(ValueError, "not responding", check_backups, mock.Mock())
+            self.assertEqual(start.check(), [])
+            self.assertIn("not responding", sys.stderr.getvalue())
+            self.assertNotIn("waiting", sys.stderr.getvalue())
+            os.environ["URING_NODE_DIR"] = str(folder)
+            self.assertRaisesRegex(ValueError, "not responding", start.check)
 
     async def test_a_node_with_peers_objects_only_until_its_share_responds(self):
         recovered = self.hang(empty_start, "list_backups")
@@ -128,6 +135,12 @@ class EmptyStartTests(TestCase):
         self.assertIn("not responding", objection())
         recovered.set()
         await until(lambda: not objection())
+
+    def test_an_unreadable_data_directory_is_not_said_to_have_no_data(self):
+        self.add_backup(1)
+        denied = PermissionError(13, "Permission denied")
+        self.patch(empty_start, "exists", mock.Mock(side_effect=denied))
+        self.assert_refused("Permission denied")
 
     def test_a_clock_that_was_never_set_is_refused(self):
         self.patch(empty_start, "time", mock.Mock(time=lambda: 60.0))

@@ -10,7 +10,17 @@ from typing import NamedTuple
 
 from uring.client import local_cluster
 from uring.client.local_announcements import LocalCluster
-from uring.client.local_cluster import FOLDER_VARIABLE, cluster_in, folders_of
+from uring.client.local_cluster import (
+    FOLDER_VARIABLE,
+    NODE_DATA,
+    TOKEN,
+    cluster_in,
+    folders_of,
+    has_lost_data,
+    is_unreadable,
+)
+
+_UNREADABLE = "which this user cannot read (Permission denied); run as the service's user"
 
 
 class Choice(NamedTuple):
@@ -41,20 +51,20 @@ def choose_named(folder: Path) -> Choice:
 def _why_absent(folder: Path) -> str:
     try:
         names = os.listdir(folder)
-    except FileNotFoundError:
-        names = []
-    except PermissionError:
-        return "which this user cannot read; run as the service's user"
-    except OSError as error:
-        return f"which cannot be used ({error.strerror}); correct the variable"
-    if "token" in names:
-        if not {"node", "node.new"}.intersection(names):
+        if has_lost_data(folder):
             return (
                 "whose data is missing; if it has moved to a separate node, unset the variable.  "
                 'Otherwise, "uring up" explains how to restore it'
             )
+    except FileNotFoundError:
+        names = []
+    except PermissionError:
+        return _UNREADABLE
+    except OSError as error:
+        return f"which cannot be used ({error.strerror}); correct the variable"
+    if TOKEN in names or NODE_DATA in names:  # a restore leaves no token
         return 'whose "uring up -- COMMAND" is not running; start it'
-    if "journal" in names and folder.name == "node":
+    if "journal" in names and folder.name == NODE_DATA:
         return f"which is only a part of the node's folder; set it to {folder.parent}"
     return 'where no node has run yet; start "uring up -- COMMAND" with it, or correct the variable'
 
@@ -77,6 +87,8 @@ def choose(directory: Path | None) -> Choice:
         if own:
             services = [each for each in own if each.is_service]
             return Choice(min(services, key=lambda it: it.started, default=own[0]), is_own=True)
+        if folders and is_unreadable(folders[0]):
+            return Choice(None, obstacle=f"the service of {place} uses {folders[0]}, {_UNREADABLE}")
         if folders:
             obstacle = (
                 f'the "uring up -- COMMAND" of {place} is not running (data: {folders[0]}); '

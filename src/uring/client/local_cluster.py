@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from uring.client.local_announcements import LocalCluster, published, read
 from uring.utils.inputs.environment import getenv
-from uring.utils.inputs.files import expand
+from uring.utils.inputs.files import exists, expand
 from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, host_and_port
 
 DIRECTORY = Path(getenv("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
@@ -37,6 +37,10 @@ SERVICE_FOLDER = "uring-node"
 FOLDER_VARIABLE = "URING_NODE_DIR"
 ANNOUNCEMENT = "address.json"
 """The file in a service's folder.  It remains when the service stops."""
+NODE_DATA = "node"
+UNFINISHED_DATA = "node.new"
+"""Where a service's node creates its data.  It shows that the first start has not finished."""
+TOKEN = "token"
 
 
 class Access(NamedTuple):
@@ -48,9 +52,34 @@ class Access(NamedTuple):
 
 def named_folder() -> Path | None:
     """Return the folder of the service that URING_NODE_DIR names."""
-    if (name := getenv(FOLDER_VARIABLE)) is None:
-        return None
-    return (current_directory() or Path()) / expand(name)
+    spelled = spelled_folder()
+    return None if spelled is None else (current_directory() or Path()) / spelled
+
+
+def spelled_folder() -> Path | None:
+    """Return the same as :func:`named_folder`, but leave a relative path as it is."""
+    name = getenv(FOLDER_VARIABLE)
+    return None if name is None else Path(expand(name))
+
+
+def has_node(folder: Path) -> bool:
+    """Return whether a service's folder has a node's data, even unfinished.  Raises OSError."""
+    return exists(folder / NODE_DATA) or exists(folder / UNFINISHED_DATA)
+
+
+def has_lost_data(folder: Path) -> bool:
+    """Return whether a node has run in a service's folder, but has gone.  Raises OSError."""
+    token = folder / TOKEN
+    return exists(token) and token.stat().st_size > 0 and not has_node(folder)
+
+
+def is_unreadable(folder: Path) -> bool:
+    """Return whether this user may not look into a service's folder."""
+    try:
+        has_node(folder)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
 
 
 def _is_safe(directory: Path) -> bool:
@@ -109,16 +138,31 @@ def record_service(directory: Path, node_data: Path) -> None:
     The record is a symbolic link to ``node_data``, which is in the service's folder.  So it is
     never half-written, and it counts only while that data exists.
     """
+    _create_records()
+    for each in RECORDS.glob(f"{_digest(directory)}-*"):
+        with suppress(OSError):  # a folder that cannot be read may have data
+            if not has_node(each.readlink().parent):
+                each.unlink()
+    with suppress(FileExistsError):
+        (RECORDS / f"{_digest(directory)}-{_digest(node_data)}").symlink_to(node_data)
+
+
+def _create_records() -> None:
     if not RECORDS.is_absolute() and not RECORDS.is_relative_to(DIRECTORY):
         raise OSError("this user has no home directory")
     if RECORDS.is_relative_to(DIRECTORY):
         _create(DIRECTORY)
     _create(RECORDS)
-    for each in RECORDS.glob(f"{_digest(directory)}-*"):
-        if not os.path.exists(each):
-            each.unlink(missing_ok=True)
-    with suppress(FileExistsError):
-        (RECORDS / f"{_digest(directory)}-{_digest(node_data)}").symlink_to(node_data)
+
+
+def record_backup_folder(path: Path) -> None:
+    """Record that a service uses ``path`` for its backups.  Raises OSError."""
+    _create_records()
+    (RECORDS / f"{_digest(path)}.backups").touch(0o600)
+
+
+def is_backup_folder_on_record(path: Path) -> bool:
+    return _is_safe(RECORDS) and os.path.exists(RECORDS / f"{_digest(path)}.backups")
 
 
 def recorded_data(*directories: Path) -> list[Path]:
@@ -137,16 +181,34 @@ def _digest(path: Path) -> str:
 
 
 def folders_of(*directories: Path) -> list[Path]:
-    """Return the folders of the services that were started in those directories and have data."""
+    """Return the folders of the services that were started in those directories and have data.
+
+    A folder that this user cannot read may have data, so it counts.
+    """
     # A renamed directory has no record.
-    defaults = [each / SERVICE_FOLDER / "node" for each in directories]
-    return _own_folders([*recorded_data(*directories), *defaults]) if directories else []
+    defaults = [each / SERVICE_FOLDER / NODE_DATA for each in directories]
+    if not directories:
+        return []
+    own = _own_folders([*recorded_data(*directories), *defaults])
+    return [*own, *_unreadable_folders(directories)]
 
 
 def _own_folders(data: list[Path]) -> list[Path]:
     """Another user could have created one of these paths, to attract this user's programs."""
-    own = [each for each in data if _is_own(each) or _is_own(each.parent / "token")]
-    return list(dict.fromkeys(each.parent.resolve() for each in own if os.path.exists(each)))
+    own = [each.parent for each in data if _is_own(each) or _is_own(each.parent / TOKEN)]
+    found = []
+    for each in own:
+        with suppress(OSError):
+            if has_node(each):
+                found.append(each.resolve())
+    return list(dict.fromkeys(found))
+
+
+def _unreadable_folders(directories: Sequence[Path]) -> list[Path]:
+    """Return this user's folders that have become unreadable, as after a restore by root."""
+    defaults = filter(_is_own, (each / SERVICE_FOLDER for each in directories))
+    known = [*(each.parent for each in recorded_data(*directories)), *defaults]
+    return list(filter(is_unreadable, known))
 
 
 def _is_own(path: Path) -> bool:
@@ -203,7 +265,7 @@ def _announced_in(folder: Path) -> LocalCluster | None:
     with suppress(OSError, ValueError):
         if found := read(folder / ANNOUNCEMENT):
             # This process may have the folder mounted under another name.
-            return found._replace(data=str(folder), token_file=str(folder / "token"))
+            return found._replace(data=str(folder), token_file=str(folder / TOKEN))
     return None
 
 

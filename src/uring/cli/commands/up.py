@@ -11,13 +11,14 @@ from uring.cli import exit_codes
 from uring.cli.commands.run import require_executable
 from uring.cli.exit_codes import Stop
 from uring.cli.local_cluster import FIRST_PORT, NODES
+from uring.cli.one_machine.empty_start import ALLOW_EMPTY
 from uring.cli.one_machine.node import PORTS
 from uring.cli.one_machine.supervisor import Supervisor
 from uring.cli.parameter_types import UserPath
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
-from uring.client.local_cluster import named_folder
+from uring.client.local_cluster import named_folder, spelled_folder
 
 _EXAMPLE = "for example: uring up -- uvicorn app:app"
 
@@ -48,12 +49,18 @@ class _Up(click.Command):
 @click.option(
     "--data-dir",
     "-d",
-    type=UserPath(file_okay=False, path_type=Path),
+    type=UserPath(file_okay=False, readable=False, path_type=Path),
     help="Folder for data, which is reused.  [default: uring-data, or with COMMAND, "
     "URING_NODE_DIR or uring-node]",
 )
 @click.option(
     "--secure", is_flag=True, help='Use TLS and tokens, with the files that "uring init" writes.'
+)
+@click.option(
+    ALLOW_EMPTY,
+    is_flag=True,
+    help="If COMMAND's node has no data, create an empty cluster, even if there are signs of "
+    "earlier data.",
 )
 @click.pass_obj
 def up(
@@ -62,6 +69,7 @@ def up(
     port: int | None,
     data_dir: Path | None,
     secure: bool,
+    allow_empty: bool,
 ) -> None:
     """Run a three-node development cluster until Ctrl-C, or one node for COMMAND.
 
@@ -70,6 +78,8 @@ def up(
     The nodes listen only on 127.0.0.1, and other uring commands find them automatically.
     """
     if not command:
+        if allow_empty:
+            raise Stop(exit_codes.BAD_USE, f"{ALLOW_EMPTY} needs a command; {_EXAMPLE}")
         # Imported here, so that a command's parent starts quickly and stays small.
         from uring.cli.local_cluster.foreground import run_three_nodes
 
@@ -82,7 +92,7 @@ def up(
     _refuse_other_cluster(settings)
     require_executable(command[0])
     with errors_as_exits():
-        raise Stop(Supervisor(data_dir or named_folder()).run(command, port))
+        raise Stop(Supervisor(data_dir or spelled_folder(), allow_empty).run(command, port))
 
 
 def _refuse_other_cluster(settings: Settings) -> None:

@@ -10,6 +10,7 @@ import click
 from attrs import evolve
 from click.core import ParameterSource
 
+from uring.cli.doctor.service_node import service_notices
 from uring.cli.manual import reading_hint
 from uring.cli.output import fields, one_line, show_json, show_table
 from uring.cli.settings import Settings
@@ -37,7 +38,7 @@ def show_diagnosis(settings: Settings, view: ClusterView, findings: list[Finding
         return evolve(finding, next=[_with_options(settings, each) for each in finding.next])
 
     findings = list(map(runnable, findings))
-    notices = list(map(runnable, work_notices(view.results)))
+    notices = list(map(runnable, [*service_notices(view), *work_notices(view.results)]))
     if not settings.json:
         _show_text(view, findings, notices)
         return

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import shlex
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -13,7 +14,8 @@ from attrs import frozen
 
 from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file
 from uring.client.local_choice import assignment
-from uring.client.local_cluster import FOLDER_VARIABLE
+from uring.client.local_cluster import NODE_DATA, TOKEN, UNFINISHED_DATA
+from uring.utils.inputs.files import exists
 from uring.utils.system.volumes import VOLUME_ENTRIES
 
 PARENT_LOCK = "up.lock"
@@ -31,25 +33,38 @@ class NodeFolder:
 
     @property
     def data(self) -> Path:
-        return self.path / "node"
-
-    @property
-    def _unfinished_data(self) -> Path:
-        """Where the node creates its data.  It shows that the first start has not finished."""
-        return self.path / "node.new"
+        return self.path / NODE_DATA
 
     @property
     def token_file(self) -> Path:
-        return self.path / "token"
+        return self.path / TOKEN
 
     @property
     def exists(self) -> bool:
         """Whether an earlier start, or ``uring restore``, has written to the folder."""
-        return os.path.exists(self.path / PARENT_LOCK) or os.path.exists(self.data / "journal")
+        return exists(self.path / PARENT_LOCK) or exists(self.data / "journal")
 
     @property
     def is_new(self) -> bool:
-        return not os.path.exists(self.data)
+        return not exists(self.data)
+
+    def explain(self, error: OSError) -> str:
+        """Return a message for an error of one of the other methods."""
+        problem = f"{error.filename or self.path}: {error.strerror}"
+        try:
+            is_denied = isinstance(error, PermissionError) and exists(self.path)
+        except OSError:
+            return f"{problem}; run as the service's user, or let this user enter the folders above"
+        if is_denied:
+            return f"{problem}; run as the folder's owner.  {self._take_over()}"
+        return f"{problem}; choose a writable --data-dir"
+
+    def _take_over(self) -> str:
+        path = shlex.quote(str(self.path))
+        return (
+            "If this is the service's folder, and it is meant to run as this user, run as root:\n"
+            f"    chown -R {os.geteuid()}:{os.getegid()} {path} && chmod -R u+rwX {path}"
+        )
 
     def node_lock(self) -> AbstractContextManager[int]:
         """Wait until no node has the folder, and yield the lock's descriptor."""
@@ -114,36 +129,25 @@ class NodeFolder:
             if os.fstat(descriptor).st_uid != os.geteuid():
                 raise ValueError(
                     f"{path} belongs to another user; run as that user, or choose another "
-                    "--data-dir"
+                    f"--data-dir.  {self._take_over()}"
                 )
             os.fchmod(descriptor, 0o600)
             yield descriptor
         finally:
             os.close(descriptor)
 
-    def _require_data(self) -> None:
-        # The data may have moved to another node, and an empty one would grant its locks again.
-        if not (self.data.exists() or self._unfinished_data.exists()):
-            raise ValueError(
-                f"{self.data} is missing, although a node has run here.  If it has moved to a "
-                f'separate node, run the command without "uring up" and {FOLDER_VARIABLE}.  '
-                f"Otherwise, put it back, or restore it with: {assignment(self.path)} uring "
-                "restore BACKUP --replace.  To start an empty cluster instead, choose a new folder"
-            )
-
     def _prepare_token(self) -> None:
         with self._private_file(self.token_file) as descriptor:
             if os.fstat(descriptor).st_size:
-                self._require_data()
                 return
         # Imported here, because they load Twisted, which only the first start needs.
         from uring.core.auth.tokens import new_id_and_secret
         from uring.server import admin_token
 
-        if self.data.exists():  # restored from a backup, or the token was deleted
+        if not self.is_new:  # restored from a backup, or the token was deleted
             token = admin_token.create(self.data)
         else:
-            self._unfinished_data.mkdir(0o700, exist_ok=True)
+            (self.path / UNFINISHED_DATA).mkdir(0o700, exist_ok=True)
             token = ".".join(new_id_and_secret())
         rewrite_file(self.token_file, f"{token}\n".encode())
 

@@ -28,7 +28,7 @@ _TUNING = tuple(
     f"URING_{name}"
     for name in (
         *("BACKUP_", "CACHE_MB", "CLUSTER_NAME", "DISK_RESERVE_MB", "HISTORY_", "JOURNAL_MB"),
-        *("LIMIT", "MAX_CONNECTIONS", "QUOTA_MB", "SNAPSHOT_", "TRAILING_ENTRIES"),
+        *("LIMIT", "MAX_CONNECTIONS", "QUOTA_MB", "SNAPSHOT_", "TRAILING_ENTRIES", "UP_DIR"),
     )
 )
 """The prefixes of the variables that the node gets.  Others could give it peers or more ports."""

@@ -12,6 +12,7 @@ import os
 import socket
 import sys
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from threading import Thread
 from typing import Any, cast
@@ -22,11 +23,17 @@ from twisted.internet.protocol import Factory
 from twisted.logger import ILogObserver, LogEvent, LogLevel, globalLogBeginner
 from twisted.python.usage import UsageError
 
+from uring.cli.one_machine import backup_folder
 from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.one_machine.objections import assign_to_cluster
 from uring.client.local_choice import assignment
 from uring.core.auth.tokens import digest, is_id
+from uring.raft_node.backup import hung_disk
+from uring.raft_node.backup.schedule import PeriodicBackups
+from uring.raft_node.node import Node
 from uring.raft_node.peers.address import BACKLOG, format_address
 from uring.raft_node.store.directory import has_data
+from uring.raft_node.store.disk_thread import DiskThread
 from uring.raft_node.store.failures import DirectoryError
 from uring.server import admin_token, new_cluster
 from uring.server.data_replacement import require_no_restore
@@ -71,6 +78,13 @@ class SoleNode(NodeProcess):
             listener.listen(BACKLOG)  # Twisted has set its own, short one
         return port
 
+    def _create_backups(self, path: Path, node: Node, thread: DiskThread) -> PeriodicBackups:
+        backups = super()._create_backups(path, node, thread)
+        # This also runs before each backup, because the folder may be created or mounted later.
+        backups.wait_for_disk = partial(backup_folder.remember, path)
+        hung_disk.begin(backups.wait_for_disk)
+        return backups
+
     def report_when_ready(self) -> None:
         access = self.node.engine.access
         is_adding_token = not access.revision or (self._folder.data / admin_token.FILE).exists()
@@ -78,6 +92,7 @@ class SoleNode(NodeProcess):
         if self.node.raft.conf_state.voters != (self.settings.node_id,):
             self.fail_stop(f"{self._folder.data} belongs to a cluster of several nodes")
         elif is_current and access.find(self._token):
+            assign_to_cluster(self._folder.path, self.node.engine.status()["cluster"])
             _answer_parent()
         elif is_current and not is_adding_token:
             self.fail_stop(_WRONG_TOKEN.format(self._folder.token_file))
@@ -112,7 +127,7 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool, alias: N
     try:
         node = SoleNode(folder, listener, reactor)
         Thread(target=node.stop_with_parent, daemon=True).start()
-        if may_create and not folder.data.exists():
+        if may_create and folder.is_new:
             settings = node.settings
             size = settings.journal_mb << 20
             new_cluster.create(folder.data, settings.node_id, settings.endpoint, size)
@@ -124,6 +139,8 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool, alias: N
             )
         node.data_alias = alias.data
         require_original(evolve(node.settings, data_dir=str(alias.data)))
+    except PermissionError as problem:
+        raise SystemExit(f"uring: {folder.explain(problem)}") from None
     except (DirectoryError, OSError, UsageError, ValueError) as problem:
         raise SystemExit(f"uring: {problem}") from None
     node.startService()

@@ -18,18 +18,20 @@ from uring.cli.exit_codes import BY_SIGNAL, FAILED, Stop, code_of_process
 from uring.cli.one_machine import signals
 from uring.cli.one_machine.command import Command, adopt_orphans
 from uring.cli.one_machine.earlier_nodes import (
-    check_backups,
-    check_default,
     describe_creation,
+    other_nodes,
+    record_start,
     start_directories,
 )
+from uring.cli.one_machine.empty_start import EmptyStart
 from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.one_machine.node import SupervisedNode, listen
+from uring.cli.one_machine.objections import Objection, note_overruled
 from uring.cli.one_machine.placement import placement_warnings
 from uring.cli.progress import warn
 from uring.client.configuration import ONE_MACHINE_VARIABLE
 from uring.client.local_announcements import LocalCluster, published
-from uring.client.local_choice import shared_directory_warning
+from uring.client.local_choice import assignment, shared_directory_warning
 from uring.client.local_cluster import (
     ANNOUNCEMENT,
     FOLDER_VARIABLE,
@@ -38,7 +40,6 @@ from uring.client.local_cluster import (
     announced,
     current_directory,
     named_folder,
-    record_service,
 )
 from uring.utils.inputs.escaping import printable
 
@@ -54,10 +55,12 @@ class Supervisor:
     """Takes over this process's signals and children.
 
     :param folder: The node's folder, if the user has named it.
+    :param allow_empty: Whether to create a cluster even if the service's data may be elsewhere.
     """
 
-    def __init__(self, folder: Path | None) -> None:
-        self._is_named = folder is not None
+    def __init__(self, folder: Path | None, allow_empty: bool) -> None:
+        self._named = folder
+        self._allow_empty = allow_empty
         self._spelled = (folder or Path(SERVICE_FOLDER)).absolute()
         # A deployment can change the links on the way while the node is running.
         self._folder = NodeFolder(Path(os.path.realpath(self._spelled)))
@@ -93,16 +96,15 @@ class Supervisor:
     def _start_node(self, words: Sequence[str], port: int | None) -> SupervisedNode:
         keep = self._resources.enter_context
         try:
-            self._check_choice(words, port)
+            objections = self._check_choice(words, port)
             lock = keep(self._folder.opened())
             listener = keep(listen(port))
+            if self._folder.is_new:
+                self._announce_creation(objections)
         except ValueError as error:
             raise Stop(FAILED, str(error)) from None
         except OSError as error:
-            place = error.filename or self._folder.path
-            raise Stop(FAILED, f"{place}: {error.strerror}; choose a writable --data-dir") from None
-        for line in describe_creation(self._folder) if self._folder.is_new else ():
-            _say(line)
+            raise Stop(FAILED, self._folder.explain(error)) from None
         for warning in placement_warnings(self._folder.path):
             warn(warning)
         self._record()
@@ -116,25 +118,30 @@ class Supervisor:
         self._announce(node.address)
         return node
 
-    def _check_choice(self, words: Sequence[str], port: int | None) -> None:
-        if os.path.islink(self._spelled) and not os.path.exists(self._spelled):
-            raise ValueError(
-                f"{self._spelled} leads to {self._folder.path}, which does not exist; mount its "
-                "disk, or create that folder to start an empty cluster"
+    def _check_choice(self, words: Sequence[str], port: int | None) -> list[Objection]:
+        """Return the objections to a new cluster that do not prevent it."""
+        folder = self._folder
+        if folder.is_new:
+            arguments = [*([] if port is None else [f"--port={port}"]), "--", *words]
+            return [] if self._allow_empty else EmptyStart(folder, self._named, arguments).check()
+        directories = [self._directory] if self._named is None and self._directory else []
+        for other in other_nodes(folder, directories)[:1]:
+            warn(
+                f"a service of this directory has its data in {other}, but this one uses "
+                f"{folder.path}; choose with {assignment(other)}"
             )
-        # Services of earlier releases may start empty on purpose, but they lack the variable.
-        if named_folder() is not None:
-            check_backups(self._folder)
-        if self._is_named:
-            return
-        options = [] if port is None else [f"--port={port}"]
-        if warning := check_default(self._folder, [*options, "--", *words]):
-            warn(warning)
+        return []
+
+    def _announce_creation(self, objections: Sequence[Objection]) -> None:
+        note_overruled(self._folder.path, objections)
+        for line in describe_creation(self._folder):
+            _say(line)
+        for each in objections:
+            warn(f'{each.fact}; starting empty all the same.  "uring doctor" shows the ways out')
 
     def _record(self) -> None:
         try:
-            for directory in start_directories():
-                record_service(directory, self._folder.data)
+            record_start(self._folder, self._named or Path(SERVICE_FOLDER))
         except OSError as error:
             if named_folder() is None:
                 warn(f"while this node is stopped, programs here may use another one: {error}")

@@ -26,6 +26,7 @@ class Kind(StrEnum):
     PORT_TAKEN = "port taken"
     WRONG_CLUSTER = "wrong cluster"
     WRONG_DISK = "wrong disk"
+    STARTED_EMPTY = "started empty"
     NO_QUORUM = "no quorum"
     NO_LEADER = "no leader"
     WIPED = "wiped member"

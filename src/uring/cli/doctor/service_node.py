@@ -1,0 +1,63 @@
+"""Checks the node of ``uring up -- COMMAND``, which only this machine can reach."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+from uring.cli.one_machine.objections import file_of, read_overruled
+from uring.client.local_cluster import NODE_DATA
+from uring.core.diagnosis.cluster_view import ClusterView, MemberView
+from uring.core.diagnosis.findings import Finding, Kind
+
+
+def check_services(view: ClusterView) -> Iterator[Finding]:
+    """Yield a finding for each node that has started empty despite an objection."""
+    for member, file in _services(view):
+        if not os.path.exists(file):
+            continue
+        objections = read_overruled(file)
+        ways = dict.fromkeys(
+            f"{command}  # {purpose}" if command else purpose
+            for each in objections
+            for purpose, command in each.ways
+        )
+        keep = [*(each.preparation for each in objections), f"rm {shlex.quote(str(file))}"]
+        yield Finding(
+            Kind.STARTED_EMPTY,
+            member.name,
+            "it has created an empty cluster, although the service's data may be elsewhere",
+            [f"at that time, {each.fact}" for each in objections],
+            [
+                "to return to the earlier data, without the writes since, first stop the service",
+                *ways,
+                f"{'; '.join(filter(None, keep))}  # to keep this cluster instead",
+            ],
+        )
+
+
+def service_notices(view: ClusterView) -> Iterator[Finding]:
+    for member, _ in _services(view):
+        if not member.latest.get("backup"):
+            yield Finding(
+                Kind.NOTICE,
+                member.name,
+                "it makes no backups, so a lost disk loses its keys, jobs and rings",
+                next=[
+                    'set URING_BACKUP_DIR for "uring up" itself, to an existing folder on another '
+                    "disk, and restart the service: see docs/operations/one-node.md"
+                ],
+            )
+
+
+def _services(view: ClusterView) -> Iterator[tuple[MemberView, Path]]:
+    """Yield each service's node, and the file that would have the objections to its cluster."""
+    for cluster in view.named:
+        for member in cluster.members.values():
+            status = member.answer.status if member.answer else {}
+            folder = Path(status.get("data_dir") or "").parent
+            # Every other node has a command that restarts it.
+            if status.get("command") == "" and status["data_dir"] == str(folder / NODE_DATA):
+                yield member, file_of(folder, cluster.id)

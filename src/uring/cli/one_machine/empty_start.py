@@ -1,0 +1,210 @@
+"""The check that keeps a service from creating an empty cluster while its data is elsewhere.
+
+It collects *objections*.  With URING_NODE_DIR, each one is a refusal.  Services without that
+variable may come from a release in which they started empty on purpose, so the objections that
+those releases did not have are only reported: in the log, and through a file for the doctor.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from attrs import frozen
+
+from uring.cli.one_machine.earlier_nodes import (
+    LISTED_MAX,
+    behind_spelling,
+    is_needed,
+    other_nodes,
+    start_directories,
+)
+from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.one_machine.objections import Objection
+from uring.cli.progress import warn
+from uring.client.local_choice import assignment
+from uring.client.local_cluster import (
+    FOLDER_VARIABLE,
+    SERVICE_FOLDER,
+    cluster_in,
+    has_lost_data,
+    is_backup_folder_on_record,
+    named_folder,
+)
+from uring.utils.inputs.environment import getenv
+from uring.utils.inputs.files import expand
+
+ALLOW_EMPTY = "--allow-empty"
+_BACKUP_VARIABLE = "URING_BACKUP_DIR"
+_PERIODIC = re.compile(r"uring-[0-9a-f]{8}-node")
+
+
+@frozen
+class EmptyStart:
+    """The start of a service whose ``folder`` has no data."""
+
+    folder: NodeFolder
+    spelled: Path | None
+    """The folder as the user has named it, or None for the default."""
+    arguments: Sequence[str]
+    """Those of ``uring up``, without --data-dir."""
+
+    def check(self) -> list[Objection]:
+        """Return the objections that the start may overrule.  Raises ValueError or OSError."""
+        found = [*self._to_folder(), *self._to_earlier_nodes(), *self._to_backups()]
+        if found and (_is_strict() or any(each.always_refuses for each in found)):
+            raise ValueError(self._refusal(found))
+        return found
+
+    def _refusal(self, found: list[Objection]) -> str:
+        lines = [
+            f"{'; '.join(each.fact for each in found)}.  A new node would lack the service's "
+            "keys, jobs and rings.  Nothing was changed."
+        ]
+        start = self._command(self.folder.path, ALLOW_EMPTY)
+        start_empty = " && ".join([*filter(None, (each.preparation for each in found)), start])
+        ways = dict.fromkeys(way for each in found for way in each.ways)
+        for purpose, command in (*ways, ("to start an empty node", start_empty)):
+            purpose = purpose[0].upper() + purpose[1:]
+            lines.append(f"{purpose}:\n    {command}" if command else f"{purpose}.")
+        return "\n".join(lines)
+
+    def _command(self, folder: Path, *options: str) -> str:
+        """The user may paste it into a shell that lacks the service's variables."""
+        variables = assignment(folder)
+        if backups := _backup_folder():
+            variables += f" {_BACKUP_VARIABLE}={shlex.quote(str(backups))}"
+        return f"{variables} {shlex.join(['uring', 'up', *options, *self.arguments])}"
+
+    def _restore(self, source: Path) -> str:
+        return f"{assignment(self.folder.path)} uring restore {shlex.quote(str(source))} --replace"
+
+    def _to_folder(self) -> Iterator[Objection]:
+        path = self.folder.path
+        spelled = (self.spelled or Path(SERVICE_FOLDER)).absolute()
+        if spelled.is_symlink() and not os.path.exists(spelled):
+            fact = f"{spelled} leads to {path}, which does not exist"
+            yield Objection(fact, [("to keep the data, mount its disk", "")], always_refuses=True)
+        if self.folder.exists and has_lost_data(path):
+            # The data may have moved to another node, and an empty one would grant its locks again.
+            moved = (
+                'if it has moved to a separate node, run the command without "uring up" and '
+                f"{FOLDER_VARIABLE}.  Otherwise, put it back, or restore a backup"
+            )
+            ways = [(moved, "" if _backup_folder() else self._restore(Path("BACKUP")))]
+            fact = f"{self.folder.data} is missing, although a node has run here"
+            yield Objection(fact, ways, always_refuses=True)
+
+    def _to_earlier_nodes(self) -> Iterator[Objection]:
+        known = []
+        if self.spelled is None:
+            directory, *links = start_directories()
+            if others := other_nodes(self.folder, [directory]):
+                fact = f"a service of this directory has its data in {others[0]}"
+                yield Objection(fact, self._ways_to(others), always_refuses=True)
+                return
+            known = other_nodes(self.folder, links)
+        spelled = self.spelled or Path(SERVICE_FOLDER)
+        candidates = dict.fromkeys([*known, *behind_spelling(self.folder, spelled)])
+        if other := next(filter(is_needed, candidates), None):
+            move = (
+                "before that release is removed, stop the service, move its node's folder to a "
+                "place that outlasts releases, and name that place instead"
+            )
+            fact = f"an earlier release has its data in {other}"
+            ways = [*self._ways_to([other]), (move, "")]
+            yield Objection(fact, ways, always_refuses=other in known)
+
+    def _ways_to(self, others: list[Path]) -> list[tuple[str, str]]:
+        other, *older = others
+        ways = [("to continue with that data", self._command(other))]
+        if cluster_in(other):
+            program = shlex.join(self.arguments[self.arguments.index("--") + 1 :])
+            ways = [
+                ("that node is running.  To share it", f"{assignment(other)} {program}"),
+                ("to take its place, stop it, and run", self._command(other)),
+            ]
+        purpose = "to use an earlier node of this directory"
+        return ways + [(purpose, self._command(each)) for each in older[:LISTED_MAX]]
+
+    def _to_backups(self) -> Iterator[Objection]:
+        if (path := _backup_folder()) is None:
+            return
+        # Imported here, so that an ordinary start stays quick and small.
+        from uring.raft_node.backup import hung_disk
+
+        def search() -> Objection | None:
+            return self._search(hung_disk.responsive(path))
+
+        try:
+            if _is_strict():
+                found = hung_disk.search_patiently(path, search, warn)
+            else:
+                found = hung_disk.briefly(search)
+        except OSError as error:
+            fact = f"{path}, which may have backups, cannot be read ({error.strerror})"
+            found = Objection(fact, [("repair that folder, disk or share, and start again", "")])
+            if not (_is_strict() or is_backup_folder_on_record(path)):
+                warn(fact)  # a disk that spins up slowly must not spoil a first start
+                return
+        if found:
+            yield found
+
+    def _search(self, path: Path) -> Objection | None:
+        from uring.cli.one_machine.backup_folder import is_missing
+        from uring.raft_node.backup.contents import list_backups
+
+        backups = []
+        with suppress(FileNotFoundError, NotADirectoryError):
+            backups = list_backups(path)
+        no_data = f"{self.folder.path} has no data"
+        check = ("check the node folder's name, and that all disks are mounted", "")
+        if backups:
+            # Once an empty cluster has added its own backups, the folder's name is ambiguous.
+            source = path if _is_strict() else max(backups, key=_taken)
+            return Objection(
+                f"{no_data}, but {path} has backups",
+                [check, ("if the data is lost, restore it", self._restore(source))],
+                _move_aside(path, backups),
+            )
+        if is_missing(path, self.folder.path):
+            return Objection(
+                f"{no_data}, and its backup folder {path} is missing or not mounted",
+                [check, ("if the data is lost, mount the backups, and run", self._restore(path))],
+                f"mkdir -p {shlex.quote(str(path))}",
+            )
+        return None
+
+
+def _is_strict() -> bool:
+    return named_folder() is not None
+
+
+def _backup_folder() -> Path | None:
+    name = getenv(_BACKUP_VARIABLE)
+    return None if name is None else Path(expand(name)).absolute()
+
+
+def _move_aside(folder: Path, backups: list[Path]) -> str:
+    """Return a command that moves those backups, but not the ones that a new cluster adds."""
+    patterns = {
+        f"{periodic[0]}*" if (periodic := _PERIODIC.match(each.name)) else shlex.quote(each.name)
+        for each in backups
+    }
+    quoted = shlex.quote(str(folder))
+    aside = f"{quoted}/{time.strftime('earlier-%Y%m%dT%H%M%SZ', time.gmtime())}"
+    files = " ".join(f"{quoted}/{each}" for each in sorted(patterns))
+    return f"mkdir -p {aside} && mv {files} {aside}"
+
+
+def _taken(backup: Path) -> float:
+    from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader
+
+    with suppress(BackupDamaged, OSError), backup.open("rb") as file:
+        return BackupReader(file).manifest.taken
+    return 0

@@ -1,0 +1,189 @@
+"""What makes ``uring up -- COMMAND`` object to an empty cluster, and what does not."""
+
+import os
+import shutil
+import subprocess
+from contextlib import chdir
+from pathlib import Path
+from unittest.mock import patch
+
+from tests.client.local_services import ServiceTestCase
+from uring.cli.one_machine import backup_folder, earlier_nodes, empty_start
+from uring.cli.one_machine.earlier_nodes import describe_creation, record_start
+from uring.cli.one_machine.empty_start import EmptyStart
+from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.one_machine.objections import (
+    Objection,
+    assign_to_cluster,
+    file_of,
+    note_overruled,
+    read_overruled,
+)
+from uring.client.local_cluster import record_service
+from uring.raft_node.backup import hung_disk
+
+
+class StartTestCase(ServiceTestCase):
+    def setUp(self):
+        super().setUp()
+        self.enterContext(chdir(self.shop))
+        for module in (hung_disk, backup_folder):
+            self.patch(module, "responsive", lambda path: path)
+
+    def folder(self, name):
+        return NodeFolder(Path(os.path.realpath(name or "uring-node")))
+
+    def run_node(self, name):
+        """Leave behind what a start does.  Data that cannot be opened counts as a user's."""
+        folder = self.folder(name)
+        folder.data.mkdir(parents=True)
+        record_start(folder, Path(name or "uring-node"))
+        return folder.path
+
+    def objections(self, name):
+        start = EmptyStart(self.folder(name), name and Path(name), ["--", "true"])
+        return "; ".join(each.fact for each in start.check())
+
+    def refusal(self, name):
+        with patch.dict(os.environ, URING_NODE_DIR=str(name)):
+            return str(self.assertRaises(ValueError, self.objections, name))
+
+
+class ReleaseTests(StartTestCase):
+    def deploy(self, release, below="", pwd=True):
+        (self.shop / "releases" / release / below).mkdir(parents=True)
+        current = self.shop / "current"
+        current.unlink(missing_ok=True)
+        current.symlink_to(f"releases/{release}/")
+        os.chdir(current / below)
+        os.environ["PWD"] = str(current / below) if pwd else "/"
+
+    def test_each_spelling_of_a_folder_inside_the_release_finds_the_earlier_node(self):
+        for number, (name, below, pwd) in enumerate(
+            (
+                ("a", "", True),
+                ("./b/node-dir/", "", False),
+                ("../c", "app", False),
+                (f"{self.shop}/current/d", "far/below", False),
+            )
+        ):
+            self.deploy(f"old-{number}", below, pwd)
+            earlier = self.run_node(name)
+            self.deploy(f"new-{number}", below, pwd)
+            self.assertIn(str(earlier), self.objections(name))
+            self.assertIn(f"URING_NODE_DIR={earlier} uring up -- true", self.refusal(name))
+            self.assertEqual(self.objections("another-service"), "")
+
+    def test_the_default_folder_is_refused_only_if_pwd_has_the_link(self):
+        self.deploy("1", pwd=False)
+        earlier = self.run_node(None)
+        self.deploy("2", pwd=False)
+        self.assertIn(str(earlier), self.objections(None))
+        self.deploy("3")
+        self.assertRaisesRegex(ValueError, "an earlier release", self.objections, None)
+
+    def test_a_record_of_0_15_counts_only_for_the_same_place_in_another_release(self):
+        self.deploy("1")
+        earlier = self.shop / "releases/1/a"
+        for each in (earlier, self.blog / "releases/1/b"):
+            (each / "node").mkdir(parents=True)
+            record_service(self.shop / "current", each / "node")
+        self.deploy("2")
+        self.assertIn(str(earlier), self.refusal("a"))
+        self.assertEqual(self.objections("b"), "")
+
+    def test_an_earlier_node_without_users_data_is_no_objection(self):
+        self.deploy("1")
+        self.run_node("a")
+        self.deploy("2")
+        self.patch(empty_start, "is_needed", lambda folder: False)
+        self.assertEqual(self.objections("a"), "")
+
+    def test_a_first_start_that_never_finished_is_no_objection(self):
+        folder = self.run_node("a")
+        (folder / "token").write_text("token")
+        (folder / "node").rename(folder / "node.new")
+        self.assertEqual(self.objections(None), "")
+
+    def test_a_new_project_hears_nothing_of_its_neighbours(self):
+        self.run_node(None)
+        os.chdir(self.blog)
+        self.assertEqual(self.objections(None), "")
+        self.assertEqual(len(list(describe_creation(self.folder(None)))), 1)
+
+    def test_a_link_to_another_directory_of_the_same_name_is_ignored(self):
+        (self.shop.parent / "link").symlink_to(self.root / "elsewhere/shop")
+        self.assertEqual(list(earlier_nodes._links_to(self.shop)), [])
+
+
+class BackupFolderTests(StartTestCase):
+    def setUp(self):
+        super().setUp()
+        self.node = self.root / "data/uring-node"
+
+    def use(self, backups):
+        backups.mkdir(parents=True, exist_ok=True)
+        backup_folder.remember(backups)
+        os.environ["URING_BACKUP_DIR"] = f"{backups}/"
+        return backups
+
+    def test_a_folder_that_was_never_used_is_no_objection(self):
+        os.environ["URING_BACKUP_DIR"] = str(backups := self.root / "backups")
+        backup_folder.remember(backups)
+        self.assertEqual(self.objections(self.node), "")
+        backups.mkdir()
+        self.assertEqual(self.objections(self.node), "")
+
+    def test_a_used_folder_is_an_objection_only_while_it_is_missing_or_a_bare_mount_point(self):
+        backups = self.use(self.root / "backups")
+        self.assertEqual(self.objections(self.node), "")
+        shutil.rmtree(backups)
+        self.assertIn("not mounted", self.objections(self.node))
+        backups.mkdir()
+        self.assertIn("not mounted", self.refusal(self.node))
+
+    def test_a_folder_is_missed_although_a_link_to_it_has_gone_too(self):
+        (self.root / "link").symlink_to(self.blog)
+        self.use(self.root / "link/backups")
+        (self.root / "link").unlink()
+        shutil.rmtree(self.blog)
+        self.assertIn("not mounted", self.refusal(self.node))
+        os.environ["URING_BACKUP_DIR"] = str(self.blog / "backups")
+        self.assertIn("not mounted", self.refusal(self.node))
+
+    def test_deleting_the_parent_of_both_folders_resets_the_service(self):
+        shutil.rmtree(self.use(self.root / "data/backups").parent)
+        self.assertEqual(self.objections(self.node), "")
+        self.assertIn("not mounted", self.refusal("/missing-uring-node"))
+        self.node.mkdir(parents=True)  # an empty mount point
+        self.assertIn("not mounted", self.refusal(self.node))
+
+    def test_a_used_folder_that_cannot_be_read_is_an_objection(self):
+        self.use(self.root / "backups")
+        with patch.object(Path, "iterdir", side_effect=PermissionError(13, "Permission denied")):
+            self.assertIn("Permission denied", self.objections(self.node))
+
+    def test_only_the_earlier_backups_are_moved_aside(self):
+        backups = self.use(self.root / "my backups")
+        for name in ("uring-aaaaaaaa-node1-1.backup", "it's mine.backup"):
+            (backups / name).touch()
+        (objection,) = EmptyStart(NodeFolder(self.node), self.node, ["--", "true"]).check()
+        (current := backups / "uring-bbbbbbbb-node1-1.backup").touch()
+        subprocess.run(objection.preparation, shell=True, check=True)
+        self.assertEqual(list(backups.glob("*.backup")), [current])
+        self.assertEqual(len(list(backups.glob("*/*.backup"))), 2)
+
+    def test_objections_to_a_cluster_that_was_never_created_are_forgotten(self):
+        note_overruled(self.shop, [Objection("fact", [])])
+        note_overruled(self.shop, [])
+        assign_to_cluster(self.shop, "a")
+        self.assertFalse(file_of(self.shop, "a").exists())
+
+    def test_objections_can_have_any_path_and_a_damaged_file_has_none(self):
+        objections = [Objection(os.fsdecode(b"/caf\xe9"), [("purpose", "a\nb")], "mkdir")]
+        note_overruled(self.shop, objections)
+        assign_to_cluster(self.shop, "a")
+        file = file_of(self.shop, "a")
+        self.assertEqual(read_overruled(file), objections)
+        file.write_text("[1")
+        self.assertEqual(read_overruled(file), [])

@@ -1,0 +1,148 @@
+"""The commands that refusals and the doctor print lead to a healthy service."""
+
+import json
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest
+
+from tests.end_to_end.one_machine.base import IDLE, UP, UpTestCase
+from tests.selection import slow
+from tests.support.programs import python
+from tests.support.waiting import wait_until
+
+URING = python("-m", "uring")
+
+
+class WayOutTestCase(UpTestCase):
+    def setUp(self):
+        super().setUp()
+        self.environment["PATH"] = f"{Path(sys.executable).parent}:{self.environment['PATH']}"
+        self.backups = self.folder / "backup disk"
+
+    def enable_backups(self):
+        self.backups.mkdir()
+        self.environment |= {"URING_BACKUP_DIR": str(self.backups), "URING_BACKUP_INTERVAL_S": "1"}
+
+    def shell(self, command):
+        done = self.complete("sh", "-c", command)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done
+
+    def store_key(self):
+        up = self.start("sh", "-c", "uring put key kept && echo started && exec sleep 900")
+        up.wait_for("started")
+        earlier = set(self.backups.glob("*.backup"))
+        # The first new backup may have begun before the write.
+        wait_until(lambda: len(set(self.backups.glob("*.backup")) - earlier) > 1)
+        up.stop()
+
+    def way(self, refused, purpose):
+        self.assertFails(refused, 6, "Nothing was changed")
+        return re.search(f"{purpose}.*:\n    (.*)", refused.stderr)[1]
+
+    def doctor(self):
+        return json.loads(self.complete(*URING, "doctor", "--json").stdout)
+
+
+@slow
+class WayOutTests(WayOutTestCase):
+    def test_unmounted_disks_are_refused_and_each_way_out_works(self):
+        self.enable_backups()
+        self.data = self.folder / "data disk/uring-node"
+        self.environment["URING_NODE_DIR"] = str(self.data)
+        self.store_key()
+        shutil.rmtree(self.data)
+        unmounted = self.backups.rename(self.folder / "unmounted")
+        self.backups.mkdir()
+        refused = self.complete(*UP, "--", "true")
+        self.assertFalse(self.data.exists())
+        self.assertEqual(self.complete(*UP, "--", "true").stderr, refused.stderr)
+        unmounted.rename(self.backups)
+        self.shell(self.way(refused, "If the data is lost"))
+        self.assertIn("kept", self.shell("uring up -- uring get key").stdout)
+
+        shutil.rmtree(self.data / "node")
+        self.shell(self.way(self.complete(*UP, "--", "true"), "To start an empty node"))
+        self.start(*IDLE).wait_for("started")
+        wait_until(lambda: list(self.backups.glob("*.backup")))
+        report = self.doctor()
+        self.assertEqual((report["findings"], report["notices"]), ([], []))
+
+    def test_without_the_variable_the_doctor_fails_until_a_backup_is_restored(self):
+        self.enable_backups()
+        self.store_key()
+        shutil.rmtree(self.data)
+        up = self.start(*IDLE)
+        up.wait_for("started")
+        self.assertIn("has backups; starting empty", up.output)
+        (finding,) = (it for it in self.doctor()["findings"] if it["name"] == "started-empty")
+        up.stop()
+        self.shell(next(each for each in finding["next"] if "uring restore" in each))
+        self.start(*IDLE).wait_for("started")
+        self.assertIn("kept", self.shell("uring get key").stdout)
+        self.assertEqual(self.doctor()["findings"], [])
+
+    def test_the_doctor_fails_until_the_empty_node_of_a_new_release_is_accepted(self):
+        current = self.folder / "current"
+        options = ["--data-dir", "current/state/"]
+        for release in ("1", "2"):
+            (self.folder / release).mkdir()
+        current.symlink_to("1")
+        self.shell("uring up -d current/state -- uring put key kept")
+        current.unlink()
+        current.symlink_to("2")
+        self.assertFails(self.complete(*UP, *options, "--", "true"), 0, "an earlier release")
+        self.start(*IDLE, options=options).wait_for("started")
+        (finding,) = self.doctor()["findings"]
+        self.assertIn("1/state", finding["evidence"][0])
+        self.shell(finding["next"][-1])
+        report = self.doctor()
+        self.assertTrue(report["healthy"])
+        self.assertIn("makes no backups", report["notices"][0]["text"])
+
+    def test_the_option_needs_a_command(self):
+        self.assertFails(self.complete(*UP, "--allow-empty"), 2, "needs a command")
+
+
+@slow
+class PermissionTests(WayOutTestCase):
+    def setUp(self):
+        super().setUp()
+        self.wrapper = ()
+        if os.geteuid() == 0:
+            self.wrapper = ("setpriv", "--bounding-set=-dac_override,-dac_read_search")
+            if not shutil.which("setpriv") or self.complete(*self.wrapper, "true").returncode:
+                raise SkipTest("root cannot give up its access to all files")
+
+    def denied(self, *words, **variables):
+        done = self.complete(*self.wrapper, *URING, *words, URING_TIMEOUT="0.1", **variables)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertRegex(done.stdout + done.stderr, "Permission denied|cannot read")
+        self.assertNotRegex(done.stdout + done.stderr, "no data|does not exist|Traceback")
+        return done
+
+    def test_an_unreadable_folder_is_never_taken_for_an_empty_one(self):
+        self.enable_backups()
+        self.data = self.folder / "state/uring-node"
+        named = {"URING_NODE_DIR": str(self.data)}
+        backup = self.backups / "a.backup"
+        self.complete(*UP, "--", *URING, "backup", backup, **named)
+        for closed in (self.data.parent, self.data):
+            closed.chmod(0)
+            self.addCleanup(closed.chmod, 0o700)
+            self.denied("get", "key")
+            self.denied("restore", backup, **named)
+            self.denied("restore", self.data / "a.backup", "--check")
+            self.denied("doctor", "--", "-e", "127.0.0.1:1", "-d", self.data / "node")
+            self.denied("recover", "--id=1", "-d", self.data / "node")
+            refused = self.denied("up", "-d", self.data, "--", "true")
+            self.data.parent.chmod(0o700)
+        self.shell(refused.stderr.splitlines()[-1])
+        done = self.complete(*self.wrapper, *UP, "--", "true", **named)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        backup.chmod(0)
+        self.assertNotIn("no intact", self.denied("restore", self.backups, "--check").stderr)
