@@ -3,8 +3,10 @@
 import os
 import shutil
 from contextlib import ExitStack
+from unittest.mock import patch
 
 from tests.client.local_services import ServiceTestCase
+from uring.client import local_cluster
 from uring.client.internal import context_of
 from uring.client.local_announcements import LocalCluster, published
 from uring.client.local_choice import choose, choose_named
@@ -109,6 +111,14 @@ class NamedNodeTests(ServiceTestCase):
         self.assertIn("start it", choose(self.shop).obstacle)
         (self.folder / "node.new").rmdir()
         self.assertIsNone(choose(self.shop).obstacle)
+
+    def test_an_unreadable_folder_keeps_its_record_and_its_programs(self):
+        self.start(self.shop, "shop:1")()
+        (self.blog / "uring-node").mkdir()
+        with patch.object(local_cluster, "exists", side_effect=PermissionError):
+            record_service(self.shop, self.root / "other/node")
+            self.assertIn("cannot read", choose(self.blog).obstacle)
+        self.assertIn("start it", choose(self.shop).obstacle)
 
     def test_a_restored_folder_without_a_token_advises_starting_it(self):
         (self.folder / "node").mkdir(parents=True)

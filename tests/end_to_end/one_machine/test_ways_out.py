@@ -13,6 +13,7 @@ from tests.end_to_end.one_machine.base import IDLE, UP, UpTestCase
 from tests.selection import slow
 from tests.support.programs import python
 from tests.support.waiting import wait_until
+from uring.cli.one_machine.backup_folder import MARK
 
 URING = python("-m", "uring")
 
@@ -79,11 +80,14 @@ class WayOutTests(WayOutTestCase):
         up = self.start(*IDLE)
         up.wait_for("started")
         self.assertIn("has backups; starting empty", up.output)
+        wait_until(lambda: len({each.name[:14] for each in self.backups.glob("*.backup")}) == 2)
         (finding,) = (it for it in self.doctor()["findings"] if it["name"] == "started-empty")
         up.stop()
         self.shell(next(each for each in finding["next"] if "uring restore" in each))
+        earlier = set(self.backups.glob("*.backup"))
         self.start(*IDLE).wait_for("started")
         self.assertIn("kept", self.shell("uring get key").stdout)
+        wait_until(lambda: set(self.backups.glob("*.backup")) - earlier)
         self.assertEqual(self.doctor()["findings"], [])
 
     def test_the_doctor_fails_until_the_empty_node_of_a_new_release_is_accepted(self):
@@ -103,6 +107,15 @@ class WayOutTests(WayOutTestCase):
         report = self.doctor()
         self.assertTrue(report["healthy"])
         self.assertIn("makes no backups", report["notices"][0]["text"])
+
+    def test_a_backup_folder_is_remembered_at_the_start_and_if_it_is_created_later(self):
+        self.enable_backups()
+        self.complete(*UP, "--", "true", URING_BACKUP_INTERVAL_S="3600")
+        self.assertTrue((self.backups / MARK).exists())
+        shutil.rmtree(self.backups)
+        self.start(*IDLE).wait_for("started")
+        self.backups.mkdir()
+        wait_until((self.backups / MARK).exists)
 
     def test_the_option_needs_a_command(self):
         self.assertFails(self.complete(*UP, "--allow-empty"), 2, "needs a command")
