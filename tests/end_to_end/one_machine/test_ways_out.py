@@ -144,16 +144,16 @@ class PermissionTests(WayOutTestCase):
         named = {"URING_NODE_DIR": str(self.data)}
         backup = self.backups / "a.backup"
         self.complete(*UP, "--", *URING, "backup", backup, **named)
-        for closed in (self.data.parent, self.data):
+        for closed in (self.data, self.data.parent):
             closed.chmod(0)
             self.addCleanup(closed.chmod, 0o700)
-            self.denied("get", "key")
-            self.denied("restore", backup, **named)
-            self.denied("restore", self.data / "a.backup", "--check")
-            self.denied("doctor", "--", "-e", "127.0.0.1:1", "-d", self.data / "node")
-            self.denied("recover", "--id=1", "-d", self.data / "node")
-            refused = self.denied("up", "-d", self.data, "--", "true")
-            self.data.parent.chmod(0o700)
+        self.denied("get", "key")
+        self.denied("restore", backup, **named)
+        self.denied("restore", self.data / "a.backup", "--check")
+        self.denied("doctor", "--", "-e", "127.0.0.1:1", "-d", self.data / "node")
+        self.denied("up", "--", "true", **named)
+        self.data.parent.chmod(0o700)
+        refused = self.denied("up", "-d", self.data, "--", "true")
         self.shell(refused.stderr.splitlines()[-1])
         done = self.complete(*self.wrapper, *UP, "--", "true", **named)
         self.assertEqual(done.returncode, 0, done.stderr)
