@@ -105,6 +105,29 @@ class ReleaseTests(StartTestCase):
         (folder / "node").rename(folder / "node.new")
         self.assertEqual(self.objections(None), "")
 
+    def test_only_a_token_that_a_node_has_used_shows_that_data_is_lost(self):
+        folder = self.shop / "a"
+        folder.mkdir()
+        (folder / "token").write_text("of another program")
+        self.assertEqual(self.objections("a"), "")
+        (folder / "up.lock").touch()
+        self.assertIn("a node has run here", self.refusal("a"))
+        (folder / "token").write_text("")
+        self.assertEqual(self.objections("a"), "")
+
+    def test_deleting_the_link_to_a_folder_resets_the_service(self):
+        (self.shop / "a").symlink_to(self.blog)
+        self.run_node("a")
+        (self.shop / "a").unlink()
+        self.assertEqual(self.objections("a"), "")
+
+    def test_an_unreadable_node_of_the_directory_counts_as_data(self):
+        earlier = self.run_node("a")
+        self.patch(earlier_nodes, "is_unreadable", lambda folder: True)
+        (earlier / "node").rename(earlier / "node.new")
+        (earlier / "token").touch()
+        self.assertRaisesRegex(ValueError, "has its data in", self.objections, None)
+
     def test_a_new_project_hears_nothing_of_its_neighbours(self):
         self.run_node(None)
         os.chdir(self.blog)
