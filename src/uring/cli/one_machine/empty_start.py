@@ -17,6 +17,7 @@ from pathlib import Path
 
 from attrs import frozen
 
+from uring.cli.one_machine.backup_folder import is_missing
 from uring.cli.one_machine.earlier_nodes import (
     LISTED_MAX,
     behind_spelling,
@@ -36,6 +37,7 @@ from uring.client.local_cluster import (
     is_backup_folder_on_record,
     named_folder,
 )
+from uring.raft_node.backup import hung_disk
 from uring.utils.inputs.environment import getenv
 from uring.utils.inputs.files import expand
 
@@ -136,10 +138,13 @@ class EmptyStart:
         if (path := _backup_folder()) is None:
             return
         # Imported here, so that an ordinary start stays quick and small.
-        from uring.raft_node.backup import hung_disk
+        from uring.raft_node.backup.contents import list_backups
 
         def search() -> Objection | None:
-            return self._search(hung_disk.responsive(path))
+            backups = []
+            with suppress(FileNotFoundError, NotADirectoryError):
+                backups = list_backups(hung_disk.responsive(path))
+            return self._judge(path, backups)
 
         try:
             if _is_strict():
@@ -155,13 +160,7 @@ class EmptyStart:
         if found:
             yield found
 
-    def _search(self, path: Path) -> Objection | None:
-        from uring.cli.one_machine.backup_folder import is_missing
-        from uring.raft_node.backup.contents import list_backups
-
-        backups = []
-        with suppress(FileNotFoundError, NotADirectoryError):
-            backups = list_backups(path)
+    def _judge(self, path: Path, backups: list[Path]) -> Objection | None:
         no_data = f"{self.folder.path} has no data"
         check = ("check the node folder's name, and that all disks are mounted", "")
         if backups:
