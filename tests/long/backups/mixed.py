@@ -6,14 +6,17 @@ from tests.long.backups.load import busy_tenants, repeating, send_all
 from tests.support.older_release import older_source
 from uring import __version__
 
+RELEASES = (RELEASE, "0.15.1")
+"""The second is the last one without sequence numbers."""
+
 
 def _use(site, version):
-    site.source = older_source(RELEASE) if version == RELEASE else SOURCE
+    site.source = SOURCE if version == __version__ else older_source(version)
 
 
 def _restore_with_both(site):
     send_all(site, "write")
-    for version in (RELEASE, __version__):
+    for version in (site.release, __version__):
         _use(site, version)
         site.restores.expect_every_write()
         site.restores.check()
@@ -44,23 +47,24 @@ def _lose_disk(site, name, version):
 
 
 def mixed_releases(site):
-    _start(site, "a", RELEASE)
+    _start(site, "a", site.release)
     with busy_tenants(site), repeating(site.restores.restore_any_vnode):
         _start(site, "b", __version__)
         _remove(site, "a")
-        _start(site, "c", RELEASE)
+        _start(site, "c", site.release)
         _remove(site, "b")
-        _start(site, "d", RELEASE)
+        _start(site, "d", site.release)
         for name in ("c", "d"):
             _restart(site, name, __version__)
-        _restart(site, "c", RELEASE)
+        _restart(site, "c", site.release)
         # Each release takes over files that the other one has backed up.
         _lose_disk(site, "c", __version__)
-        _lose_disk(site, "d", RELEASE)
+        _lose_disk(site, "d", site.release)
 
 
 def only_worker_upgraded(site):
     """No worker of the release is left to vouch for its backup."""
-    _start(site, "a", RELEASE)
-    _restart(site, "a", __version__)
+    _start(site, "a", site.release)
+    for version in (__version__, site.release, __version__):
+        _restart(site, "a", version)
     _start(site, "b", __version__)

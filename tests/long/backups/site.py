@@ -11,7 +11,7 @@ from pathlib import Path
 
 from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
-from tests.long.backups import RING, VNODES
+from tests.long.backups import RELEASE, RING, VNODES
 from tests.long.backups.breakpoints import request_file
 from tests.long.backups.history import History, Journal
 from tests.long.backups.restores import Restores
@@ -27,6 +27,7 @@ from uring.client.sync import UringError
 
 TTL_SECONDS = 3
 INTERVAL_SECONDS = 0.5
+SUSPICION = re.compile("another copy of|sequence number|backup-sequence-")
 PROGRAMS = {
     "blocking": ["tests.long.backups.worker"],
     "asyncio": ["tests.long.backups.asgi_worker", "join"],
@@ -80,10 +81,21 @@ class Worker(Program):
 
 
 class Site(Deployment):
-    def __init__(self, directory, nodes, *, ttl=TTL_SECONDS, source=SOURCE, **storage_options):
+    def __init__(
+        self,
+        directory,
+        nodes,
+        *,
+        ttl=TTL_SECONDS,
+        source=SOURCE,
+        release=RELEASE,
+        **storage_options,
+    ):
         super().__init__(directory, nodes)
         self.ttl = ttl
         self.program = "blocking"
+        self.release = release
+        """The earlier release that some scenarios mix with this checkout."""
         self.source = source
         """The folder from which commands and starting workers import uring."""
         self.storage_options = {
@@ -207,6 +219,10 @@ class Site(Deployment):
         yield none_of(
             f"writes that the workers have lost, among {self.history.acknowledged}",
             self.history.live_faults,
+        )
+        yield none_of(
+            "current workers that suspect a copy of their disk or their backup",
+            [each.disk for each in self.workers.values() if SUSPICION.search(each.output)],
         )
         yield none_of(
             "workers that have logged a traceback",

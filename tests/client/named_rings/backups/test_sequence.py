@@ -8,6 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -33,7 +34,7 @@ from uring.client.named_rings.backups.reading.silence import activity_of
 from uring.client.named_rings.backups.reading.target import filling
 from uring.client.named_rings.backups.records import Owner
 from uring.client.named_rings.errors import BackupError, CopiedDisk
-from uring.client.named_rings.folders.root import RECORD_NAME
+from uring.client.named_rings.folders.root import RECORD_NAME, is_sequence_name
 from uring.utils.system import durable_files
 
 PRINT_ACTIVITY = """
@@ -303,6 +304,7 @@ class NoFalseAlarmTests(SequenceTestCase):
 
     def test_a_root_that_is_passed_on_to_another_worker_starts_its_own_numbers(self):
         for _ in range(2):
+            self.b.restart()
             self.b.open()
             number_file(self.b).unlink()
         heir = self.copy_of(self.a)
@@ -399,12 +401,22 @@ class FaultTests(SequenceTestCase):
     def test_a_refusal_outlasts_a_failure_to_read_it(self):
         snapshot = self.outdated_copy()
         self.refusal_of(snapshot.open)
-        self.patch(sequence.Path, "read_bytes", self.failing_for(number_file(snapshot)))
+        self.fail_reading_numbers()
         self.assertRaises(CopiedDisk, snapshot.open)
 
-    def failing_for(self, broken):
-        read = sequence.Path.read_bytes
-        return lambda path: failing(errno.EIO)() if path == broken else read(path)
+    def test_a_refusal_does_not_apply_to_a_new_backup_whose_number_cannot_be_read(self):
+        snapshot = self.outdated_copy()
+        self.refusal_of(snapshot.open)
+        self.empty(self.backup)
+        (snapshot.directory / "backup.json").unlink()
+        self.fail_reading_numbers()
+        snapshot.back_up()
+        self.assert_restores({"x": b"old"})
+
+    def fail_reading_numbers(self):
+        read = Path.read_bytes
+        fail = failing(errno.EIO)
+        self.patch(Path, "read_bytes", lambda it: fail() if is_sequence_name(it.name) else read(it))
 
     def test_a_previous_child_that_hangs_with_the_lock_keeps_the_number(self):
         before = number_file(self.a).read_bytes()
