@@ -150,7 +150,8 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool, alias: N
 
 
 if __name__ == "__main__":
-    path, descriptor, mode, alias = sys.argv[1:]
+    # A supervisor of 0.15.1 passes no alias, and may restart its node after an upgrade.
+    path, descriptor, mode, alias = [*sys.argv[1:], sys.argv[1]][:4]
     main(
         NodeFolder(Path(path)),
         socket.socket(fileno=int(descriptor)),

@@ -35,6 +35,7 @@ from uring.client.named_rings.backups.reading.target import filling
 from uring.client.named_rings.backups.records import Owner
 from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.named_rings.folders.root import RECORD_NAME, is_sequence_name
+from uring.core.recipes.worker_reports import BackupReport
 from uring.utils.system import durable_files
 
 PRINT_ACTIVITY = """
@@ -296,17 +297,33 @@ class NoFalseAlarmTests(SequenceTestCase):
             self.a.back_up()
         latest = self.record()
         self.put_record(earlier)
+        self.clock_error = -DAY
+        self.check_successor_outruns(latest)
+
+    def test_a_successor_that_starts_on_an_older_copy_can_change_to_the_newer_one(self):
+        for _ in range(5):
+            self.a.back_up()
+        latest = self.record()
+        self.put_record(replace(latest, sequence=0))
+        self.patch(sequence.secrets, "randbelow", lambda limit: 0)
+        self.check_successor_outruns(latest)
+
+    def check_successor_outruns(self, record):
         successor = self.new_disk()
         successor.owner = successor.owner._replace(token=9)
         successor.open()
-        self.put_record(latest)
+        self.put_record(record)
         self.assert_works(successor)
 
+    def test_a_clock_in_the_far_future_leaves_a_number_that_can_be_reported(self):
+        self.clock_error = 1000 * 365 * DAY
+        self.b.open()
+        report = BackupReport(10, 0, 0, True, sequence=self.b.ask(StoreProgress({})).sequence)
+        self.assertEqual(BackupReport.decode(report.encode()), report)
+
     def test_a_root_that_is_passed_on_to_another_worker_starts_its_own_numbers(self):
-        for _ in range(2):
-            self.b.restart()
-            self.b.open()
-            number_file(self.b).unlink()
+        self.clock.advance(HOUR)
+        self.b.open()
         heir = self.copy_of(self.a)
         heir.owner = self.b.owner
         heir.opening = self.b.opening
@@ -388,7 +405,7 @@ class FaultTests(SequenceTestCase):
 
     def test_a_damaged_file_is_replaced(self):
         path = number_file(self.a)
-        path.write_bytes(path.read_bytes().replace(b'"number":4', b'"number":1'))
+        path.write_bytes(path.read_bytes().replace(b'"number":', b'"number":1'))
         self.assert_backs_up_with_notice("damaged")
 
     def test_a_file_that_cannot_be_read_is_named_and_stays(self):

@@ -40,8 +40,10 @@ from uring.utils.system.durable_files import replace_file
 STEP_MAX = 100
 """A step is random, because two copies that write at the same moments could otherwise keep using
 the same numbers."""
-ADOPTION_STEP = 1 << 32
+ADOPTION_STEP = 1_000_000
 """Puts a new disk far ahead of the one that it replaces, whose writes can still arrive."""
+_CLOCK_MAX = 1 << 52
+"""A wrong clock must leave room for later numbers, which JSON has to hold exactly."""
 NOTICE_SECONDS = 7 * 86_400
 
 
@@ -132,7 +134,10 @@ class Sequence:
                 self._store(replace(stored, has_replaced_files=True))
 
     def _adopt(self, found: int) -> None:
-        number = found + ADOPTION_STEP + _step()
+        # The backup may be an older copy, and be corrected later.  The clock puts the new series
+        # ahead of the newer copy's, too.
+        clock = min(int(time.time() * ADOPTION_STEP), _CLOCK_MAX)
+        number = max(found + ADOPTION_STEP, clock) + _step()
         was_damaged = os.path.exists(self._path) and self._unseal() is None
         self._store(DiskSequence(self._opening.worker, number, time.time(), was_damaged))
 
