@@ -213,6 +213,12 @@ _FINDINGS = {
         "Mount the node's data disk, or [restore](../operations/backups.md#restoring-a-backup) "
         "one of those backups. If you do not need the backups, move them away.",
     ),
+    Kind.COPIED_NODE: (
+        "A member's `--backup-dir` has backups under its name that it did not write. A clone uses "
+        "the same directory, or the member's disk went back to a snapshot.",
+        "Stop the clone, or give it its own directory. Then "
+        "[set the backups aside](../operations/backups.md#snapshots-and-clones).",
+    ),
     Kind.FAILING_BACKUPS: (
         "A member's latest periodic backup has failed, has hung, or is more than two backup "
         f"intervals old. Or a ring worker's backup is older than {OVERDUE_INTERVALS} times its "

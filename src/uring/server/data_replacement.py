@@ -16,6 +16,7 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
+from uring.raft_node.backup.note import NOTE
 from uring.raft_node.store.directory import CONVERTING, JOURNAL, JOURNAL_NEW, LOCK, lock_directory
 from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE, make_private
@@ -30,7 +31,7 @@ MARKER = "FILES-REPLACED"
 """Keeps a node from starting on files that took the place of its own; see ``replaced_files.py``."""
 _NODE_FILES = (
     *(JOURNAL, JOURNAL_NEW, DATABASE, DATABASE_NEW, DATABASE_OLD, admin_token.FILE),
-    *("log", "state", "format-1", CONVERTING, MARKER),
+    *("log", "state", "format-1", CONVERTING, MARKER, NOTE),
 )
 """A node's files in either format, in the order in which they leave."""
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from uring.core.keyspace.state_machine import StateMachine
 from uring.raft_node.applier import apply_batch
 from uring.raft_node.members.cluster_version import VERSION, require_support
-from uring.raft_node.members.member import decode_member, load_member
+from uring.raft_node.members.member import MemberRecord, decode_member, load_member
 from uring.raft_node.peers.address import parse
 from uring.raft_node.raft.membership import decode_conf_change
 from uring.raft_node.raft.types import ConfChangeKind, Entry, EntryKind
@@ -91,17 +91,17 @@ def _unapplied(directory: DataDirectory) -> Iterator[list[Entry]]:
         applied = entries[-1].index
 
 
-def members_of(directory: DataDirectory) -> dict[int, str]:
-    """Return each member's address by node ID, including unapplied membership changes."""
+def members_of(directory: DataDirectory) -> dict[int, MemberRecord]:
+    """Return the members by node ID, including unapplied membership changes."""
     lines = directory.state.member_addresses
-    members = {node_id: load_member(line).address for node_id, line in lines.items()}
+    members = {node_id: load_member(line) for node_id, line in lines.items()}
     for entry in (each for entries in _unapplied(directory) for each in entries):
         if entry.kind is EntryKind.NORMAL:
             continue
         change = decode_conf_change(entry.data)
         if change.context:
             about = decode_member(change.context)
-            members[about.node_id] = about.member.address
+            members[about.node_id] = about.member
         for step in change.changes:
             if step.kind is ConfChangeKind.REMOVE_NODE:
                 members.pop(step.node_id, None)
@@ -150,7 +150,7 @@ def recover(directory: DataDirectory, advertise: str | None) -> None:
             f"{directory.path} holds no data of a cluster, so there is nothing to recover; check "
             "that its disk is mounted, or restore a backup (uring restore)"
         )
-    address = advertise or members_of(directory).get(identity.node_id, "")
+    address = advertise or members_of(directory).get(identity.node_id, MemberRecord("")).address
     if not address:
         raise ValueError("the address of this node is not known; add --advertise HOST:PORT")
     new_cluster.begin(directory)
@@ -224,7 +224,7 @@ def warning(path: Path, node_id: int) -> str:
         members = members_of(directory)
         last = directory.log.last_index()
         term = directory.log.term(last)
-    alive = [address for address in members.values() if _listens(address)]
+    alive = [each.address for each in members.values() if _listens(each.address)]
     return WARNING.format(
         node=node_id,
         index=last,

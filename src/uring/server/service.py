@@ -23,6 +23,7 @@ from uring.core.named_rings import problem_log
 from uring.core.partitions.keeper import Keeper
 from uring.raft_node.backup.directory import Archive
 from uring.raft_node.backup.hung_disk import responsive
+from uring.raft_node.backup.note import NOTE, BackupNote
 from uring.raft_node.backup.schedule import PeriodicBackups
 from uring.raft_node.context import Context
 from uring.raft_node.members.bootstrap import Bootstrap, found_cluster
@@ -299,10 +300,13 @@ class NodeService(ApiService):
 
     def _create_backups(self, path: Path, node: Node, thread: DiskThread) -> PeriodicBackups:
         settings = self.settings
+        directory = self._directory
+        instance = directory.identity.instance_id.hex()
+        note = BackupNote(directory.path / NOTE, instance, directory.log.last_index())
 
         def archive(cluster: str) -> Archive:
             reserve = settings.disk_reserve_mb << 20
-            return Archive(path, cluster, settings.node_id, settings.backup_keep, reserve)
+            return Archive(path, cluster, settings.node_id, settings.backup_keep, reserve, note)
 
         return PeriodicBackups(
             node.context,

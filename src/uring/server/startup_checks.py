@@ -36,6 +36,7 @@ from uring.server import admin_token
 from uring.server.certificate_checks import objections
 from uring.server.data_replacement import require_no_restore
 from uring.server.empty_start import check_empty_start
+from uring.server.later_backups import require_no_later_backup
 from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
 from uring.server.replaced_files import require_original
@@ -75,6 +76,7 @@ def open_data(settings: Settings) -> DataDirectory:
         if not directory.identity.cluster_id:
             require_no_restore(path)
         require_support(directory.state.cluster_version, VERSION)
+        require_no_later_backup(settings, directory)
     except BaseException:
         directory.close()
         raise

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any
@@ -19,6 +20,10 @@ def check_backups(view: ClusterView) -> Iterator[Finding]:
                 continue
             if not all(each["replaced"] for each in backup["other_clusters"]):
                 yield _other_clusters(member, backup)
+            if copy := backup.get("other_copy"):
+                yield _other_copy(member, copy, is_alone=len(cluster.members) == 1)
+            if problem := backup.get("note_problem"):
+                yield _unusable_note(member, problem)
             if backup["problem"]:
                 yield _failing(member, backup, cluster.command)
 
@@ -39,6 +44,44 @@ def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
             f"otherwise, move those files out of the directory on {_host(member)}, and give each "
             "cluster its own --backup-dir",
         ),
+    )
+
+
+def _other_copy(member: MemberView, copy: Mapping[str, Any], is_alone: bool) -> Finding:
+    directory = shlex.quote(copy["directory"])
+    data_dir = shlex.quote(member.location[1] or "DIR")
+    recover = (
+        "if this node's disk went back in time, its fencing tokens are too low: stop it, and "
+        f"restore that backup, or keep this disk with: uring recover --id {member.id} --data-dir "
+        f"{data_dir} --yes"
+    )
+    return Finding(
+        Kind.COPIED_NODE,
+        member.name,
+        "a clone or a snapshot of this node has written to its --backup-dir, so a restore could "
+        "load the wrong data",
+        [
+            f"this node did not write {copy['count']} of the backups under its name, and keeps "
+            f"them; the newest is {copy['last']}",
+            "uring cannot tell which copy is the original",
+        ],
+        (
+            "if a clone is running, stop it, or give it its own --backup-dir",
+            recover if is_alone else "",
+            f"mkdir -p {directory}/set-aside && mv {directory}/{copy['prefix']}*.backup "
+            f"{directory}/set-aside  # on {_host(member)}; the node then makes a new backup",
+        ),
+    )
+
+
+def _unusable_note(member: MemberView, problem: str) -> Finding:
+    return Finding(
+        Kind.NOTICE,
+        f"backups of {member.name}",
+        f"{problem}; backups continue, but the node may take a clone's backups for its own",
+        next=[
+            f"check the data directory on {_host(member)}; the next backup writes the file again"
+        ],
     )
 
 

@@ -59,6 +59,7 @@ class Kind(StrEnum):
     MEMBER_DOWN = "member down"
     NOT_RUNNING = "not running"
     FOREIGN_BACKUPS = "backups of another cluster"
+    COPIED_NODE = "backups of a copy"
     FAILING_BACKUPS = "backup fails"
     CERTIFICATE = "certificate expires"
     EXPOSED = "data readable by others"

@@ -28,6 +28,17 @@ class OtherCluster(Struct, frozen=True):
     """Whether this node's cluster was restored or recovered after that backup was taken."""
 
 
+class OtherCopy(Struct, frozen=True):
+    """Backups under this node's name that a clone or a snapshot of its disk has written."""
+
+    count: int
+    last: str
+    """The name of the newest one."""
+    directory: str
+    prefix: str
+    """How their names begin, and those of the node's own backups."""
+
+
 class BackupStatus(Struct, frozen=True):
     """The status of a node's periodic backups, as shown in /status and in health reports."""
 
@@ -40,6 +51,9 @@ class BackupStatus(Struct, frozen=True):
     problem: str | None = None
     """An error message if the last attempt failed or the last backup is too old, or else None."""
     other_clusters: tuple[OtherCluster, ...] = ()
+    other_copy: OtherCopy | None = None
+    note_problem: str | None = None
+    """Why the node cannot use its list of the backups that it has written, or None."""
 
 
 NOTHING = (0, 0.0, 0.0)

@@ -17,6 +17,7 @@ from __future__ import annotations
 import hashlib
 import struct
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, BinaryIO
 
 import msgspec
@@ -46,6 +47,8 @@ class Manifest(Struct, frozen=True):
     version: str
     cluster_version: int = msgspec.field(default=1, name="level")
     """The cluster version.  A release that does not support it cannot restore the backup."""
+    instance: str = ""
+    """The instance ID of the node's data directory.  Releases before 0.16 leave it out."""
 
 
 class Summary(Struct, frozen=True):
@@ -131,6 +134,12 @@ class BackupReader:
             raise BackupDamaged("the backup is incomplete: its end is missing")
         self._hash.update(data)
         return data
+
+
+def read_manifest(path: Path) -> Manifest:
+    """Return a backup's manifest without verifying the rest.  Raise BackupDamaged or OSError."""
+    with path.open("rb") as file:
+        return BackupReader(file).manifest
 
 
 def _decoded(data: bytes, kind: type[Any]) -> Any:

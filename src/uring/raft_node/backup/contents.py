@@ -9,7 +9,8 @@ from pathlib import Path
 from attrs import frozen
 
 from uring.core.keyspace.records import CLIENT
-from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader, Manifest
+from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader, Manifest, read_manifest
+from uring.raft_node.backup.names import parse_name
 from uring.raft_node.store.records import DATA
 from uring.raft_node.store.snapshots import SnapshotRejected, split_chunk
 
@@ -87,15 +88,36 @@ def list_backups(folder: Path) -> list[Path]:
     return readable + unusable
 
 
+def last_entries(folder: Path) -> dict[str, tuple[int, Path]]:
+    """Return each cluster's highest log index in ``folder`` and its backup, by short cluster ID.
+
+    Periodic backups are not opened, because there can be thousands.  Raises OSError.
+    """
+    found = []
+    for path in folder.iterdir():
+        if parsed := parse_name(path.name):
+            cluster, _, backup = parsed
+            found.append((backup.index, path, cluster))
+            continue
+        with suppress(BackupDamaged, OSError):
+            if _may_be_backup(path):
+                manifest = read_manifest(path)
+                found.append((manifest.index, path, manifest.cluster[:8]))
+    return {cluster: (index, path) for index, path, cluster in sorted(found)}
+
+
+def _may_be_backup(path: Path) -> bool:
+    return not path.name.startswith(".") and path.is_file()
+
+
 def _manifests(
     folder: Path, skipped: Callable[[Path, Exception], None]
 ) -> Iterator[tuple[Path, Manifest]]:
     """Yield the readable backups in ``folder``, except for temporary files."""
     for path in folder.iterdir():
         try:
-            if not path.name.startswith(".") and path.is_file():
-                with path.open("rb") as file:
-                    yield path, BackupReader(file).manifest
+            if _may_be_backup(path):
+                yield path, read_manifest(path)
         except (BackupDamaged, OSError) as problem:
             if path.suffix == ".backup":
                 skipped(path, problem)

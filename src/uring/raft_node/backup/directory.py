@@ -6,11 +6,9 @@ backups are deleted after the rename, so a crash never reduces the number of com
 
 from __future__ import annotations
 
-import calendar
 import errno
 import glob
 import os
-import re
 import shutil
 import time
 from collections.abc import Iterator
@@ -19,13 +17,13 @@ from pathlib import Path
 from tempfile import mkstemp
 from typing import BinaryIO
 
-from attrs import define, field, frozen
+from attrs import define, evolve, frozen
 
-from uring.raft_node.backup.backup_file import BackupReader, Manifest
+from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader, Manifest, read_manifest
+from uring.raft_node.backup.names import Kept, format_name, name_prefix, parse_name
+from uring.raft_node.backup.note import BackupNote
 from uring.utils.system.durable_files import sync, sync_directory
 
-_STAMP = "%Y%m%dT%H%M%SZ"
-_NAME = re.compile(r"uring-(\w+)-node(\d+)-(\d{8}T\d{6}Z)-(\d+)\.backup")
 _REMEDIES = {
     errno.EROFS: "mount it for writing",
     **dict.fromkeys((errno.EACCES, errno.EPERM), "let the node's user read and write it"),
@@ -36,17 +34,6 @@ ABANDONED_SECONDS = 3600.0
 
 class ArchiveError(Exception):
     """A backup could not be stored.  The message is a single line."""
-
-
-@frozen(order=True)
-class Kept:
-    """A complete backup file.  Backups sort by log index, since timestamps may be wrong."""
-
-    index: int
-    taken: float
-    """When the backup was taken, as a Unix timestamp."""
-    name: str = field(order=False)
-    bytes: int = field(order=False)
 
 
 @frozen
@@ -61,15 +48,30 @@ class Archive:
     """The number of backups to keep."""
     reserve: int
     """The number of bytes that must stay free on the file system."""
+    note: BackupNote | None = None
+    """Without a note, all backups under this node's name count as its own."""
 
     @property
-    def _prefix(self) -> str:
-        return f"uring-{self.cluster[:8]}-node{self.node}-"
+    def prefix(self) -> str:
+        return name_prefix(self.cluster, self.node)
 
     def kept(self) -> list[Kept]:
-        """Return this node's backups, oldest first.  Raise ArchiveError if listing them fails."""
+        """Return the backups under this node's name, oldest first.  Raise ArchiveError."""
         own = self.cluster[:8], self.node
         return sorted(kept for cluster, node, kept in self._scan() if (cluster, node) == own)
+
+    def by_writer(self) -> tuple[list[Kept], list[Kept]]:
+        """Split :meth:`kept` into this node's backups and those of a copy of its disk."""
+        kept = self.kept()
+        own = self.note.own(kept, lambda each: self._manifest(each).instance) if self.note else kept
+        return own, sorted(set(kept) - set(own))
+
+    def _manifest(self, backup: Kept) -> Manifest:
+        """Return a backup's manifest, or just its index and time if it is unreadable."""
+        try:
+            return read_manifest(self.path / backup.name)
+        except (BackupDamaged, OSError):
+            return Manifest("", 0, backup.index, 0, 0, backup.taken, "")
 
     def other_clusters(self) -> dict[str, Kept]:
         """Return the newest backup of each other cluster in the directory, by short cluster ID."""
@@ -80,13 +82,10 @@ class Archive:
         """Yield (cluster, node, backup) for every periodic backup in the directory."""
         try:
             for entry in list(os.scandir(self.path)):
-                # Skip a file that another node has just deleted, or whose name has an invalid date.
-                with suppress(FileNotFoundError, ValueError):
-                    if (match := _NAME.fullmatch(entry.name)) and entry.is_file():
-                        cluster, node, stamp, index = match.groups()
-                        taken = float(calendar.timegm(time.strptime(stamp, _STAMP)))
-                        size = entry.stat().st_size
-                        yield cluster, int(node), Kept(int(index), taken, entry.name, size)
+                with suppress(FileNotFoundError):  # Another node has just deleted the file.
+                    if (parsed := parse_name(entry.name)) and entry.is_file():
+                        cluster, node, backup = parsed
+                        yield cluster, node, evolve(backup, bytes=entry.stat().st_size)
         except OSError as problem:
             raise ArchiveError(self._explain(problem)) from problem
 
@@ -96,13 +95,13 @@ class Archive:
         Raise ArchiveError if the file cannot be created, or if the disk has no room for another
         backup as large as the previous one.
         """
-        kept = self.kept()
-        path = self.path / f".{self._prefix}partial"
+        kept, of_copies = self.by_writer()
         try:
-            path.unlink(missing_ok=True)
+            # A draft was left by a crash, unless a copy of this node is writing it right now.
+            for path in () if of_copies else self.path.glob(f".{self.prefix}*partial"):
+                path.unlink(missing_ok=True)
             self.check_room(kept[-1].bytes if kept else 0)
-            descriptor = os.open(path, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600)
-            return Draft(path, os.fdopen(descriptor, "w+b"))
+            return Draft.beside(self.path / self.prefix)
         except OSError as problem:
             raise ArchiveError(self._explain(problem)) from problem
 
@@ -112,13 +111,13 @@ class Archive:
         draft.file.write(piece)
 
     def finish(self, draft: Draft) -> tuple[Kept, list[str]]:
-        """Verify and rename the draft, and delete the oldest backups beyond ``keep``.
+        """Verify and rename the draft, and delete this node's oldest backups beyond ``keep``.
 
         Return the new backup and the names of the deleted files.  Raise BackupDamaged if the draft
         is corrupt, and ArchiveError if an existing backup has newer data.
         """
         manifest = draft.verified()
-        kept = self.kept()
+        kept, _ = self.by_writer()
         newest = max((each.index for each in kept), default=0)
         if manifest.index < newest:
             # Only the last ``keep`` backups are kept, so storing this outdated backup would
@@ -127,15 +126,32 @@ class Archive:
                 f"this node is still catching up: it has applied entry {manifest.index}, and its "
                 f"last backup has entry {newest}"
             )
-        stamp = time.strftime(_STAMP, time.gmtime(manifest.taken))
         size = draft.file.tell()
-        name = f"{self._prefix}{stamp}-{manifest.index}.backup"
+        name = self._claim_name(manifest)
         draft.keep_as(self.path / name)
         others = [each.name for each in kept if each.name != name]
         removed = others[: max(0, len(others) + 1 - self.keep)]
         for other in removed:
             (self.path / other).unlink(missing_ok=True)
         return Kept(manifest.index, float(int(manifest.taken)), name, size), removed
+
+    def _claim_name(self, manifest: Manifest) -> str:
+        """Choose an unused name, and note it.
+
+        A copy of this node backs up in the same second, and may be at the same index.
+        """
+        taken = manifest.taken
+        while True:
+            name = format_name(self.cluster, self.node, taken, manifest.index)
+            taken -= 1
+            if os.path.lexists(self.path / name):
+                continue
+            if self.note is None:
+                return name
+            self.note.add(name)
+            if not os.path.lexists(self.path / name):
+                return name
+            self.note.withdraw(name)
 
     def check_room(self, wanted: int) -> None:
         """Raise ArchiveError if writing ``wanted`` bytes would leave less than ``reserve`` free."""

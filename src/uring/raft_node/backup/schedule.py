@@ -18,10 +18,11 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
-from uring.core.engine.metrics import BackupStatus, OtherCluster
+from uring.core.engine.metrics import BackupStatus, OtherCluster, OtherCopy
 from uring.core.keyspace.successor_revision import clock_revision
 from uring.errors import UringError
-from uring.raft_node.backup.directory import Archive, ArchiveError, Kept
+from uring.raft_node.backup.directory import Archive, ArchiveError
+from uring.raft_node.backup.names import Kept
 from uring.raft_node.backup.streaming import PATIENCE_SECONDS, Backup
 from uring.raft_node.context import Context
 from uring.raft_node.interfaces import Thread
@@ -37,8 +38,8 @@ FIRST_SECONDS = 30.0
 """The longest random delay between a node's start and an overdue backup, in seconds."""
 GRACE_SECONDS = 60.0
 """The last backup is reported as too old after two backup intervals plus this many seconds."""
-RESCAN_SECONDS = 60.0
-"""How often to rescan the directory while it has an unrelated cluster's backups, in seconds."""
+RESCAN_SECONDS = 10.0
+"""How often to rescan the directory while it has backups that do not belong there, in seconds."""
 VERIFY_BYTES_PER_SECOND = 1 << 20
 """The slowest expected disk speed, used to compute the timeout for verifying a backup."""
 OTHER_CLUSTERS_MAX = 8
@@ -69,6 +70,8 @@ class PeriodicBackups:
     _failure: str | None = field(default=None, init=False)
     """The error message of the last attempt, or None if it succeeded."""
     _others: tuple[OtherCluster, ...] = field(default=(), init=False)
+    _copy: OtherCopy | None = field(default=None, init=False)
+    _note_problem: str | None = field(default=None, init=False)
     _timer: LoopingCall = field(init=False)
     _attempt: Deferred[None] | None = field(default=None, init=False)
     _jobs: int = field(default=0, init=False)
@@ -105,6 +108,8 @@ class PeriodicBackups:
             last_seconds=self._seconds,
             problem=self._failure or self._overdue(),
             other_clusters=self._others,
+            other_copy=self._copy,
+            note_problem=self._note_problem,
         )
 
     def _overdue(self) -> str | None:
@@ -175,17 +180,44 @@ class PeriodicBackups:
         if self._jobs:
             raise ArchiveError(_HANGS)
 
-        def scan() -> tuple[list[Kept], dict[str, Kept]]:
+        def scan() -> tuple[list[Kept], list[Kept], dict[str, Kept]]:
             self.wait_for_disk()
-            return archive.kept(), archive.other_clusters()
+            return *archive.by_writer(), archive.other_clusters()
 
-        kept, others = await self._in_thread(scan)
+        kept, of_copies, others = await self._in_thread(scan)
+        if self._copy and not kept:  # The operator has set all backups aside, as the doctor says.
+            self.last = None
+        self._report_note(archive)
+        self._report_copy(archive, of_copies)
         self._note_others(others)
+        is_expected = not of_copies and all(each.replaced for each in self._others)
+        self._rescan_at = math.inf if is_expected else self.context.clock.seconds() + RESCAN_SECONDS
         if self.last is None:
             # Ignore backups that are dated in the future, since the clock must have been wrong.
             self.last = max((each for each in kept if each.taken <= self._wall()), default=None)
         if self._is_due():
             await self._back_up(archive)
+            self._report_note(archive)
+
+    def _report_note(self, archive: Archive) -> None:
+        problem = archive.note.problem if archive.note else None
+        if problem and problem != self._note_problem:
+            self.context.log.warn("{problem}; backups continue", problem=problem)
+        self._note_problem = problem
+
+    def _report_copy(self, archive: Archive, backups: list[Kept]) -> None:
+        if not backups:
+            self._copy = None
+            return
+        last = max(backups, key=lambda each: each.taken).name
+        if self._copy is None:
+            self.context.log.error(
+                "a clone or a snapshot of this node has written {name} to --backup-dir, so a "
+                'restore could load the wrong data; "uring doctor" says what to do',
+                name=last,
+            )
+        directory = str(archive.path).encode("utf-8", "replace").decode()
+        self._copy = OtherCopy(len(backups), last, directory, archive.prefix)
 
     def _note_others(self, newest: dict[str, Kept]) -> None:
         """Record which other clusters have backups in the directory, and log newly found ones."""
@@ -214,8 +246,6 @@ class PeriodicBackups:
                     verb="has" if other.replaced else "has not",
                     name=other.last,
                 )
-        is_expected = all(each.replaced for each in found)
-        self._rescan_at = math.inf if is_expected else context.clock.seconds() + RESCAN_SECONDS
 
     async def _back_up(self, archive: Archive) -> None:
         began = self.context.clock.seconds()

@@ -144,6 +144,7 @@ class Backups:
             taken=context.facts().get("wall_time", 0.0),
             version=context.settings.version,
             cluster_version=state.cluster_version,
+            instance=context.directory.identity.instance_id.hex(),
         )
         backup = Backup(context, manifest, reader, self.running, now)
         self.running.append(backup)

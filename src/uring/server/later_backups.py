@@ -1,0 +1,57 @@
+"""Keeps a cluster's only member from starting on a disk that is older than its backups.
+
+Other members would notice such a disk (``raft_node/members/rollback_detection.py``).  Without them,
+only the backups show that the cluster has gone further.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from twisted.logger import Logger
+
+from uring.raft_node.backup import hung_disk
+from uring.raft_node.backup.contents import last_entries
+from uring.raft_node.store.directory import DataDirectory
+from uring.raft_node.store.failures import DirectoryError
+from uring.server.options import Settings
+from uring.server.recover import members_of
+from uring.server.start_command import recover_command, restore_command
+
+_log = Logger(namespace="uring.store")
+
+
+def require_no_later_backup(settings: Settings, directory: DataDirectory) -> None:
+    """Raise DirectoryError if the node is alone, and a backup has entries that its log lacks."""
+    if settings.backup_dir is None or not _is_only_member(directory):
+        return
+    folder = Path(settings.backup_dir).absolute()
+    try:
+        latest = hung_disk.briefly(lambda: last_entries(hung_disk.responsive(folder)))
+    except OSError as problem:
+        _log.warn(
+            "cannot check whether {folder} has newer backups than this node's data: {reason}",
+            folder=str(folder),
+            reason=problem.strerror,
+        )
+        return
+    index, backup = latest.get(directory.identity.cluster_id.hex()[:8], (0, folder))
+    last = directory.log.last_index()
+    if index <= last:
+        return
+    # "uring restore" may refuse to choose among several clusters.
+    restore = restore_command(settings, folder if len(latest) == 1 else backup)
+    raise DirectoryError(
+        f"{directory.path}: the log ends at entry {last}, but the backup {backup} has entry "
+        f"{index}, so the node would lose writes and repeat fencing tokens.  Either this disk is "
+        "an old copy, or a clone uses the same --backup-dir; first give any clone its own.  To "
+        f'continue with the backup, run "{restore}".  To continue with this disk, without those '
+        f'writes and under higher fencing tokens, run "{recover_command(settings)}"'
+    )
+
+
+def _is_only_member(directory: DataDirectory) -> bool:
+    # A founder that has lost its disk replays a log in which its previous disk was alone at first.
+    identity = directory.identity
+    instances = {node_id: each.instance for node_id, each in members_of(directory).items()}
+    return instances == {identity.node_id: identity.instance_id}
