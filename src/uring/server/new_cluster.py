@@ -17,9 +17,11 @@ from pathlib import Path
 from uring.core.keyspace.state import Readable, Transaction
 from uring.core.keyspace.state_machine import StateMachine
 from uring.core.keyspace.successor_revision import REVISION_MAX, clock_revision
+from uring.raft_node.members import succession
 from uring.raft_node.members.bootstrap import found_cluster
 from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.members.member import MemberRecord
+from uring.raft_node.members.succession import Succession
 from uring.raft_node.raft.types import ConfState, HardState
 from uring.raft_node.store.directory import DataDirectory, explained, open_directory
 from uring.raft_node.store.failures import DirectoryError
@@ -69,7 +71,26 @@ def create(path: Path, node_id: int, address: str, journal_bytes: int) -> None:
 
 def begin(directory: DataDirectory) -> None:
     """Detach an open directory from its old cluster.  The change is synced before returning."""
+    # The record becomes durable in the same flush that removes the old ID.
+    record_replaced(directory, lineage(directory))
     directory.set_cluster_id(UNFINISHED, replace=True)
+
+
+def lineage(directory: DataDirectory) -> Succession:
+    """Return the directory's cluster and its predecessors."""
+    record = succession.load(directory.state)
+    if directory.identity.cluster_id in (b"", UNFINISHED):
+        return record
+    revision = StateMachine().revision(directory.state)
+    return record.including(directory.identity.cluster_id.hex(), revision)
+
+
+def record_replaced(directory: DataDirectory, replaced: Succession) -> None:
+    state = directory.state
+    transaction = state.begin()
+    succession.extend(transaction, replaced)
+    transaction.commit(state.applied_index, state.applied_term)
+    state.write_all()
 
 
 def first_revision(present: int, now: float) -> int:
@@ -103,7 +124,9 @@ def finish(directory: DataDirectory, address: str, keep_owners: bool = False) ->
     index = state.applied_index
     term = state.applied_term
     transaction = state.begin()
-    renew_state(state, transaction, time.time(), keep_owners)
+    now = time.time()
+    renew_state(state, transaction, now, keep_owners)
+    succession.extend(transaction, Succession(at=now))
     member = MemberRecord(address, identity.instance_id)
     transaction.addresses = {identity.node_id: member.line()}
     transaction.conf_state = ConfState(voters=(identity.node_id,))
@@ -116,4 +139,4 @@ def finish(directory: DataDirectory, address: str, keep_owners: bool = False) ->
     batch = log.prepare(HardState(term=max(log.hard_state.term, term) + 1, commit=index))
     batch.write()
     batch.done()
-    directory.set_cluster_id(os.urandom(ID_BYTES), replace=True)
+    directory.set_cluster_id(succession.marked(os.urandom(ID_BYTES)), replace=True)

@@ -206,6 +206,7 @@ def _convert(path: Path, node_id: int, advertise: str | None) -> Path:
     from uring.raft_node.format1 import directories
 
     def found(directory: DataDirectory, address: str) -> None:
+        new_cluster.begin(directory)
         new_cluster.finish(directory, address, keep_owners=True)
 
     with as_owner(path) as place:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -16,10 +17,11 @@ from uring.errors import Conflict
 from uring.raft_node.backup.backup_file import BackupReader, Manifest
 from uring.raft_node.format1.backups import PARTIAL, unpack
 from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.members.succession import Succession
 from uring.raft_node.peers.address import parse
 from uring.raft_node.raft.types import ConfState, SnapshotMeta
 from uring.raft_node.store.directory import JOURNAL, LOCK, DataDirectory, open_directory
-from uring.raft_node.store.failures import DirectoryInUse, StoreFailed
+from uring.raft_node.store.failures import DirectoryError, DirectoryInUse, StoreFailed
 from uring.raft_node.store.snapshots import DATABASE, SnapshotRejected, SnapshotSummary
 from uring.server import admin_token, new_cluster
 from uring.server.data_replacement import MARKER, REPLACED, STAGING, replace_data
@@ -69,17 +71,18 @@ def restore_file(
         if not backup.has_format_1 and backup.manifest.cluster_version > VERSION:
             raise ValueError(f"restore this backup with uring {backup.manifest.version} or newer")
 
-        def build(new: Path) -> None:
+        def build(replaced: Succession, new: Path) -> None:
             try:
-                _fill(new, backup, node_id, advertise, progress, token)
+                _fill(new, backup, replaced, node_id, advertise, progress, token)
             except (SnapshotRejected, StoreFailed) as problem:
                 raise ValueError(f"{problem}; nothing was replaced") from problem
 
         # When root restores into an existing volume, act as the volume's owner so that the node can
         # write to the new files.
         with as_owner(data_dir) if data_dir.exists() else nullcontext(data_dir) as place:
+            replaced = _lineage_of_backup(backup.manifest) | _lineage_of_data(place, node_id)
             try:
-                return Restored(backup.manifest, replace_data(place, build))
+                return Restored(backup.manifest, replace_data(place, partial(build, replaced)))
             except DirectoryInUse:
                 raise ValueError(
                     f"{data_dir} is in use by a running node, whose writes would be lost; stop the "
@@ -120,9 +123,23 @@ def _check_private_directory(data_dir: Path) -> None:
         )
 
 
+def _lineage_of_backup(manifest: Manifest) -> Succession:
+    # The backup's time counts as well, in case this machine's clock is behind.
+    return Succession(at=manifest.taken).including(manifest.cluster, manifest.revision)
+
+
+def _lineage_of_data(path: Path, node_id: int) -> Succession:
+    """Return the clusters that ``--replace`` sets aside, as far as their data is readable."""
+    if (path / JOURNAL).exists():
+        with suppress(DirectoryError, StoreFailed), closing(open_directory(path, node_id)) as old:
+            return new_cluster.lineage(old)
+    return Succession()
+
+
 def _fill(
     path: Path,
     backup: BackupReader,
+    replaced: Succession,
     node_id: int,
     advertise: str,
     progress: Callable[[int], None],
@@ -134,6 +151,7 @@ def _fill(
         new_cluster.begin(directory)
         if not backup.has_format_1:
             _install(directory, backup, progress)
+        new_cluster.record_replaced(directory, replaced)
         new_cluster.finish(directory, advertise)
         if token is not None and not _has_token(directory, token):
             admin_token.write(path, token)

@@ -28,6 +28,7 @@ from uring.raft_node.backup.schedule import PeriodicBackups
 from uring.raft_node.context import Context
 from uring.raft_node.members.bootstrap import Bootstrap, found_cluster
 from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.members.succession import marked
 from uring.raft_node.monitoring.disk_probe import DiskProbe
 from uring.raft_node.node import Node
 from uring.raft_node.peers.address import client_endpoint, client_url
@@ -95,7 +96,7 @@ class NodeService(ApiService):
         if self._directory.log.last_index() and not self._directory.identity.cluster_id:
             # A log without a cluster ID means that the process died while bootstrapping a cluster.
             # Finish the bootstrap.
-            found_cluster(self._directory, self._address, os.urandom(16))
+            found_cluster(self._directory, self._address, marked(os.urandom(16)))
         is_empty = not self._directory.identity.cluster_id
         self._objection = look_for_objection(self.settings) if is_empty else lambda: ""
 

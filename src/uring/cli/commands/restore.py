@@ -61,7 +61,9 @@ def restore(
 ) -> None:
     """Create the data directory of a new single-node cluster from the backup FILE.
 
-    FILE can also be a folder with one cluster's backups, whose newest intact backup is then used.
+    FILE can also be a folder, whose newest intact backup is then used.  Clusters that a restore or
+    a recovery has replaced are skipped, and only one may remain.
+
     The command first shows the backup's cluster, time and key count.  The command warns you if
     another backup in FILE's directory has far more data.
 

@@ -25,7 +25,7 @@ class OtherCluster(Struct, frozen=True):
     last: str
     """The name of that cluster's newest backup."""
     replaced: bool
-    """Whether this node's cluster was restored or recovered after that backup was taken."""
+    """Whether a restore or a recovery has replaced that cluster with this node's."""
 
 
 class OtherCopy(Struct, frozen=True):

@@ -13,6 +13,7 @@ and have 64 bits, unless that module says otherwise.
 - ``b``, ``p``: applied and postponed batches, by node ID and disk (``batch_deduplication.py``).
 - ``v``: the revision at which the access tokens last changed (``keys.py``).
 - ``m``: when each member joined (``raft_node/members/join_history.py``).
+- ``e``: the earlier clusters that this one has replaced (``raft_node/members/succession.py``).
 
 Nodes that have applied the same entries have identical records, except for ``h`` and compacted
 changes.  Each node deletes compacted changes after its next flush, and snapshots and backups omit

@@ -24,6 +24,8 @@ import msgspec
 from attrs import define, field
 from msgspec import Struct
 
+from uring.raft_node.members.succession import Succession
+
 MAGIC = b"uring-backup 1\n"
 BLOCK_BYTES_MAX = 1 << 30
 """The maximum length of a block, in bytes.  A longer block means that the file is corrupt.
@@ -49,6 +51,8 @@ class Manifest(Struct, frozen=True):
     """The cluster version.  A release that does not support it cannot restore the backup."""
     instance: str = ""
     """The instance ID of the node's data directory.  Releases before 0.16 leave it out."""
+    succession: Succession = Succession()
+    """A copy of the state's record, so that backups can be compared without reading them."""
 
 
 class Summary(Struct, frozen=True):

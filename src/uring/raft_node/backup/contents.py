@@ -11,6 +11,8 @@ from attrs import frozen
 from uring.core.keyspace.records import CLIENT
 from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader, Manifest, read_manifest
 from uring.raft_node.backup.names import parse_name
+from uring.raft_node.backup.replacement import has_replaced
+from uring.raft_node.members.succession import has_record
 from uring.raft_node.store.records import DATA
 from uring.raft_node.store.snapshots import SnapshotRejected, split_chunk
 
@@ -68,17 +70,33 @@ def newest_by_cluster(
     """Return each cluster's newest intact backup in ``folder``, or None if all are damaged.
 
     Backups are ordered by log index, because clocks may be wrong and members may lag.  ``skipped``
-    is called for each unusable backup that could be newer.
+    is called for each unusable backup that could be newer.  A cluster is left out if a restore or a
+    recovery has replaced it with another one in ``folder``.
     """
     found = sorted(_manifests(folder, skipped), key=lambda each: (each[1].index, each[1].taken))
+    replaced = _replaced([manifest for _, manifest in found])
     newest: dict[str, Contents | None] = {}
     for path, manifest in reversed(found):
-        if newest.setdefault(manifest.cluster, None) is None:
+        if manifest.cluster not in replaced and newest.setdefault(manifest.cluster, None) is None:
             try:
                 newest[manifest.cluster] = read_contents(path)
             except (BackupDamaged, OSError) as problem:
                 skipped(path, problem)
     return newest
+
+
+def _replaced(manifests: list[Manifest]) -> set[str]:
+    last = {each.cluster: each for each in sorted(manifests, key=lambda each: each.taken)}
+    # Without a record, a high revision may just as well be that of a new, empty cluster.
+    successors = [each for each in last.values() if has_record(each.cluster)]
+    replaced = {
+        other.cluster
+        for own in successors
+        for other in last.values()
+        if other is not own and has_replaced(own.cluster, own.revision, own.succession, other)
+    }
+    # With wrong clocks, two clusters can seem to have replaced each other.
+    return replaced if len(replaced) < len(last) else set()
 
 
 def list_backups(folder: Path) -> list[Path]:

@@ -73,10 +73,11 @@ class Archive:
         except (BackupDamaged, OSError):
             return Manifest("", 0, backup.index, 0, 0, backup.taken, "")
 
-    def other_clusters(self) -> dict[str, Kept]:
-        """Return the newest backup of each other cluster in the directory, by short cluster ID."""
+    def other_clusters(self) -> dict[str, tuple[str, Manifest]]:
+        """Return the name and manifest of each other cluster's newest backup, by short ID."""
         found = sorted(self._scan(), key=lambda each: each[2].taken)
-        return {cluster: kept for cluster, _, kept in found if cluster != self.cluster[:8]}
+        newest = {cluster: kept for cluster, _, kept in found if cluster != self.cluster[:8]}
+        return {cluster: (kept.name, self._manifest(kept)) for cluster, kept in newest.items()}
 
     def _scan(self) -> Iterator[tuple[str, int, Kept]]:
         """Yield (cluster, node, backup) for every periodic backup in the directory."""

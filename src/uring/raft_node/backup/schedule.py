@@ -19,13 +19,15 @@ from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
 from uring.core.engine.metrics import BackupStatus, OtherCluster, OtherCopy
-from uring.core.keyspace.successor_revision import clock_revision
 from uring.errors import UringError
+from uring.raft_node.backup.backup_file import Manifest
 from uring.raft_node.backup.directory import Archive, ArchiveError
 from uring.raft_node.backup.names import Kept
+from uring.raft_node.backup.replacement import has_replaced
 from uring.raft_node.backup.streaming import PATIENCE_SECONDS, Backup
 from uring.raft_node.context import Context
 from uring.raft_node.interfaces import Thread
+from uring.raft_node.members import succession
 from uring.utils.backoff import backoff_delay
 
 CHECK_SECONDS = 1.0
@@ -180,7 +182,7 @@ class PeriodicBackups:
         if self._jobs:
             raise ArchiveError(_HANGS)
 
-        def scan() -> tuple[list[Kept], list[Kept], dict[str, Kept]]:
+        def scan() -> tuple[list[Kept], list[Kept], dict[str, tuple[str, Manifest]]]:
             self.wait_for_disk()
             return *archive.by_writer(), archive.other_clusters()
 
@@ -219,21 +221,18 @@ class PeriodicBackups:
         directory = str(archive.path).encode("utf-8", "replace").decode()
         self._copy = OtherCopy(len(backups), last, directory, archive.prefix)
 
-    def _note_others(self, newest: dict[str, Kept]) -> None:
+    def _note_others(self, newest: dict[str, tuple[str, Manifest]]) -> None:
         """Record which other clusters have backups in the directory, and log newly found ones."""
         context = self.context
-        # The check below reads the state's revision, which is unavailable while a snapshot is being
-        # installed.
+        # The check below reads the state, which is unavailable while a snapshot is being installed.
         if context.installing:
             return
-        # Another cluster's backups are expected here if this cluster replaced that cluster through
-        # a restore or a recovery.  Both operations raise the revision to a very high value that is
-        # computed from the current time.  So this cluster is a replacement if its revision has
-        # reached the value for the time of the other cluster's newest backup.
+        own = context.directory.identity.cluster_id.hex()
         revision = context.state_machine.revision(context.directory.state)
+        record = succession.load(context.directory.state)
         found = [
-            OtherCluster(cluster, kept.name, replaced=revision >= clock_revision(kept.taken))
-            for cluster, kept in newest.items()
+            OtherCluster(cluster, name, has_replaced(own, revision, record, manifest))
+            for cluster, (name, manifest) in newest.items()
         ]
         known = {each.cluster for each in self._others}
         self._others = tuple(sorted(found, key=lambda each: each.replaced)[:OTHER_CLUSTERS_MAX])

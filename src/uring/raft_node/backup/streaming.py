@@ -16,6 +16,7 @@ from uring.core.keyspace.history import ALL_RECORDS
 from uring.errors import Unavailable, UringError
 from uring.raft_node.backup.backup_file import MAGIC, Manifest, Summary, block, padded
 from uring.raft_node.context import Context
+from uring.raft_node.members import succession
 from uring.raft_node.store.snapshots import SnapshotReader
 from uring.utils.batching import batched
 
@@ -79,7 +80,7 @@ class Backup:
             size += len(piece)
             return piece
 
-        yield hashed(MAGIC + block(msgspec.json.encode(self.manifest)))
+        yield hashed(MAGIC + block(msgspec.json.encode(self.manifest, order="deterministic")))
         position: bytes | None = b""
         while position is not None:
             chunk, position = self._reader.read(position, CHUNK_BYTES)
@@ -145,6 +146,7 @@ class Backups:
             version=context.settings.version,
             cluster_version=state.cluster_version,
             instance=context.directory.identity.instance_id.hex(),
+            succession=succession.load(state),
         )
         backup = Backup(context, manifest, reader, self.running, now)
         self.running.append(backup)

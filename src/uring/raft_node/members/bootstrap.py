@@ -22,6 +22,7 @@ from uring.raft_node.interfaces import Directory
 from uring.raft_node.members.admission import Admission
 from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.members.member import MemberRecord, encode_member
+from uring.raft_node.members.succession import marked
 from uring.raft_node.peers.hello import Hello, HelloRefused
 from uring.raft_node.raft.encoding import seal
 from uring.raft_node.raft.membership import encode_conf_change
@@ -173,7 +174,7 @@ class Bootstrap:
             self.node.fail_stop(objection)
             return
         address = self.node.settings.address
-        found_cluster(self.node.directory, address, os.urandom(16), self.first_revision())
+        found_cluster(self.node.directory, address, marked(os.urandom(16)), self.first_revision())
         self.founded(self.core())
 
     def _reason(self) -> str:
