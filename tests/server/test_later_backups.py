@@ -16,6 +16,7 @@ from uring.raft_node.backup.backup_file import read_manifest
 from uring.raft_node.members.member import MemberRecord
 from uring.raft_node.store.directory import open_directory
 from uring.server import later_backups
+from uring.server.data_replacement import BEHIND
 
 
 @slow
@@ -63,6 +64,21 @@ class SnapshotTests(OnlyNodeTestCase):
             each.rename(self.backups / "today")
         (self.backups / "uring-0a0b0c0d-node1-20260102T000000Z-7000.backup").touch()
         self.assertIn(f"uring restore '{self.backups}/today'", await self.refusal())
+
+    async def test_a_refusal_lasts_while_the_folder_is_unreadable_but_not_after_a_recovery(self):
+        await self.refusal()
+        self.backups.rename(self.top / "unmounted")
+        message = await self.refusal()
+        self.assertIn("cannot be read now (No such file", message)
+        self.run_printed(message, "uring recover")
+        self.assertGreater(await self.put(await self.start()), self.revision)
+
+    async def test_a_clone_starts_once_it_has_its_own_folder(self):
+        await self.refusal()
+        self.backups.rename(self.top / "the original's")
+        self.backups.mkdir()
+        await self.start()
+        self.assertFalse((self.data / BEHIND).exists())
 
     async def test_a_node_whose_log_has_all_entries_starts(self):
         await (await self.start(self.top / "original")).stopService()

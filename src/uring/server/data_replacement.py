@@ -29,9 +29,11 @@ REPLACED = "replaced-"
 """The prefix of the subdirectories with old data."""
 MARKER = "FILES-REPLACED"
 """Keeps a node from starting on files that took the place of its own; see ``replaced_files.py``."""
+BEHIND = "BEHIND-BACKUPS"
+"""Remembers that a start was refused because of a later backup; see ``later_backups.py``."""
 _NODE_FILES = (
     *(JOURNAL, JOURNAL_NEW, DATABASE, DATABASE_NEW, DATABASE_OLD, admin_token.FILE),
-    *("log", "state", "format-1", CONVERTING, MARKER, NOTE),
+    *("log", "state", "format-1", CONVERTING, MARKER, BEHIND, NOTE),
 )
 """A node's files in either format, in the order in which they leave."""
 

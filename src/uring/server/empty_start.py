@@ -17,7 +17,7 @@ from uring.raft_node.store.directory import JOURNAL, explained, has_format_1
 from uring.raft_node.store.failures import DirectoryError
 from uring.server.data_replacement import require_no_restore
 from uring.server.options import Settings
-from uring.server.start_command import restore_command
+from uring.server.repair_commands import restore_command
 from uring.utils.inputs.files import exists
 
 _REFUSAL = "node {} has no data, and will not create an empty cluster, because"

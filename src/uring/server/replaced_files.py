@@ -20,7 +20,7 @@ from uring.raft_node.store.failures import DirectoryError, StoreFailed
 from uring.raft_node.store.journal import PAGE
 from uring.server.data_replacement import MARKER, REPLACED, node_files
 from uring.server.options import Settings
-from uring.server.start_command import recover_command, restore_command
+from uring.server.repair_commands import recover_command, restore_command
 from uring.utils.system.durable_files import sync_directory, write_new_file
 
 CHECK_SECONDS = 1.0
@@ -65,7 +65,8 @@ class FileWatch:
         # LevelDB creates and deletes files by name, so a last flush would damage the new ones.
         self.directory.state.health.fail(StoreFailed(reason))
         try:
-            self._mark(path)
+            members = set(self.directory.state.member_addresses)
+            mark(path, is_alone=members == {self.directory.identity.node_id})
         except OSError as problem:
             return (
                 f"{reason}, and {MARKER} cannot be written there ({problem.strerror}).  Before you "
@@ -93,12 +94,13 @@ class FileWatch:
                         return self.alias
         return None
 
-    def _mark(self, path: Path) -> None:
-        # A missing folder is not created, or "mv" would put the original inside it.
-        is_alone = set(self.directory.state.member_addresses) == {self.directory.identity.node_id}
-        with suppress(FileExistsError):
-            write_new_file(path / MARKER, _ONLY_MEMBER if is_alone else _ANY_MEMBER)
-        sync_directory(path)
+
+def mark(path: Path, is_alone: bool) -> None:
+    """Keep nodes from starting in ``path``.  Raises OSError."""
+    # A missing folder is not created, or "mv" would put the original inside it.
+    with suppress(FileExistsError):
+        write_new_file(path / MARKER, _ONLY_MEMBER if is_alone else _ANY_MEMBER)
+    sync_directory(path)
 
 
 def require_original(settings: Settings) -> None:

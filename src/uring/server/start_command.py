@@ -1,4 +1,4 @@
-"""Builds the shell commands that tell an operator how to start or repair a node."""
+"""Builds the shell commands that messages show to tell an operator how to start a node."""
 
 from __future__ import annotations
 
@@ -9,12 +9,6 @@ import sys
 import sysconfig
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-from uring.raft_node.peers.address import advertised
-
-if TYPE_CHECKING:
-    from uring.server.options import Settings
 
 TEXT_BYTES_MAX = 1024
 """The maximum size of a start command or a data directory path.  The size is limited because nodes
@@ -50,25 +44,6 @@ def twist_uring() -> str:
     if not own.exists():
         return f"{shlex.quote(sys.executable)} -m twisted uring"
     return "twist uring" if found and own.samefile(found) else f"{shlex.quote(str(own))} uring"
-
-
-def restore_command(settings: Settings, backup: str | Path | None = None) -> str:
-    """Return the command that replaces the node's data with ``backup``, or its newest one."""
-    backup = backup or settings.backup_dir
-    address = shlex.quote(advertised(settings.advertise or settings.endpoint))
-    return (
-        f"uring restore {_quoted(backup) if backup else 'BACKUP'} --replace --id "
-        f"{settings.node_id} --advertise {address} --data-dir {_quoted(settings.data_dir)}"
-    )
-
-
-def recover_command(settings: Settings) -> str:
-    """Return the command that makes the node's data a new cluster, with higher fencing tokens."""
-    return f"uring recover --id {settings.node_id} --data-dir {_quoted(settings.data_dir)} --yes"
-
-
-def _quoted(path: str | Path) -> str:
-    return shlex.quote(str(Path(path).absolute()))
 
 
 def shown(text: str) -> str:

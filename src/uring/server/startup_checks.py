@@ -39,10 +39,10 @@ from uring.server.empty_start import check_empty_start
 from uring.server.later_backups import require_no_later_backup
 from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
+from uring.server.repair_commands import restore_command
 from uring.server.replaced_files import require_original
 from uring.server.run_as_owner import as_owner, reachable
 from uring.server.security import secure
-from uring.server.start_command import restore_command
 
 _log = Logger(namespace="uring.store")
 
