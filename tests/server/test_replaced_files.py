@@ -14,6 +14,8 @@ from contrib.cluster import free_ports
 from tests.selection import slow
 from tests.server.printed_commands import OnlyNodeTestCase
 from tests.support.waiting import until
+from uring.cli.doctor.local_node import LocalNode
+from uring.core.diagnosis.procfs import Machine
 from uring.raft_node.store.directory import open_directory
 from uring.server import replaced_files
 from uring.server.data_replacement import MARKER
@@ -101,6 +103,13 @@ class NodeTests(OnlyNodeTestCase):
         self.assertNotIn("members", message)
         self.run_printed(message, "uring recover")
         self.assertGreater(await self.put(await self.start()), revision)
+
+    async def test_the_doctor_repeats_the_refusal(self):
+        node, _ = await self.start_and_copy()
+        self.swap()
+        await self.failures.get()
+        local = LocalNode(node.settings, Machine())
+        self.assertIn("uring recover", next(local._replaced_files()).next[0])
 
     async def test_an_immediate_stop_leaves_only_the_marker_in_the_new_files(self):
         self.patch(replaced_files, "CHECK_SECONDS", 3600)

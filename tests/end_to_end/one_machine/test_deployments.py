@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from contrib.cluster import free_ports
-from tests.end_to_end.one_machine.base import IDLE, UP, Up, UpTestCase
+from tests.end_to_end.one_machine.base import IDLE, UP, Up, UpTestCase, command_line
 from tests.selection import slow
 from tests.support.programs import paused, python
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -133,6 +133,16 @@ class ReleaseTests(UpTestCase):
         command = re.search(r'"uring (recover .*?)"', refused.stderr)[1]
         self.assertEqual(self.complete(*URING, *command.split()).returncode, 0)
         self.assertEqual(self.up("--", *URING, "doctor").returncode, 0)
+
+    def test_a_copy_that_arrives_after_the_node_has_exited_is_refused(self):
+        up = self.start(*IDLE)
+        up.wait_for("started")
+        with paused(up.pid):
+            node = up.child("node_program")
+            up.kill_node()
+            wait_until(lambda: not command_line(node))
+            shutil.copytree(self.first.rename(self.top / "old"), self.first)
+        up.wait_for("uring recover")
 
     def test_a_link_to_an_unmounted_disk_is_refused(self):
         self.data.symlink_to(self.top / "disk/node")

@@ -38,8 +38,10 @@ from uring.core.diagnosis.procfs import Machine, Process, is_here
 from uring.raft_node.monitoring.disk_probe import measure
 from uring.raft_node.peers.address import advertised, format_address, listening, parse
 from uring.raft_node.store.directory import LOCK, has_data
+from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.file_permissions import is_exposed
 from uring.server.options import Options, Settings
+from uring.server.replaced_files import require_original
 from uring.server.security import secure
 from uring.server.start_command import twist_uring
 from uring.server.startup_checks import conversion_problem
@@ -121,6 +123,7 @@ class LocalNode:
             *self._ports(view),
             *self._empty_directory(view),
             *self._old_format(),
+            *self._replaced_files(),
             *self._disk(),
         ]
         unreachable = (Kind.UNREACHABLE, self.address)
@@ -247,6 +250,13 @@ class LocalNode:
         """Report a format 1 data directory that the node would fail to convert on startup."""
         if self.process is None and (why := conversion_problem(self.path, self.settings.node_id)):
             text, _, advice = why.partition("; ")
+            yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])
+
+    def _replaced_files(self) -> Iterator[Finding]:
+        try:
+            require_original(self.settings)
+        except DirectoryError as refusal:
+            text, _, advice = str(refusal).partition(".  ")
             yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])
 
     def _doctor_command(self) -> str:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from uring.cli.one_machine import signals
-from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.one_machine.folder import NODE_LOCK, NodeFolder
 from uring.cli.progress import warn
 from uring.utils.backoff import backoff_delay
 
@@ -69,6 +69,10 @@ class SupervisedNode:
     def _start(self) -> None:
         # Running workers may hold locks, which a new, empty node would grant again.
         mode = "reopen" if self._has_served else "create"
+        # A copy can arrive after the node has exited, which then could not mark it.
+        with suppress(OSError):
+            if self._has_served and not os.path.samefile(self._lock, self._folder.path / NODE_LOCK):
+                mode = "replaced"
         arguments = [str(self._folder.path), str(self._listener.fileno()), mode, str(self._alias)]
         self._channel, other = socket.socketpair()
         self._channel.setblocking(False)

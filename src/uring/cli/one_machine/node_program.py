@@ -40,7 +40,7 @@ from uring.server.data_replacement import require_no_restore
 from uring.server.log_format import text_line
 from uring.server.options import Options, Settings
 from uring.server.process import STOP_SECONDS, NodeProcess, configure_process
-from uring.server.replaced_files import require_original
+from uring.server.replaced_files import mark, require_original
 from uring.server.watchdog import exit_after
 from uring.utils.inputs.token_files import read_token
 
@@ -118,7 +118,7 @@ def _show_warning(event: LogEvent) -> None:
             os.write(2, f"uring: node: {text_line(event)}".encode())
 
 
-def main(folder: NodeFolder, listener: socket.socket, may_create: bool, alias: NodeFolder) -> None:
+def main(folder: NodeFolder, listener: socket.socket, mode: str, alias: NodeFolder) -> None:
     from twisted.internet import reactor
 
     gc.freeze()
@@ -127,7 +127,7 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool, alias: N
     try:
         node = SoleNode(folder, listener, reactor)
         Thread(target=node.stop_with_parent, daemon=True).start()
-        if may_create and folder.is_new:
+        if mode == "create" and folder.is_new:
             settings = node.settings
             size = settings.journal_mb << 20
             new_cluster.create(folder.data, settings.node_id, settings.endpoint, size)
@@ -137,6 +137,8 @@ def main(folder: NodeFolder, listener: socket.socket, may_create: bool, alias: N
                 f"{folder.data} has lost its data; put it back, or restore it with: "
                 f"{assignment(folder.path)} uring restore BACKUP --replace"
             )
+        if mode == "replaced":
+            mark(folder.data, is_alone=True)
         node.data_alias = alias.data
         require_original(evolve(node.settings, data_dir=str(alias.data)))
     except PermissionError as problem:
@@ -155,6 +157,6 @@ if __name__ == "__main__":
     main(
         NodeFolder(Path(path)),
         socket.socket(fileno=int(descriptor)),
-        mode == "create",
+        mode,
         NodeFolder(Path(alias)),
     )
