@@ -43,6 +43,7 @@ CASES = {
     "command-first": sites.command_first,
     "missing-backup": sites.missing_backup,
     "restored-successor": sites.restored_successor,
+    "restored-successor-after-swap": partial(sites.restored_successor, step="mark"),
     "hanging-backup": sites.hanging_backup,
     "staging": sites.staging,
 }

@@ -74,14 +74,14 @@ def missing_backup(site):
     yield "the new files are set aside", replaced_writes(site.workers["a"], tenant) == [write]
 
 
-def restored_successor(site):
-    """The cluster is restored before a ring that has started empty has replaced its files."""
+def restored_successor(site, step="download"):
+    """The cluster is restored while a ring that has started empty is replacing its files."""
     begin(site, "a")
     loss = lose_site(site)
     with commands.moved_away(site.backup):
         yield _start_empty(site)
     path = site.directory / "cluster.backup"
-    with commands.paused_loader(site, loss.arguments, "download") as loader:
+    with commands.paused_loader(site, loss.arguments, step) as loader:
         site.uring("backup", path).check_returncode()
         loader.kill()
     replace_cluster(site.nodes, path)

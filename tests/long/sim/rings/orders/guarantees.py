@@ -124,11 +124,17 @@ class OrderGuarantees(Guarantees):
 
     def _check_no_survivor(self, number, before):
         order = before.order
-        if order and order.kind == "replace" and order.manifest not in self._swapped_after:
+        is_replace = order is not None and order.kind == "replace"
+        if is_replace and order.manifest not in self._swapped_after:
             return
+        last = self._last_write.get(number)
+        is_unwritten = is_replace and self._swapped_after[order.manifest] == last
         for disk in self.world.usable_disks():
-            is_newest = self._last_write.get(number) in disk.data[number]
-            is_held = disk.marks[number].kind == "held"
+            mark = disk.marks[number]
+            if is_unwritten and mark.is_covered_by(before.generation - 1):
+                continue  # it died between its swap and its mark, so it has only the backup's files
+            is_newest = last in disk.data[number]
+            is_held = mark.kind == "held"
             if is_held and self._has_escaped_bar(disk):
                 self.freshness.forget_decision(number)
             else:
