@@ -11,10 +11,11 @@ from tests.support.waiting import WAIT_SECONDS
 from uring.core.diagnosis.diagnose import diagnose_from_node
 from uring.core.diagnosis.findings import Kind
 from uring.raft_node.backup import note
+from uring.raft_node.backup.backup_file import read_manifest
 from uring.raft_node.backup.directory import Archive, Draft
 from uring.raft_node.backup.names import format_name
 from uring.raft_node.backup.note import NOTE, BackupNote
-from uring.raft_node.backup.schedule import RESCAN_SECONDS
+from uring.raft_node.backup.schedule import RESCAN_SECONDS, RETRY_SECONDS
 
 
 class CopyTestCase(PeriodicTestCase):
@@ -72,6 +73,9 @@ class CloneTests(CopyTestCase):
         self.assert_kept_and_reported(name)
         self.restart()
         self.assert_kept_and_reported(name)
+
+    def test_a_clone_whose_clock_is_behind_is_reported(self):
+        self.assert_kept_and_reported(self.plant(index=1, later=-HOUR))
 
     def test_a_clone_of_an_earlier_release_is_noticed_while_the_node_runs(self):
         name = self.plant(instance=b" " * 32)
@@ -151,6 +155,20 @@ class FalseAlarmTests(CopyTestCase):
             patch.restore()
             self.restart()
             self.assert_only_the_last_backup_is_left()
+
+    def test_backups_are_recognized_after_their_disk_was_unmounted(self):
+        (self.path / self.first).unlink()
+        self.reserve = 1 << 60
+        self.back_up()
+        self.restart()
+        self.reserve = 0
+        (self.path / self.first).write_bytes(self.content)
+        self.pass_time(RETRY_SECONDS)
+        self.assert_only_the_last_backup_is_left()
+
+    def test_a_second_backup_at_the_same_time_and_index_is_no_clone(self):
+        self.periodic.archive("63" * 16)._claim_name(read_manifest(self.path / self.first))
+        self.assert_only_the_last_backup_is_left()
 
     def test_a_backup_that_was_forgotten_can_be_put_back(self):
         self.patch(note, "MISSING_MAX", 1)

@@ -29,7 +29,7 @@ NOW = 1_800_000_000.0
 def cluster(at, restored=None, is_old_release=False):
     """Return the last backup of a cluster that began ``at`` some hour, and ran for half an hour."""
     began = NOW + 3600 * at
-    record = Succession()
+    record = Succession(at=0 if is_old_release else began)
     if restored is not None:
         record = restored.succession
         if not is_old_release:
