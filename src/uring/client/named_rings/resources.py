@@ -59,6 +59,8 @@ class Resources:
             self.reports = hooks.reports
             self.gates.on_revoke = hooks.lose
         self.storage = Storage(runtime, storage, self._storage_returned)
+        self.may_send = True
+        """False while the worker's files may be outdated, which their receiver could not tell."""
 
     def problems(self, text: str, topic: Topic = "") -> ProblemGroup:
         """Return a group for faults that neither a restart nor less traffic would fix."""

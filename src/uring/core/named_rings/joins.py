@@ -177,8 +177,9 @@ def _check_last_join(draft: Draft, request: JoinRequest) -> None:
     mistake = f"  The ID {last.accepted} was accepted instead." if last.accepted else ""
     raise Refused(
         f"this copy of the directory of {request.name!r} is outdated, because the worker has "
-        f"since joined with another copy; use that one.{mistake}  If it is lost, give up its "
-        f"writes, and start this worker again: {command}"
+        f"since joined with another copy; use that one.{mistake}  If it is lost, accept this "
+        "copy, and start the worker again.  That gives up the other copy's writes, unless the "
+        f"worker has backup=, and you then load that, as uring doctor says: {command}"
     )
 
 

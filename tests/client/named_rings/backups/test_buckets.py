@@ -153,6 +153,17 @@ class MemoryTests(BucketTestCase):
         }
         self.assertEqual(listed, {"", *map(str, range(SIZE))})
 
+    def test_a_bucket_that_is_put_back_gets_the_newest_state_again(self):
+        self.a.back_up({"x": b"1"})
+        earlier = content(self.backup)
+        self.a.back_up({"x": b"22"})
+        self.empty(self.backup)
+        for name, data in earlier.items():
+            (self.backup / name).write_bytes(data)
+        for _ in range(2):
+            self.a.back_up()
+        self.assert_restores({"x": b"22"})
+
     def test_an_idle_round_makes_six_requests(self):
         self.run_round(self.a)
         requests = self.record()

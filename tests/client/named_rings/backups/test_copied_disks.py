@@ -1,5 +1,6 @@
 """Real workers report a copy of their disk or of their backup, and the printed ways out work."""
 
+import os
 import shlex
 import shutil
 import subprocess
@@ -8,7 +9,9 @@ from tests.client.named_rings.backups.both_stores import InBucket
 from tests.client.named_rings.backups.support import SIZE, notes
 from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.named_rings.backups.worker import peer_check
+from uring.client.named_rings import worker
+from uring.client.named_rings.backups.worker import child, peer_check, worker_backup
+from uring.client.wrappers import core_of
 
 
 class CopyTestCase(WorkerTestCase):
@@ -33,7 +36,7 @@ class CopyTestCase(WorkerTestCase):
         return notes(self.base / "all/1/db")
 
 
-class SnapshotTests(CopyTestCase):
+class OutdatedDiskTestCase(CopyTestCase):
     def setUp(self):
         super().setUp()
         self.root = self.base / "a/vnodes"
@@ -58,6 +61,8 @@ class SnapshotTests(CopyTestCase):
             else:
                 subprocess.run(words, check=True)
 
+
+class SnapshotTests(OutdatedDiskTestCase):
     def test_the_worker_keeps_serving_and_continues_once_its_disk_is_kept(self):
         with self.join("a") as a:
             keep = self.printed("rm ")
@@ -65,7 +70,7 @@ class SnapshotTests(CopyTestCase):
             self.write(a, 1, "afterwards")
             self.run_printed(keep)
             self.wait_until_healthy("a")
-            wait_until(lambda: "no sequence number" in str(self.findings("notices")), "the notice")
+            self.assertEqual(self.report_of("a")["notice"], "")
         self.assertEqual(self.backed_up_notes(), ["old", "afterwards"])
 
     def test_loading_the_backup_keeps_the_disks_own_writes(self):
@@ -85,6 +90,32 @@ class SnapshotTests(CopyTestCase):
 
 class BucketSnapshotTests(InBucket, SnapshotTests):
     pass
+
+
+class OutdatedWorkerTests(OutdatedDiskTestCase):
+    def test_its_vnodes_move_only_after_the_operator_has_chosen(self):
+        self.patch(worker_backup, "FIRST_LOOK_SECONDS", 3600)
+        with self.join("b"), self.join("a") as a:
+            keep = self.printed("rm ")
+            self.assertEqual(self.ring.owner(vnode=SIZE - 1).name, "a")
+            self.assertFalse(core_of(a)._resources.claims)
+            self.run_printed(keep)
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+            self.assertEqual(self.ring.owner(vnode=SIZE - 1).name, "b")
+
+    def test_a_backup_that_hangs_from_the_start_delays_moves_only_briefly(self):
+        self.patch(worker_backup, "FIRST_LOOK_SECONDS", 0.2)
+        self.patch(worker, "LAST_ROUND_SECONDS", 0)
+        self.patch(child, "STALL_SECONDS", 3600)
+        (self.backup / "backup.json").unlink()
+        os.mkfifo(self.backup / "backup.json")
+        with self.join("a"), self.join("b", backup=None):
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+
+    def test_a_root_without_its_number_is_a_notice(self):
+        next(self.root.glob("backup-sequence-*")).unlink()
+        with self.join("a"):
+            wait_until(lambda: "no sequence number" in str(self.findings("notices")), "the notice")
 
 
 class SeveralWorkersTests(CopyTestCase):

@@ -50,7 +50,7 @@ class PromiseTests(BackupTestCase):
         self.assertEqual(self.download(self.a.began), {"x": b"1"})
         text = str(self.assertRaises(BackupError, self.download, self.a.began + 0.001))
         self.assertRegex(text, "backup= is an older copy.*Correct backup=")
-        self.assertTrue(text.endswith(f"uring ring recover --ring files --from {self.backup}"))
+        self.assertIn(f"`uring ring recover --ring files --from {self.backup}`", text)
         self.assertLess(len(text) - len(str(self.backup)), TEXT_LENGTH - 200)
 
     def test_a_pinned_manifest_is_loaded_whatever_its_time(self):

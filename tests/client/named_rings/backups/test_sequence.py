@@ -257,6 +257,12 @@ class AdoptionTests(SequenceTestCase):
         self.clock.advance(7 * DAY)
         self.assertEqual(self.notice_of(snapshot), "")
 
+    def test_restored_files_cause_no_notice(self):
+        restored = self.new_disk()
+        self.reader().write_record(str(restored.root), [1])
+        restored.back_up({"x": b"old"})
+        self.assertEqual(self.notice_of(restored), "")
+
     def test_an_upgrade_keeps_the_state_of_the_earlier_release_without_a_notice(self):
         self.rewrite_manifest(adopted_at=0)
         self.put_record(replace(self.record(), sequence=0))

@@ -168,7 +168,7 @@ class CommandTests(SynchronousTestCase):
         commands.give_up(site, site.workers["a"])
         commands.run(site, "recover", "--from", newer, "--lost", "a")
         (command,) = set(
-            re.findall(r"run: uring ring (recover .*?--from \S+)", self.start_refusing_loader())
+            re.findall(r"run `uring ring (recover .*?--from \S+)`", self.start_refusing_loader())
         )
         commands.run(site, *shlex.split(command))
         self.check_recovered()

@@ -104,6 +104,7 @@ class Copier:
         self._progress: list[Progress] = []
         self._progress_read_at = -math.inf
         self._progress_due_at = math.inf
+        self._stored_number = 0
         self._doubts_deleting = True
         self._warning = ""
         """A fault that has not failed a pass.  The worker gets it with the next progress."""
@@ -307,12 +308,17 @@ class Copier:
         self._progress_due_at = time.monotonic() + PROGRESS_SECONDS
         self._identity.check(self._backup)
         previous = self._backup.progress_of(opening.worker)
+        if previous is None or previous.sequence < self._stored_number:
+            # The backup may have been put back, and lack what this process remembers of it.
+            for vnode in self._vnodes.values():
+                vnode.cache.forget()
         number = self._sequence.advance(previous)
         lag = self._clock.lag()
         progress = Progress(
             self._id, opening.worker, passes, opening.interval, time.time(), lag, number
         )
         self._backup.add_progress(progress, previous)
+        self._stored_number = number
         return number
 
     def _store_progress(self, request: StoreProgress) -> Done:

@@ -174,6 +174,8 @@ class DiskSequence(Struct, frozen=True):
     """When the root had no number, and took the backup's.  It identifies the series of numbers."""
     was_damaged: bool = False
     """Whether that was because this record was damaged."""
+    is_explained: bool = False
+    """Whether that followed a restore, or an operator's choice after a refusal."""
     has_replaced_files: bool = False
     """Whether the root has since continued a vnode that another series had backed up."""
     overtaken_at: _Time | None = None

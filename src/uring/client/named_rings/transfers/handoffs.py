@@ -92,6 +92,8 @@ class Handoffs:
         """Start as many transfers as ``parallel`` allows."""
         resources = self._resources
         self._withdraw_reports_of_dead_targets(session.state)
+        if not resources.may_send:
+            return
         while len(self._active) + self._drained < resources.options.parallel:
             target, batch = self._next_batch(session)
             if not batch:

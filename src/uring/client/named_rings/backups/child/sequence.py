@@ -32,6 +32,7 @@ from uring.client.named_rings.backups.records import (
 )
 from uring.client.named_rings.directory.state_file import NAME as STATE_NAME
 from uring.client.named_rings.errors import CopiedDisk
+from uring.client.named_rings.folders.restored import Restored
 from uring.client.named_rings.folders.root import RECORD_NAME, sequence_path
 from uring.client.named_rings.folders.tree import shown
 from uring.core.recipes.rings import load_command, ring_command
@@ -77,7 +78,7 @@ class Sequence:
             return self._fault
         if stored.was_damaged:
             reason = f"has found {shown(self._path)} damaged"
-        elif stored.has_replaced_files:
+        elif stored.has_replaced_files and not stored.is_explained:
             reason = "has found no sequence number in its storage's root"
         else:
             return ""
@@ -99,9 +100,10 @@ class Sequence:
                 self._path = path
                 self._stored = None
             try:
+                was_refused = self._stored is not None and self._stored.overtaken_at is not None
                 self._stored = self._read()
                 if self._stored is None:
-                    self._adopt(_number_of(record))
+                    self._adopt(_number_of(record), was_refused)
             except OSError as error:
                 self._note_fault(error)
             self._compare(record)
@@ -133,13 +135,15 @@ class Sequence:
             if (stored := self._stored) is not None and not stored.has_replaced_files:
                 self._store(replace(stored, has_replaced_files=True))
 
-    def _adopt(self, found: int) -> None:
+    def _adopt(self, found: int, was_refused: bool) -> None:
         # The backup may be an older copy, and be corrected later.  The clock puts the new series
         # ahead of the newer copy's, too.
         clock = min(int(time.time() * ADOPTION_STEP), _CLOCK_MAX)
         number = max(found + ADOPTION_STEP, clock) + _step()
         was_damaged = os.path.exists(self._path) and self._unseal() is None
-        self._store(DiskSequence(self._opening.worker, number, time.time(), was_damaged))
+        is_explained = was_refused or Restored.read(self._root) is not None
+        worker = self._opening.worker
+        self._store(DiskSequence(worker, number, time.time(), was_damaged, is_explained))
 
     def _compare(self, record: Progress | None) -> None:
         if (stored := self._stored) is None:
@@ -207,7 +211,8 @@ class Sequence:
         return CopiedDisk(
             f"another copy of its disk last wrote to the backup at {local_time(wrote_at)}, and "
             f"{activity}.  One of the two is a snapshot or a clone, and uring cannot tell which.  "
-            "This one keeps serving, but backs nothing up until you choose",
+            "This one keeps serving, but neither backs its vnodes up nor hands them over until you "
+            "choose",
             steps,
         )
 

@@ -133,7 +133,7 @@ def too_old(
     return BackupError(
         f"this worker's backup= {cause} an older copy: it {reach}, but the command has promised "
         f"every write from before {local_time(promised)}.  Correct backup=, and restart the "
-        f"worker.  Or, to give up the later writes, run: {command}"
+        f"worker.  Or run `{command}`, which gives up the later writes"
     )
 
 

@@ -67,6 +67,7 @@ class Rounds:
     ) -> None:
         self.inbox = Inbox(opening)
         self.on_round: Callable[[], None] = lambda: None
+        self.on_first_open: Callable[[], None] = lambda: None
         self._resources = resources
         self._options = options
         self._child = child
@@ -116,6 +117,12 @@ class Rounds:
 
     def status(self) -> Status:
         return self._view.status(self._resources.gates.served(), self._seconds())
+
+    @property
+    def is_disk_in_doubt(self) -> bool | None:
+        """Whether another copy of the disk has written, or None until the first look has ended."""
+        results = self._results
+        return results.conflict is not None if results.has_tried_opening else None
 
     def peer_record(self) -> PeerRecord | None:
         return self._results.peer_record
@@ -169,6 +176,7 @@ class Rounds:
             self._results.last_round = Coverage(0, began)
         except Exception as error:
             self._results.failure = self._recover_from(error)
+            self._results.has_tried_opening = True
             self._unstored.clear()
             self._log(self._results.failure)
             self.inbox.clear_arrivals()  # the next round has them all
@@ -202,6 +210,9 @@ class Rounds:
             raise
         self._results.id = opened.id
         self._results.conflict = None
+        if not self._results.has_tried_opening:
+            self._results.has_tried_opening = True
+            self.on_first_open()
         self._results.peer_record = PeerRecord(
             opened.id, opening.peer, opened.peer_sequence, self._seconds()
         )

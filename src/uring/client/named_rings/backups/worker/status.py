@@ -68,6 +68,8 @@ class Results:
     sequence: int = 0
     notice: str = ""
     conflict: BackupConflict | None = None
+    has_tried_opening: bool = False
+    """It is set after ``conflict``."""
     peer_record: PeerRecord | None = None
     failure: str = ""
     """Why the last round could not open the backup, or store its progress."""

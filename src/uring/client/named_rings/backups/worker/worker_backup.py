@@ -26,6 +26,8 @@ from uring.core.recipes.worker_reports import BackupConflict, BackupReport
 from uring.errors import UringError
 
 REVIEW_SECONDS = 1.0
+FIRST_LOOK_SECONDS = 10.0
+"""How long a new worker's handoffs wait for a hanging backup to say whether its disk is a copy."""
 
 
 class WorkerBackup:
@@ -51,12 +53,15 @@ class WorkerBackup:
         self._rounds = Rounds(resources, options, child, opening)
         in_loop = runtime.threadsafe()
         self._rounds.on_round = lambda: in_loop(resources.changes.wake)
+        self._rounds.on_first_open = self._rounds.on_round
         resources.gates.on_open = self._rounds.note_arrival
         resources.storage.before_call = self._rounds.interrupt
         resources.storage.link.before_creating = self._rounds.note_new_folder
         self._peer_check = PeerCheck(resources)
         self._peer_record: PeerRecord | None = None
         self._logged_steps: tuple[str, ...] = ()
+        self._first_look_until = runtime.seconds() + FIRST_LOOK_SECONDS
+        resources.may_send = False
         self._has_started = False
         self._is_running = False
         self._lease = 0
@@ -120,6 +125,7 @@ class WorkerBackup:
     async def _review_until_left(self) -> None:
         resources = self._resources
         while not self._membership.has_left:
+            self._update_handoffs()
             if (session := self._membership.session) is not None:
                 try:
                     await self._review(session)
@@ -131,6 +137,16 @@ class WorkerBackup:
             await resources.changes.wait(REVIEW_SECONDS)
         self._rounds.stop()
         self._problem.withdraw()
+
+    def _update_handoffs(self) -> None:
+        """A receiver would back outdated files up as current ones, and report no error."""
+        resources = self._resources
+        is_in_doubt = self._rounds.is_disk_in_doubt
+        if is_in_doubt is None:
+            is_in_doubt = resources.runtime.seconds() < self._first_look_until
+        if resources.may_send == is_in_doubt:
+            resources.may_send = not is_in_doubt
+            resources.changes.notify()
 
     async def _review(self, session: Session) -> None:
         now = self._resources.runtime.seconds()
