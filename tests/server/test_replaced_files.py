@@ -3,6 +3,9 @@
 import errno
 import os
 import shutil
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from unittest import mock
@@ -11,12 +14,17 @@ from twisted.internet import reactor
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.cluster import free_ports
+from tests.raft_node.store.base import commit, merge, run, write
+from tests.raft_node.store.test_state import transfer
 from tests.selection import slow
 from tests.server.printed_commands import OnlyNodeTestCase
-from tests.support.waiting import until
+from tests.support.waiting import WAIT_SECONDS, until
 from uring.cli.doctor.local_node import LocalNode
 from uring.core.diagnosis.procfs import Machine
+from uring.raft_node.store import state as state_module
 from uring.raft_node.store.directory import open_directory
+from uring.raft_node.store.failures import StoreFailed
+from uring.raft_node.store.leveldb import flush
 from uring.server import replaced_files
 from uring.server.data_replacement import MARKER
 from uring.server.options import Options
@@ -50,6 +58,84 @@ class WatchTests(SynchronousTestCase):
         self.assertIn("recent writes may be missing", self.watch.check())
         self.assertTrue((self.data / MARKER).exists())
         self.assertIsNone(self.watch.check())
+
+    def installation(self):
+        """Return the job that installs another directory's snapshot."""
+        source = self.enterContext(closing(self.open(self.top / "source")))
+        commit(source.state, 20, {b"key": b"value"})
+        writer = self.directory.state.snapshot_writer()
+        with closing(source.state.snapshot_reader()) as reader:
+            writer.finish(transfer(reader, writer), reader.meta)
+        return self.directory.install(writer)
+
+    def assert_each_database_file_is_watched(self):
+        aside = self.top / "aside"
+        for pattern in ("CURRENT", "MANIFEST-*", "LOCK", "*.values"):
+            (path,) = self.data.glob(f"db/{pattern}")
+            path.rename(aside)
+            self.assertIsNotNone(FileWatch(self.directory, self.link).check(), pattern)
+            path.write_bytes(b"MANIFEST-000001\n" if pattern == "CURRENT" else aside.read_bytes())
+            self.assertIsNotNone(FileWatch(self.directory, self.link).check(), pattern)
+            aside.rename(path)
+            self.assertIsNone(self.watch.check())
+        self.assertTrue((self.data / MARKER).exists())
+
+    def test_the_database_is_watched_although_the_journal_stays(self):
+        self.assert_each_database_file_is_watched()
+
+    def test_an_installed_snapshot_is_watched_and_no_alarm_during_its_swap(self):
+        found = []
+        swap_in = state_module.swap_in
+        thread = self.enterContext(ThreadPoolExecutor(1))
+
+        def check_after_swap(path):
+            swap_in(path)
+            found.append(thread.submit(self.watch.check).result(WAIT_SECONDS))
+
+        self.patch(state_module, "swap_in", check_after_swap)
+        job = self.installation()
+        job.write()
+        job.done()
+        self.assertEqual((found, self.watch.check()), ([None], None))
+        self.assert_each_database_file_is_watched()
+
+    def test_an_installation_that_fails_halfway_is_no_replacement(self):
+        def fail(path):
+            (path / "db").rename(path / "db.old")
+            raise OSError(errno.EIO, "")
+
+        self.patch(state_module, "swap_in", fail)
+        self.assertRaises(StoreFailed, self.installation().write)
+        self.assertIsNone(self.watch.check())
+
+    def test_flushes_and_compactions_are_no_replacement(self):
+        write(self.directory.log, run(1, 6))
+        for index in range(1, 7):
+            commit(self.directory.state, index, {b"key": b"%d" % index})
+        merge(self.directory.state)
+        self.assertIsNone(self.watch.check())
+        flush(self.directory.state.db)  # as LevelDB does by itself when its memtable is full
+        self.assertIsNone(self.watch.check())
+
+    def test_files_that_a_flush_has_added_since_a_copy_must_not_be_deleted(self):
+        write(self.directory.log, run(1, 1))
+        before = contents(self.data / "db")
+        commit(self.directory.state, 1, {b"key": b"value"})
+        after = contents(self.data / "db")
+        for path in after.keys() - before.keys():
+            path.unlink()
+        for path in before.keys() - after.keys():
+            path.write_bytes(before[path])
+        self.assertIsNotNone(self.watch.check())
+
+    @slow
+    def test_the_check_leaves_the_database_locked(self):
+        self.watch.check()
+        code = "import fcntl; fcntl.lockf(open('LOCK', 'a'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
+        other = subprocess.run(
+            [sys.executable, "-Sc", code], cwd=self.data / "db", capture_output=True, check=False
+        )
+        self.assertIn(b"BlockingIOError", other.stderr)
 
     def test_a_missing_folder_is_reported_and_not_created(self):
         self.data.rename(self.top / "moved")

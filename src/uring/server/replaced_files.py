@@ -81,8 +81,10 @@ class FileWatch:
 
     def _replaced_path(self) -> Path | None:
         file = self.directory.log.journal.file
+        database = self.directory.state.database
         try:
-            if not file.is_at(self.directory.path / JOURNAL):
+            # rsync can skip the journal, whose size never changes, and replace the other files.
+            if not file.is_at(self.directory.path / JOURNAL) or database.is_displaced():
                 return self.directory.path
         except OSError as problem:
             if problem.errno in (errno.ENOENT, errno.ESTALE):

@@ -36,6 +36,7 @@ from uring.raft_node.store import snapshots as snapshots_module
 from uring.raft_node.store import tombstones
 from uring.raft_node.store import value_log as value_log_module
 from uring.raft_node.store.directory import DataDirectory, _open, explained
+from uring.raft_node.store.fixed_files import FixedFiles
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.log import WINDOW_BYTES
 from uring.raft_node.store.snapshots import DATABASE
@@ -256,6 +257,7 @@ def simulated_files(random: Random) -> Iterator[None]:
         patch.object(tombstones, "perf_counter", itertools.count().__next__),
         patch.object(tombstones, "thread_time", itertools.count().__next__),
         patch_file_system(journal_module, JournalOs()),
+        patch.object(FixedFiles, "of", lambda path: None),
         patch.object(leveldb_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "create_file", _create_journal),

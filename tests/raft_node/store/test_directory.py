@@ -255,6 +255,7 @@ class RefusalTests(DirectoryTestCase):
             for file in (copy / "db").glob(pattern):
                 file.unlink()
             self.assertIn("is damaged", self.refused(copy))
+            self.assertNotIn("b'", self.refused(copy))
             self.assertEqual(list((copy / "db").glob(pattern)), [])
 
 

@@ -31,7 +31,7 @@ from uring.raft_node.store.directory import (
     lock_directory,
     open_directory,
 )
-from uring.raft_node.store.failures import DirectoryError, StoreDamaged
+from uring.raft_node.store.failures import DirectoryError, StoreDamaged, describe
 from uring.raft_node.store.journal import JOURNAL_BYTES
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.records import Covered
@@ -172,7 +172,7 @@ def _opened(path: Path, node_id: int) -> Iterator[OldDirectory]:
         ) from error
     except (StoreDamaged, plyvel.CorruptionError) as error:
         raise DirectoryError(
-            f"{path}: has format 1, and is damaged ({' '.join(str(error).split())}); nothing was "
+            f"{path}: has format 1, and is damaged ({describe(error)}); nothing was "
             "changed: convert another member with uring recover, or restore a backup"
         ) from error
     finally:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from attrs import define, field
 
 from uring.raft_node.store.failures import Health
+from uring.raft_node.store.fixed_files import FixedFiles
 from uring.raft_node.store.leveldb import (
     MIB,
     Cursor,
@@ -82,6 +83,8 @@ class Database:
     db: LevelDB
     values: ValueLog
     health: Health
+    fixed_files: FixedFiles | None = None
+    """None while LevelDB is closed."""
     gate: threading.Lock = field(factory=threading.Lock, init=False)
     """The lock that keeps LevelDB from being closed while the reactor thread uses it.  Other
     threads must hold it only briefly, or they would block the reactor."""
@@ -121,9 +124,22 @@ class Database:
 
     def close(self) -> None:
         """Close LevelDB and its snapshots.  Requires both gates."""
+        self.fixed_files = None
         for release in self._releases:
             release()
         self.db.close()
+
+    def is_displaced(self) -> bool:
+        """Return whether somebody has replaced files that are in use.  Raises OSError."""
+        # Another thread may be installing a snapshot, and its disk may hang.
+        if not self.gate.acquire(blocking=False):
+            return False
+        try:
+            fixed = self.fixed_files
+            # Of the value log's files, only the last one grows, so a copy of the others is as good.
+            return fixed is not None and not (fixed.are_in_place() and self.files[-1].is_in_place())
+        finally:
+            self.gate.release()
 
     def write(self, records: Mapping[bytes, bytes | None], covered: bytes | None = None) -> None:
         """Write records of the replicated state in one atomic batch.  A None value deletes its key.

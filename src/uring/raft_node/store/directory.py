@@ -25,8 +25,10 @@ from uring.raft_node.store.failures import (
     Health,
     StoreDamaged,
     StoreFailed,
+    describe,
 )
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE, make_private
+from uring.raft_node.store.fixed_files import FixedFiles
 from uring.raft_node.store.identity import ID_BYTES, Identity
 from uring.raft_node.store.journal import (
     JOURNAL_BYTES,
@@ -172,7 +174,8 @@ def _open(
     checkpoint = load(db, CHECKPOINT, Checkpoint)
     if checkpoint is None:
         raise StoreDamaged("the checkpoint is missing")
-    database = Database(db, open_values(directory / DATABASE, db), Health())
+    values = open_values(directory / DATABASE, db)
+    database = Database(db, values, Health(), FixedFiles.of(directory / DATABASE))
     secret = zlib.crc32(identity.instance_id)
     log = LogStore(database, Journal(file, secret, checkpoint.position), window_bytes=window_bytes)
     log.load(checkpoint)
@@ -273,7 +276,7 @@ def explained(directory: Path) -> Iterator[None]:
 
 
 def _explain(directory: Path, error: BaseException) -> DirectoryError:
-    text = " ".join(str(error).split())
+    text = describe(error)
     if isinstance(error, OSError) and error.errno == errno.EROFS:
         why = "is on a file system that cannot be written to; mount it read-write"
     elif "No space left on device" in text:

@@ -40,6 +40,16 @@ FAILURES = (plyvel.Error, OSError, StoreFailed)
 """The LevelDB and file system exceptions after which the store must not be used any more."""
 
 
+def describe(error: BaseException) -> str:
+    """Return the message of ``error`` as one line.  plyvel's messages are bytes."""
+    match error.args:
+        case [bytes(message)]:
+            text = message.decode(errors="replace")
+        case _:
+            text = str(error)
+    return " ".join(text.split())
+
+
 @define
 class Health:
     """Remembers the store's first failure, after which the log and the state refuse all work.
@@ -65,9 +75,9 @@ class Health:
         if isinstance(error, StoreFailed):
             failure = error
         elif isinstance(error, plyvel.CorruptionError) or is_cut:
-            failure = StoreDamaged(str(error))
+            failure = StoreDamaged(describe(error))
         else:
-            failure = StoreFailed(f"{type(error).__name__}: {error}")
+            failure = StoreFailed(f"{type(error).__name__}: {describe(error)}")
         self.failure = self.failure or failure
         return failure
 

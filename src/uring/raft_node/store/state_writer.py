@@ -11,6 +11,7 @@ from pathlib import Path
 from attrs import define, field
 
 from uring.raft_node.store.database import Database
+from uring.raft_node.store.fixed_files import FixedFiles
 from uring.raft_node.store.leveldb import LevelDB, end_of_part, flush, open_cursor, open_database
 from uring.raft_node.store.open_files import HeldFiles
 from uring.raft_node.store.pending import Generation
@@ -119,6 +120,8 @@ class DatabaseWriter:
         # other threads go back to appending values without syncing them.
         self._prepare_values()
         flush(db)
+        if self._database.fixed_files is not None:
+            self._database.fixed_files.note_flush()
 
         # The flush has made the deletion of old keys durable.  The files that held their values can
         # be removed, because LevelDB cannot point into them any more, even after a crash.
@@ -156,4 +159,5 @@ class DatabaseWriter:
         database.db = open_database(path)
         database.gaps = Gaps()
         database.values = open_values(path, database.db)
+        database.fixed_files = FixedFiles.of(path)
         self._deleted = b""

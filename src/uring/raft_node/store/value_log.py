@@ -92,6 +92,10 @@ class ValueFile:
         self.synced = self.size or -1
         weakref.finalize(self, os.close, self._descriptor).atexit = False
 
+    def is_in_place(self) -> bool:
+        """Return whether the path still leads to the file that is open."""
+        return os.path.samestat(os.stat(self.path), os.fstat(self._descriptor))
+
     def append(self, data: bytes) -> None:
         end = self.size + len(data)
         while self.size < end:
