@@ -217,7 +217,8 @@ _FINDINGS = {
         "A member's `--backup-dir` has backups under its name that it did not write. A clone uses "
         "the same directory, or the member's disk went back to a snapshot.",
         "Stop the clone, or give it its own directory. Then "
-        "[set the backups aside](../operations/backups.md#snapshots-and-clones).",
+        "[set the backups aside](../operations/backups.md#snapshots-and-clones). If the disks of "
+        "all members went back in time, restore the later backup or recover the cluster instead.",
     ),
     Kind.FAILING_BACKUPS: (
         "A member's latest periodic backup has failed, has hung, or is more than two backup "

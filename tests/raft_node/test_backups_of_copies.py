@@ -105,6 +105,18 @@ class CloneTests(CopyTestCase):
         self.assertEqual(self.names(), ["set-aside", self.status()["last"]])
         self.assertEqual(sorted(each.name for each in self.path.glob("*/*")), before)
 
+    def test_several_members_are_told_what_to_do_first_if_all_disks_went_back(self):
+        self.plant(index=1000)
+        self.back_up()
+        engine = self.harness.node.engine
+        cluster = engine.cluster()
+        cluster.append(cluster[0] | {"id": 2, "address": "b:1"})
+        found = diagnose_from_node(engine.status(), cluster)
+        finding = next(each for each in found if each.kind is Kind.COPIED_NODE)
+        _, went_back, set_aside = finding.next
+        self.assertRegex(went_back, "all members went back.*restore that backup.*lost-quorum.md")
+        self.assertIn("set-aside", set_aside)
+
     def test_a_name_that_a_clone_takes_during_the_backup_is_not_overwritten(self):
         taken = []
         add = BackupNote.add

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
@@ -28,6 +28,13 @@ def check_backups(view: ClusterView) -> Iterator[Finding]:
                 yield _failing(member, backup, cluster.command)
 
 
+def set_aside_command(directory: str, patterns: Iterable[str]) -> str:
+    """Return the command that hides the backups that match the shell's ``patterns``."""
+    folder = shlex.quote(directory)
+    files = " ".join(f"{folder}/{each}" for each in patterns)
+    return f"mkdir -p {folder}/set-aside && mv {files} {folder}/set-aside"
+
+
 def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
     return Finding(
         Kind.FOREIGN_BACKUPS,
@@ -48,12 +55,18 @@ def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
 
 
 def _other_copy(member: MemberView, copy: Mapping[str, Any], is_alone: bool) -> Finding:
-    directory = shlex.quote(copy["directory"])
+    set_aside = set_aside_command(copy["directory"], [f"{copy['prefix']}*.backup"])
     data_dir = shlex.quote(member.location[1] or "DIR")
     recover = (
         "if this node's disk went back in time, its fencing tokens are too low: stop it, and "
         f"restore that backup, or keep this disk with: uring recover --id {member.id} --data-dir "
         f"{data_dir} --yes"
+    )
+    recover_all = (
+        "if the disks of all members went back in time, writes are missing and fencing tokens are "
+        "too low, which the next command would only hide: stop all members, and restore that "
+        "backup (docs/operations/backups.md), or keep these disks' data under higher tokens "
+        "(docs/operations/lost-quorum.md)"
     )
     return Finding(
         Kind.COPIED_NODE,
@@ -67,9 +80,8 @@ def _other_copy(member: MemberView, copy: Mapping[str, Any], is_alone: bool) -> 
         ],
         (
             "if a clone is running, stop it, or give it its own --backup-dir",
-            recover if is_alone else "",
-            f"mkdir -p {directory}/set-aside && mv {directory}/{copy['prefix']}*.backup "
-            f"{directory}/set-aside  # on {_host(member)}; the node then makes a new backup",
+            recover if is_alone else recover_all,
+            f"{set_aside}  # on {_host(member)}; the node then makes a new backup",
         ),
     )
 
