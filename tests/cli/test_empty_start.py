@@ -99,6 +99,26 @@ class ReleaseTests(StartTestCase):
         self.patch(empty_start, "is_needed", lambda folder: False)
         self.assertEqual(self.objections("a"), "")
 
+    def test_only_a_node_that_was_not_the_last_to_run_needs_higher_fencing_tokens(self):
+        folders = []
+        for release in (1, 2):
+            self.deploy(str(release))
+            folders.append(self.run_node("a"))
+            os.utime(folders[-1], (release, release))
+        self.deploy("3")
+        self.assertNotIn("uring recover", self.refusal("a"))
+        self.patch(empty_start, "is_needed", lambda folder: folder == folders[0])
+        self.assertIn(f"{folders[0]}/node --yes && URING_NODE_DIR=", self.refusal("a"))
+
+    def test_each_hint_to_an_older_node_of_the_directory_raises_its_fencing_tokens(self):
+        older = self.run_node("a")
+        os.utime(older, (0, 0))
+        self.run_node("b")
+        refusal = str(self.assertRaises(ValueError, self.objections, None))
+        self.assertEqual(refusal.count("uring recover"), 1)
+        for text in (refusal, "".join(describe_creation(self.folder("c")))):
+            self.assertIn(f"uring recover --id 1 --data-dir {older}/node --yes", text)
+
     def test_a_first_start_that_never_finished_is_no_objection(self):
         folder = self.run_node("a")
         (folder / "token").write_text("token")
@@ -203,7 +223,8 @@ class BackupFolderTests(StartTestCase):
         self.assertFalse(file_of(self.shop, "a").exists())
 
     def test_objections_can_have_any_path_and_a_damaged_file_has_none(self):
-        objections = [Objection(os.fsdecode(b"/caf\xe9"), [("purpose", "a\nb")], "mkdir")]
+        ways = [("purpose", "a\nb")]
+        objections = [Objection(os.fsdecode(b"/caf\xe9"), [], "mkdir", ways_back=ways)]
         note_overruled(self.shop, objections)
         assign_to_cluster(self.shop, "a")
         file = file_of(self.shop, "a")

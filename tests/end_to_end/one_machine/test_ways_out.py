@@ -108,6 +108,56 @@ class WayOutTests(WayOutTestCase):
         self.assertTrue(report["healthy"])
         self.assertIn("makes no backups", report["notices"][0]["text"])
 
+    def revision(self, up):
+        with self.client(up) as client:
+            return client.put("other", "value")
+
+    def run_empty(self, purpose, **more):
+        """Return a revision of a cluster that has started empty, and the doctor's way back."""
+        earlier = set(self.backups.glob("*.backup"))
+        up = self.start(*IDLE, **more)
+        revision = self.revision(up)
+        wait_until(lambda: set(self.backups.glob("*.backup")) - earlier)
+        (finding,) = (it for it in self.doctor()["findings"] if it["name"] == "started-empty")
+        up.stop()
+        return revision, next(each for each in finding["next"] if purpose in each)
+
+    def assertReturned(self, up, revision):
+        earlier = {each.name[:14] for each in self.backups.rglob("*.backup")}
+        self.assertGreater(self.revision(up), revision)
+        with self.client(up) as client:
+            self.assertIsNotNone(client.get("key"))
+        wait_until(lambda: {each.name[:14] for each in self.backups.glob("*.backup")} - earlier)
+        self.assertEqual(self.doctor()["findings"], [])
+
+    def test_the_way_back_to_an_earlier_release_raises_the_fencing_tokens(self):
+        self.enable_backups()
+        options = ["--data-dir", "current/state"]
+        current = self.folder / "current"
+        for release in ("1", "2"):
+            (self.folder / release).mkdir()
+        current.symlink_to("1")
+        self.shell("uring up -d current/state -- uring put key kept")
+        current.unlink()
+        current.symlink_to("2")
+        self.data = self.folder / "2/state"
+        revision, way = self.run_empty("continue with that data", options=options)
+        self.data = self.folder / "1/state"
+        up = self.start(wrapper=("sh", "-c", way))
+        self.assertReturned(up, revision)
+        self.assertFalse((self.folder / "2/state/node").exists())
+
+    def test_the_way_back_to_an_unmounted_disk_raises_the_fencing_tokens(self):
+        self.enable_backups()
+        self.shell("uring up -- sh -c 'uring put key kept && uring backup backup\\ disk/a.backup'")
+        disk = self.data.rename(self.folder / "unmounted")
+        revision, way = self.run_empty("was not mounted")
+        self.assertNotEqual(self.complete("sh", "-c", way).returncode, 0)
+        self.data.rename(self.folder / "hidden")
+        disk.rename(self.data)
+        self.shell(way)
+        self.assertReturned(self.start(*IDLE), revision)
+
     def test_a_backup_folder_is_remembered_at_the_start_and_if_it_is_created_later(self):
         self.enable_backups()
         self.complete(*UP, "--", "true", URING_BACKUP_INTERVAL_S="3600")

@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
-from uring.cli.one_machine.objections import file_of, read_overruled
+from uring.cli.one_machine.objections import CLUSTER, file_of, read_overruled
 from uring.client.local_cluster import NODE_DATA
 from uring.core.diagnosis.cluster_view import ClusterView, MemberView
 from uring.core.diagnosis.findings import Finding, Kind
@@ -15,14 +15,15 @@ from uring.core.diagnosis.findings import Finding, Kind
 
 def check_services(view: ClusterView) -> Iterator[Finding]:
     """Yield a finding for each node that has started empty despite an objection."""
-    for member, file in _services(view):
+    for member, cluster, folder in _services(view):
+        file = file_of(folder, cluster)
         if not os.path.exists(file):
             continue
         objections = read_overruled(file)
         ways = dict.fromkeys(
-            f"{command}  # {purpose}" if command else purpose
+            f"{command.replace(CLUSTER, cluster[:8])}  # {purpose}" if command else purpose
             for each in objections
-            for purpose, command in each.ways
+            for purpose, command in each.ways_back
         )
         keep = [*(each.preparation for each in objections), f"rm {shlex.quote(str(file))}"]
         yield Finding(
@@ -39,7 +40,7 @@ def check_services(view: ClusterView) -> Iterator[Finding]:
 
 
 def service_notices(view: ClusterView) -> Iterator[Finding]:
-    for member, _ in _services(view):
+    for member, _, _ in _services(view):
         if not member.latest.get("backup"):
             yield Finding(
                 Kind.NOTICE,
@@ -52,12 +53,12 @@ def service_notices(view: ClusterView) -> Iterator[Finding]:
             )
 
 
-def _services(view: ClusterView) -> Iterator[tuple[MemberView, Path]]:
-    """Yield each service's node, and the file that would have the objections to its cluster."""
+def _services(view: ClusterView) -> Iterator[tuple[MemberView, str, Path]]:
+    """Yield each service's node, with its cluster's ID and its folder."""
     for cluster in view.named:
         for member in cluster.members.values():
             status = member.answer.status if member.answer else {}
             folder = Path(status.get("data_dir") or "").parent
             # Every other node has a command that restarts it.
             if status.get("command") == "" and status["data_dir"] == str(folder / NODE_DATA):
-                yield member, file_of(folder, cluster.id)
+                yield member, cluster.id, folder

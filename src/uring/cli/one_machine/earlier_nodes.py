@@ -115,6 +115,14 @@ def is_needed(other: Path) -> bool:
         return True
 
 
+def switch_advice(other: Path) -> str:
+    """Return how a service that has run on one node continues with the one in ``other``."""
+    return (
+        f"stop the service, raise that node's fencing tokens with \""
+        f'{NodeFolder(other).recover_command}", and restart with {assignment(other)}'
+    )
+
+
 def describe_creation(folder: NodeFolder) -> Iterator[str]:
     """Yield the lines that announce a new cluster, with the data that the user may have meant."""
     yield f"creating a new, empty cluster in {folder.path}"
@@ -129,6 +137,6 @@ def describe_creation(folder: NodeFolder) -> Iterator[str]:
         directories += places(directories[0])
     others = other_nodes(folder, directories)
     for other in others[:LISTED_MAX]:
-        yield f"a service nearby has data; if it is this one, restart with {assignment(other)}"
+        yield f"a service nearby has data; if it is this one, {switch_advice(other)}"
     if len(others) > LISTED_MAX:
         yield f"older services nearby with data: {len(others) - LISTED_MAX}"

@@ -26,7 +26,7 @@ from uring.cli.one_machine.earlier_nodes import (
     start_directories,
 )
 from uring.cli.one_machine.folder import NodeFolder
-from uring.cli.one_machine.objections import Objection
+from uring.cli.one_machine.objections import CLUSTER, Objection, file_of
 from uring.cli.progress import warn
 from uring.client.local_choice import assignment
 from uring.client.local_cluster import (
@@ -119,8 +119,16 @@ class EmptyStart:
                 "place that outlasts releases, and name that place instead"
             )
             fact = f"an earlier release has its data in {other}"
-            ways = [*self._ways_to([other]), (move, "")]
-            yield Objection(fact, ways, always_refuses=other in known)
+            ways = self._ways_to([other])
+            # A later release has run on a node of its own, even if that has no user's data.
+            if other != next(iter(candidates)) and not cluster_in(other):
+                ways = [("to continue with that data", self._return_to(other))]
+            yield Objection(
+                fact,
+                [*ways, (move, "")],
+                always_refuses=other in known,
+                ways_back=[self._way_back_to(other), (move, "")],
+            )
 
     def _ways_to(self, others: list[Path]) -> list[tuple[str, str]]:
         other, *older = others
@@ -132,7 +140,39 @@ class EmptyStart:
                 ("to take its place, stop it, and run", self._command(other)),
             ]
         purpose = "to use an earlier node of this directory"
-        return ways + [(purpose, self._command(each)) for each in older[:LISTED_MAX]]
+        return ways + [(purpose, self._return_to(each)) for each in older[:LISTED_MAX]]
+
+    def _return_to(self, other: Path) -> str:
+        """Return the command that starts a node after another one has issued fencing tokens."""
+        return f"{NodeFolder(other).recover_command} && {self._command(other)}"
+
+    def _way_back_to(self, other: Path) -> tuple[str, str]:
+        # Left in place, the empty cluster would serve a start without the variable, and by then its
+        # fencing tokens would be the lower ones.
+        data = str(self.folder.data)
+        retire = shlex.join(["mv", data, f"{data}.empty-{CLUSTER}"])
+        steps = f"{NodeFolder(other).recover_command} && {retire} && {self._command(other)}"
+        return (
+            "to continue with that data under higher fencing tokens.  Stop its node too, if it is "
+            f"running, and keep {FOLDER_VARIABLE} from now on",
+            _without_empty_backups(steps),
+        )
+
+    def _ways_back_to_disk(self) -> list[tuple[str, str]]:
+        # Recovering the empty cluster itself would only silence the doctor.
+        is_hidden = shlex.join(["test", "!", "-e", str(file_of(self.folder.path, CLUSTER))])
+        return [
+            (
+                "if the data's disk was not mounted: mount it, run this to raise its fencing "
+                "tokens, and start the service",
+                _without_empty_backups(f"{is_hidden} && {self.folder.recover_command}"),
+            ),
+            (
+                "if the data is in another FOLDER: run this to raise its fencing tokens, and start "
+                f"the service with {FOLDER_VARIABLE}=FOLDER",
+                _without_empty_backups(NodeFolder(Path("FOLDER")).recover_command),
+            ),
+        ]
 
     def _to_backups(self) -> Iterator[Objection]:
         if (path := _backup_folder()) is None:
@@ -153,7 +193,16 @@ class EmptyStart:
                 found = hung_disk.briefly(search)
         except OSError as error:
             fact = f"{path}, which may have backups, cannot be read ({error.strerror})"
-            found = Objection(fact, [("repair that folder, disk or share, and start again", "")])
+            repair = "repair that folder, disk or share"
+            restore = _without_empty_backups(self._restore(path))
+            found = Objection(
+                fact,
+                [(f"{repair}, and start again", "")],
+                ways_back=[
+                    *self._ways_back_to_disk(),
+                    (f"if the data is lost, first {repair}", restore),
+                ],
+            )
             if not (_is_strict() or is_backup_folder_on_record(path)):
                 warn(fact)  # a disk that spins up slowly must not spoil a first start
                 return
@@ -166,16 +215,23 @@ class EmptyStart:
         if backups:
             # Once an empty cluster has added its own backups, the folder's name is ambiguous.
             source = path if _is_strict() else max(backups, key=_taken)
+            restore = ("if the data is lost, restore it", self._restore(source))
             return Objection(
                 f"{no_data}, but {path} has backups",
-                [check, ("if the data is lost, restore it", self._restore(source))],
+                [check, restore],
                 _move_aside(path, backups),
+                ways_back=[*self._ways_back_to_disk(), restore],
             )
         if is_missing(path, self.folder.path):
+            command = _without_empty_backups(self._restore(path))
             return Objection(
                 f"{no_data}, and its backup folder {path} is missing or not mounted",
                 [check, ("if the data is lost, mount the backups, and run", self._restore(path))],
                 f"mkdir -p {shlex.quote(str(path))}",
+                ways_back=[
+                    *self._ways_back_to_disk(),
+                    ("if the data is lost, first mount the backups", command),
+                ],
             )
         return None
 
@@ -199,6 +255,21 @@ def _move_aside(folder: Path, backups: list[Path]) -> str:
     aside = f"{quoted}/{time.strftime('earlier-%Y%m%dT%H%M%SZ', time.gmtime())}"
     files = " ".join(f"{quoted}/{each}" for each in sorted(patterns))
     return f"mkdir -p {aside} && mv {files} {aside}"
+
+
+def _without_empty_backups(command: str) -> str:
+    """Return ``command``, preceded by one that moves the empty cluster's backups to a subfolder.
+
+    No cluster replaces that one, so the doctor and "uring restore" would take it for a stranger.
+    """
+    if (folder := _backup_folder()) is None:
+        return command
+    aside = shlex.quote(f"{folder}/empty-{CLUSTER}")
+    # Unlike mv, this neither fails without backups, nor creates a folder that is not mounted.
+    return (
+        f"find {shlex.quote(f'{folder}/')} -maxdepth 1 -name 'uring-{CLUSTER}-node*' "
+        f"-exec mkdir -p {aside} ';' -exec mv {{}} {aside} ';'; {command}"
+    )
 
 
 def _taken(backup: Path) -> float:

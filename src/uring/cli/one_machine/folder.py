@@ -48,6 +48,11 @@ class NodeFolder:
     def is_new(self) -> bool:
         return not exists(self.data)
 
+    @property
+    def recover_command(self) -> str:
+        """The command that raises the node's fencing tokens above those of all other clusters."""
+        return f"uring recover --id 1 --data-dir {shlex.quote(str(self.data))} --yes"
+
     def explain(self, error: OSError) -> str:
         """Return a message for an error of one of the other methods."""
         problem = f"{error.filename or self.path}: {error.strerror}"

@@ -15,6 +15,8 @@ from attrs import frozen
 
 from uring.utils.system.durable_files import replace_file, sync_directory
 
+CLUSTER = "\0"
+"""Stands for the empty cluster's short ID in a way back.  No path or argument can contain it."""
 _NAME = "started-empty"
 
 
@@ -26,6 +28,8 @@ class Objection:
     preparation: str = ""
     """The command without which an empty cluster would have no healthy backups."""
     always_refuses: bool = False
+    ways_back: Sequence[tuple[str, str]] = ()
+    """The ways to the data once an empty cluster has issued higher fencing tokens."""
 
 
 def file_of(folder: Path, cluster: str) -> Path:
@@ -35,7 +39,7 @@ def file_of(folder: Path, cluster: str) -> Path:
 def note_overruled(folder: Path, objections: Sequence[Objection]) -> None:
     """Note the objections to the cluster that is about to be created.  Raises OSError."""
     if objections:
-        content = [[each.fact, each.ways, each.preparation] for each in objections]
+        content = [[each.fact, each.ways_back, each.preparation] for each in objections]
         # Our JSON encoders reject paths that are not UTF-8.
         replace_file(folder / _NAME, ascii(content).encode())
     else:
@@ -52,7 +56,7 @@ def read_overruled(file: Path) -> list[Objection]:
     """Return the objections in ``file``, or none if it is unreadable or damaged."""
     with suppress(OSError, SyntaxError, TypeError, ValueError):
         return [
-            Objection(fact, [(purpose, command) for purpose, command in ways], preparation)
+            Objection(fact, [], preparation, ways_back=[(why, command) for why, command in ways])
             for fact, ways, preparation in literal_eval(file.read_text("ascii"))
         ]
     return []

@@ -22,6 +22,7 @@ from uring.cli.one_machine.earlier_nodes import (
     other_nodes,
     record_start,
     start_directories,
+    switch_advice,
 )
 from uring.cli.one_machine.empty_start import EmptyStart
 from uring.cli.one_machine.folder import NodeFolder
@@ -31,7 +32,7 @@ from uring.cli.one_machine.placement import placement_warnings
 from uring.cli.progress import warn
 from uring.client.configuration import ONE_MACHINE_VARIABLE
 from uring.client.local_announcements import LocalCluster, published
-from uring.client.local_choice import assignment, shared_directory_warning
+from uring.client.local_choice import shared_directory_warning
 from uring.client.local_cluster import (
     ANNOUNCEMENT,
     FOLDER_VARIABLE,
@@ -128,7 +129,7 @@ class Supervisor:
         for other in other_nodes(folder, directories)[:1]:
             warn(
                 f"a service of this directory has its data in {other}, but this one uses "
-                f"{folder.path}; choose with {assignment(other)}"
+                f"{folder.path}; to use the other one, {switch_advice(other)}"
             )
         return []
 
