@@ -132,6 +132,17 @@ class NodeTests(UpTestCase):
         self.assertEqual(up.output.count("has lost its data"), 2)
         self.assertGone(processes)
 
+    def test_a_restart_names_what_has_gone_from_the_folder(self):
+        up = self.start(*IDLE)
+        up.wait_for("started")
+        (self.data / "token").unlink()
+        up.kill_node()
+        up.wait_for('token was deleted while the service was running; restart "uring up"')
+        self.data.rename(self.folder / "unmounted")
+        up.wait_for("it was unmounted, moved or deleted")
+        self.assertIn("uring restore BACKUP --replace", up.output)
+        self.assertNotIn("never the secret", up.output)
+
     def test_a_node_that_hangs_is_reported(self):
         hasty = (
             "import sys, uring.cli.main, uring.cli.one_machine.node as node; "

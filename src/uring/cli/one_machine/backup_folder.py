@@ -12,9 +12,17 @@ from pathlib import Path
 
 from uring.client.local_cluster import is_backup_folder_on_record, record_backup_folder
 from uring.raft_node.backup.hung_disk import responsive
-from uring.utils.inputs.files import exists
+from uring.utils.inputs.environment import getenv
+from uring.utils.inputs.files import exists, expand
 
 MARK = ".uring-up"
+VARIABLE = "URING_BACKUP_DIR"
+
+
+def configured() -> Path | None:
+    """Return the service's backup folder, if it has one."""
+    name = getenv(VARIABLE)
+    return None if name is None else Path(expand(name)).absolute()
 
 
 def remember(backups: Path) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from uring.cli.one_machine.backup_folder import is_missing
+from uring.cli.one_machine import backup_folder
 from uring.cli.one_machine.earlier_nodes import (
     LISTED_MAX,
     behind_spelling,
@@ -38,11 +38,8 @@ from uring.client.local_cluster import (
     named_folder,
 )
 from uring.raft_node.backup import hung_disk
-from uring.utils.inputs.environment import getenv
-from uring.utils.inputs.files import expand
 
 ALLOW_EMPTY = "--allow-empty"
-_BACKUP_VARIABLE = "URING_BACKUP_DIR"
 _PERIODIC = re.compile(r"uring-[0-9a-f]{8}-node")
 
 
@@ -79,8 +76,8 @@ class EmptyStart:
     def _command(self, folder: Path, *options: str) -> str:
         """The user may paste it into a shell that lacks the service's variables."""
         variables = assignment(folder)
-        if backups := _backup_folder():
-            variables += f" {_BACKUP_VARIABLE}={shlex.quote(str(backups))}"
+        if backups := backup_folder.configured():
+            variables += f" {backup_folder.VARIABLE}={shlex.quote(str(backups))}"
         return f"{variables} {shlex.join(['uring', 'up', *options, *self.arguments])}"
 
     def _restore(self, source: Path) -> str:
@@ -98,7 +95,7 @@ class EmptyStart:
                 'if it has moved to a separate node, run the command without "uring up" and '
                 f"{FOLDER_VARIABLE}.  Otherwise, put it back, or restore a backup"
             )
-            ways = [(moved, "" if _backup_folder() else self._restore(Path("BACKUP")))]
+            ways = [(moved, "" if backup_folder.configured() else self._restore(Path("BACKUP")))]
             fact = f"{self.folder.data} is missing, although a node has run here"
             yield Objection(fact, ways, always_refuses=True)
 
@@ -175,7 +172,7 @@ class EmptyStart:
         ]
 
     def _to_backups(self) -> Iterator[Objection]:
-        if (path := _backup_folder()) is None:
+        if (path := backup_folder.configured()) is None:
             return
         # Imported here, so that an ordinary start stays quick and small.
         from uring.raft_node.backup.contents import list_backups
@@ -222,7 +219,7 @@ class EmptyStart:
                 _move_aside(path, backups),
                 ways_back=[*self._ways_back_to_disk(), restore],
             )
-        if is_missing(path, self.folder.path):
+        if backup_folder.is_missing(path, self.folder.path):
             command = _without_empty_backups(self._restore(path))
             return Objection(
                 f"{no_data}, and its backup folder {path} is missing or not mounted",
@@ -238,11 +235,6 @@ class EmptyStart:
 
 def _is_strict() -> bool:
     return named_folder() is not None
-
-
-def _backup_folder() -> Path | None:
-    name = getenv(_BACKUP_VARIABLE)
-    return None if name is None else Path(expand(name)).absolute()
 
 
 def _move_aside(folder: Path, backups: list[Path]) -> str:
@@ -262,7 +254,7 @@ def _without_empty_backups(command: str) -> str:
 
     No cluster replaces that one, so the doctor and "uring restore" would take it for a stranger.
     """
-    if (folder := _backup_folder()) is None:
+    if (folder := backup_folder.configured()) is None:
         return command
     aside = shlex.quote(f"{folder}/empty-{CLUSTER}")
     # Unlike mv, this neither fails without backups, nor creates a folder that is not mounted.

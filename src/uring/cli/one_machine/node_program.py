@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import gc
 import os
+import shlex
 import socket
 import sys
 from contextlib import suppress
@@ -42,6 +43,7 @@ from uring.server.options import Options, Settings
 from uring.server.process import STOP_SECONDS, NodeProcess, configure_process
 from uring.server.replaced_files import mark, require_original
 from uring.server.watchdog import exit_after
+from uring.utils.inputs.files import exists
 from uring.utils.inputs.token_files import read_token
 
 _POLL_SECONDS = 0.01
@@ -118,6 +120,32 @@ def _show_warning(event: LogEvent) -> None:
             os.write(2, f"uring: node: {text_line(event)}".encode())
 
 
+def _require_data(folder: NodeFolder, advice: str) -> None:
+    if not has_data(folder.data):
+        require_no_restore(folder.data)
+        backups = backup_folder.configured()
+        raise ValueError(
+            f"{folder.data} has lost its data; {advice} with: {assignment(folder.path)} uring "
+            f"restore {shlex.quote(str(backups or 'BACKUP'))} --replace"
+        )
+
+
+def _require_files(folder: NodeFolder, is_replaced: bool) -> None:
+    """Check, before a restart, what may have happened to the folder under the running service."""
+    _require_data(
+        folder,
+        "it was unmounted, moved or deleted while the service was running.  Mount its disk, or put "
+        "it back.  If it is gone for good, stop the service, and restore it",
+    )
+    if is_replaced:
+        mark(folder.data, is_alone=True)
+    if not exists(folder.token_file):
+        raise ValueError(
+            f"{folder.token_file} was deleted while the service was running; restart "
+            '"uring up", which creates a new token'
+        )
+
+
 def main(folder: NodeFolder, listener: socket.socket, mode: str, alias: NodeFolder) -> None:
     from twisted.internet import reactor
 
@@ -125,20 +153,15 @@ def main(folder: NodeFolder, listener: socket.socket, mode: str, alias: NodeFold
     configure_process(reactor)
     globalLogBeginner.beginLoggingTo([cast(ILogObserver, _show_warning)], redirectStandardIO=False)
     try:
+        if mode != "create":
+            _require_files(folder, is_replaced=mode == "replaced")
         node = SoleNode(folder, listener, reactor)
         Thread(target=node.stop_with_parent, daemon=True).start()
         if mode == "create" and folder.is_new:
             settings = node.settings
             size = settings.journal_mb << 20
             new_cluster.create(folder.data, settings.node_id, settings.endpoint, size)
-        if not has_data(folder.data):
-            require_no_restore(folder.data)
-            raise ValueError(
-                f"{folder.data} has lost its data; put it back, or restore it with: "
-                f"{assignment(folder.path)} uring restore BACKUP --replace"
-            )
-        if mode == "replaced":
-            mark(folder.data, is_alone=True)
+        _require_data(folder, "put it back, or restore it")
         node.data_alias = alias.data
         require_original(evolve(node.settings, data_dir=str(alias.data)))
     except PermissionError as problem:
