@@ -131,6 +131,8 @@ class ReleaseTests(UpTestCase):
         refused = self.up("--", "true")
         self.assertFails(refused, 6, "were replaced")
         command = re.search(r'"uring (recover .*?)"', refused.stderr)[1]
+        resolved = command.replace(str(self.data), str(self.data.resolve()))
+        self.assertIn(resolved, self.complete(*URING, "doctor").stdout)
         self.assertEqual(self.complete(*URING, *command.split()).returncode, 0)
         self.assertEqual(self.up("--", *URING, "doctor").returncode, 0)
 

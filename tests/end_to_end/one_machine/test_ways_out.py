@@ -158,6 +158,20 @@ class WayOutTests(WayOutTestCase):
         self.shell(way)
         self.assertReturned(self.start(*IDLE), revision)
 
+    def test_the_doctor_shows_that_a_stopped_service_is_behind_its_backups(self):
+        self.enable_backups()
+        self.environment["URING_NODE_DIR"] = str(self.data)
+        self.shell("uring up -- true")
+        snapshot = shutil.copytree(self.data, self.folder / "snapshot")
+        self.shell("uring up -- uring backup 'backup disk/a.backup'")
+        shutil.rmtree(self.data)
+        snapshot.rename(self.data)
+        self.assertFails(self.complete(*UP, "--", "true"), 6, "repeat fencing tokens")
+        (finding,) = self.doctor()["findings"]
+        self.assertIn("a backup is newer", finding["text"])
+        self.shell(finding["next"][-1])
+        self.assertFails(self.complete(*URING, "doctor"), 4, "is not running; start it")
+
     def test_a_backup_folder_is_remembered_at_the_start_and_if_it_is_created_later(self):
         self.enable_backups()
         self.complete(*UP, "--", "true", URING_BACKUP_INTERVAL_S="3600")

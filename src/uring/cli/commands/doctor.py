@@ -9,7 +9,7 @@ import click
 from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.report import show_diagnosis
-from uring.cli.doctor.service_node import check_services
+from uring.cli.doctor.service_node import check_services, refusals_of_stopped_service
 from uring.cli.exit_codes import Stop
 from uring.cli.node_probe import probe_again, probe_all, probe_jobs
 from uring.cli.parameter_types import UserPath
@@ -64,7 +64,13 @@ def doctor(
         node = parse_command(given) if given else None
     except ValueError as problem:
         raise Stop(exit_codes.BAD_USE, str(problem)) from None
-    named = list(settings.nodes if settings.endpoints or node is None else ())
+    try:
+        named = list(settings.nodes if settings.endpoints or node is None else ())
+    except Stop:
+        if settings.endpoints or not (refusals := list(refusals_of_stopped_service())):
+            raise
+        show_diagnosis(settings, ClusterView([]), refusals)
+        raise Stop(exit_codes.FINDINGS) from None
     named += endpoints(node) if node is not None else []
     view, findings = examine(settings, named, None if node is None else LocalNode(node, Machine()))
     show_diagnosis(settings, view, findings)

@@ -5,12 +5,20 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
+from attrs import evolve
+
+from uring.cli.doctor.local_node import LocalNode, parse_command
+from uring.cli.one_machine.node import HOST, PORTS
 from uring.cli.one_machine.objections import CLUSTER, file_of, read_overruled
-from uring.client.local_cluster import NODE_DATA
+from uring.client.local_choice import places
+from uring.client.local_cluster import NODE_DATA, current_directory, folders_of, named_folder
 from uring.core.diagnosis.cluster_view import ClusterView, MemberView
 from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.diagnosis.procfs import Machine
+from uring.raft_node.store.directory import has_data
 
 
 def check_services(view: ClusterView) -> Iterator[Finding]:
@@ -37,6 +45,19 @@ def check_services(view: ClusterView) -> Iterator[Finding]:
                 f"{'; '.join(filter(None, keep))}  # to keep this cluster instead",
             ],
         )
+
+
+def refusals_of_stopped_service() -> Iterator[Finding]:
+    """Yield the reasons why the node that commands here are waiting for refuses to start."""
+    named = named_folder()
+    nearest = next(filter(None, map(folders_of, places(current_directory()))), [])
+    for folder in [named] if named else nearest:
+        data = folder / NODE_DATA
+        with suppress(OSError, ValueError):  # the caller still reports that it is not running
+            # A service's node has no fixed port, and any address will do for its restore.
+            settings = parse_command([f"--endpoint={HOST}:{PORTS[0]}", f"--data-dir={data}"])
+            for each in LocalNode(settings, Machine()).refusals() if has_data(data) else ():
+                yield evolve(each, subject=f"the service's node in {folder}")
 
 
 def service_notices(view: ClusterView) -> Iterator[Finding]:
