@@ -14,9 +14,10 @@ from twisted.trial.unittest import TestCase
 from contrib.cluster import free_ports
 from tests.support.commands import put
 from tests.support.disk import directory_in_memory
-from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 from uring.cli.main import main
 from uring.core.engine.requests import write
+from uring.raft_node.backup.backup_file import read_manifest
 from uring.raft_node.store.directory import open_directory
 from uring.server import restore
 from uring.server.embedded import EmbeddedNode, StartFailed
@@ -57,6 +58,11 @@ class OnlyNodeTestCase(TestCase):
         """Return the write's revision."""
         (result,) = await write(node.engine, put(key, ""))
         return result.revision
+
+    async def backed_up(self, folder, revision):
+        await until(
+            lambda: revision in (read_manifest(each).revision for each in folder.glob("*.backup"))
+        )
 
     def run_printed(self, message, beginning):
         command = re.search(f'"({beginning} [^"]+)"', message)[1]

@@ -1,8 +1,10 @@
 """A node starts on a disk that is older than its backups."""
 
+import re
 import shutil
 import threading
 from contextlib import closing
+from pathlib import Path
 
 from attrs import evolve
 from twisted.logger import Logger, formatEvent
@@ -30,15 +32,10 @@ class SnapshotTests(OnlyNodeTestCase):
         self.options += [f"--backup-dir={self.backups}", "--backup-interval-s=1"]
         node = await self.start()
         self.revision = await self.put(node, "later")
-        await until(
-            lambda: any(
-                read_manifest(each).revision == self.revision
-                for each in self.backups.glob("*.backup")
-            )
-        )
+        await self.backed_up(self.backups, self.revision)
         await node.stopService()
         self.data.rename(self.top / "original")
-        (self.top / "snapshot").rename(self.data)
+        shutil.copytree(self.top / "snapshot", self.data)
 
     async def assert_healthy_with_higher_tokens(self):
         node = await self.start()
@@ -50,6 +47,7 @@ class SnapshotTests(OnlyNodeTestCase):
     async def test_every_start_is_refused_until_the_backup_is_restored(self):
         message = await self.refusal()
         self.assertEqual(await self.refusal(), message)
+        self.assertIn("stop the supervisor", message)
         self.run_printed(message, "uring restore")
         await self.assert_healthy_with_higher_tokens()
 
@@ -80,6 +78,55 @@ class SnapshotTests(OnlyNodeTestCase):
         await self.start()
         self.assertFalse((self.data / BEHIND).exists())
 
+    async def restore_and_write(self):
+        """Let a restored cluster make a backup, and return to the snapshot."""
+        self.run_printed(await self.refusal(), "uring restore")
+        node = await self.start()
+        self.revision = await self.put(node, "restored")
+        await self.backed_up(self.backups, self.revision)
+        await node.stopService()
+        self.data.rename(self.top / "restored")
+        shutil.copytree(self.top / "snapshot", self.data)
+
+    def restored_revision(self, message):
+        return read_manifest(Path(re.search("uring restore '(.*?)'", message)[1])).revision
+
+    async def test_the_printed_restore_follows_an_earlier_one_which_a_recovery_can_undo(self):
+        old = list(self.backups.glob("*.backup"))
+        await self.restore_and_write()
+        self.assertEqual(self.restored_revision(await self.refusal()), self.revision)
+        # The snapshot is outdated even if its own cluster has no later backup.
+        for each in old:
+            each.unlink()
+        self.assertIn(f"uring restore '{self.backups}' ", await self.refusal())
+        shutil.rmtree(self.data)
+        (self.top / "original").rename(self.data)
+        message = await self.refusal()
+        self.assertIn("has replaced this cluster", message)
+        self.run_printed(message, "uring recover")
+        await self.assert_healthy_with_higher_tokens()
+
+    async def test_the_original_continues_once_the_backups_of_its_copies_are_set_aside(self):
+        await self.restore_and_write()
+        successor = self.revision
+        newest = max(self.backups.glob("*.backup"), key=lambda each: read_manifest(each).revision)
+        shutil.copy(newest, self.backups / "by hand")
+        before = {each.name for each in self.backups.glob("[!.]*")}
+        self.run_printed(await self.refusal(), "mkdir")
+        self.assertEqual({each.name for each in self.backups.glob("set-aside/*")}, before)
+        node = await self.start(self.top / "original")
+        revision = await self.put(node)
+        await self.backed_up(self.backups, revision)
+        await node.stopService()
+        # With a backup since the restore, the original no longer counts as replaced.
+        for each in list(self.backups.glob("set-aside/*.backup")):
+            each.rename(self.backups / each.name)
+        await (await self.start(self.top / "original")).stopService()
+        message = await self.refusal()
+        self.assertEqual(self.restored_revision(message), revision)
+        other = re.search("one, restore (.*) instead", message)[1]
+        self.assertEqual(read_manifest(Path(other)).revision, successor)
+
     async def test_a_node_whose_log_has_all_entries_starts(self):
         await (await self.start(self.top / "original")).stopService()
 
@@ -98,7 +145,7 @@ class SnapshotTests(OnlyNodeTestCase):
         events, recovered = [], threading.Event()
         self.addCleanup(recovered.set)
         self.patch(later_backups, "_log", Logger(observer=events.append))
-        self.patch(later_backups, "last_entries", lambda folder: recovered.wait())
+        self.patch(later_backups, "survey", lambda folder: recovered.wait())
         self.patch(hung_disk, "BRIEF_SECONDS", 0.01)
         node.startService()
         await node.wait_until_ready()

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -14,16 +15,18 @@ from twisted.internet import reactor
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.cluster import free_ports
-from tests.raft_node.store.base import commit, merge, run, write
+from tests.raft_node.store.base import commit, entry, merge, run, write
 from tests.raft_node.store.test_state import transfer
 from tests.selection import slow
 from tests.server.printed_commands import OnlyNodeTestCase
 from tests.support.waiting import WAIT_SECONDS, until
 from uring.cli.doctor.local_node import LocalNode
 from uring.core.diagnosis.procfs import Machine
+from uring.raft_node.backup.backup_file import read_manifest
 from uring.raft_node.store import state as state_module
 from uring.raft_node.store.directory import open_directory
 from uring.raft_node.store.failures import StoreFailed
+from uring.raft_node.store.journal import peek
 from uring.raft_node.store.leveldb import flush
 from uring.server import replaced_files
 from uring.server.data_replacement import MARKER
@@ -137,6 +140,13 @@ class WatchTests(SynchronousTestCase):
         )
         self.assertIn(b"BlockingIOError", other.stderr)
 
+    def test_the_end_of_the_log_is_found_in_a_journal_that_has_wrapped_around(self):
+        for index in range(1, 5):
+            write(self.directory.log, [entry(index, data=bytes(300_000))])
+            commit(self.directory.state, index)
+            found = peek(self.data / "journal")
+            self.assertEqual(found, (self.directory.identity.instance_id, index))
+
     def test_a_missing_folder_is_reported_and_not_created(self):
         self.data.rename(self.top / "moved")
         self.assertIn("cannot be written there (No such file", self.watch.check())
@@ -188,6 +198,29 @@ class NodeTests(OnlyNodeTestCase):
         self.assertEqual((await self.refusal(), contents(self.data)), (message, before))
         self.assertNotIn("members", message)
         self.run_printed(message, "uring recover")
+        self.assertGreater(await self.put(await self.start()), revision)
+
+    async def test_a_restore_is_offered_first_only_if_a_backup_has_later_writes(self):
+        backups = self.top / "backups"
+        backups.mkdir()
+        self.options += [f"--backup-dir={backups}", "--backup-interval-s=1"]
+        node, revision = await self.start_and_copy()
+        await self.backed_up(backups, revision)
+        self.swap()
+        await self.failures.get()
+        await node.stopService()
+        before = contents(self.data)
+        message = await self.refusal()
+        self.assertEqual(contents(self.data), before)
+        self.assertRegex(message, "uring restore.*uring recover.*stop the supervisor")
+        shutil.copy(self.top / "old/data/journal", self.data)
+        self.assertRegex(await self.refusal(), "uring recover.*uring restore")
+        (self.data / "journal").write_bytes(b"")
+        self.assertRegex(await self.refusal(), "uring recover.*uring restore")
+        self.run_printed(message, "uring restore")
+        self.assertEqual(
+            read_manifest(Path(re.search(r"uring restore (\S+)", message)[1])).revision, revision
+        )
         self.assertGreater(await self.put(await self.start()), revision)
 
     async def test_the_doctor_repeats_the_refusal(self):

@@ -6,26 +6,32 @@ only the backups show that the cluster has gone further.
 
 from __future__ import annotations
 
+import shlex
 from contextlib import suppress
 from pathlib import Path
 
+from attrs import frozen
 from twisted.logger import Logger
 
+from uring.core.diagnosis.backups import set_aside_command
 from uring.raft_node.backup import hung_disk
-from uring.raft_node.backup.contents import last_entries
-from uring.raft_node.store.directory import DataDirectory
-from uring.raft_node.store.failures import DirectoryError
+from uring.raft_node.backup.contents import Series, successors, survey
+from uring.raft_node.backup.names import name_prefix, parse_name
+from uring.raft_node.backup.replacement import has_replaced
+from uring.raft_node.store.directory import JOURNAL, DataDirectory
+from uring.raft_node.store.failures import DirectoryError, StoreDamaged
+from uring.raft_node.store.journal import peek
 from uring.server.data_replacement import BEHIND
 from uring.server.options import Settings
 from uring.server.recover import members_of
-from uring.server.repair_commands import recover_command, restore_command
+from uring.server.repair_commands import STOP_SUPERVISOR, recover_command, restore_command
 from uring.utils.system.durable_files import replace_file
 
 _log = Logger(namespace="uring.store")
 
 
 def require_no_later_backup(settings: Settings, directory: DataDirectory) -> None:
-    """Raise DirectoryError if the node is alone, and a backup has entries that its log lacks."""
+    """Raise DirectoryError if the node is alone, and a backup has writes that its log lacks."""
     if settings.backup_dir is None or not _is_only_member(directory):
         return
     folder = Path(settings.backup_dir).absolute()
@@ -35,13 +41,13 @@ def require_no_later_backup(settings: Settings, directory: DataDirectory) -> Non
     verdict = directory.path / BEHIND
     position = f"The log of cluster {cluster} ends at entry {last}, before its backups.\n".encode()
     try:
-        latest = hung_disk.briefly(lambda: last_entries(hung_disk.responsive(folder)))
+        found = hung_disk.briefly(lambda: survey(hung_disk.responsive(folder)))
     except OSError as problem:
         if _has_content(verdict, position):
             raise DirectoryError(
                 f"{directory.path}: an earlier start has found a backup that is newer than this "
                 f"data, and {folder} cannot be read now ({problem.strerror}); repair that, and "
-                f"start again.  {_keep_disk(settings)}"
+                f"start again.  {_keep_disk(settings)}.  {STOP_SUPERVISOR}"
             ) from None
         _log.warn(
             "cannot check whether {folder} has newer backups than this node's data: {reason}",
@@ -49,21 +55,93 @@ def require_no_later_backup(settings: Settings, directory: DataDirectory) -> Non
             reason=problem.strerror,
         )
         return
-    index, backup = latest.get(cluster[:8], (0, folder))
-    if index <= last:
+    later = _find_later(found, cluster, last)
+    if later is None:
         with suppress(OSError):
             verdict.unlink()
         return
     with suppress(OSError):
         replace_file(verdict, position)
     # "uring restore" may refuse to choose among several clusters.
-    restore = restore_command(settings, folder if len(latest) == 1 else backup)
+    restore = restore_command(settings, folder if len(found) == 1 else later.backup)
+    set_aside = set_aside_command(str(folder), sorted(set(map(_pattern, later.files))))
     raise DirectoryError(
-        f"{directory.path}: the log ends at entry {last}, but the backup {backup} has entry "
-        f"{index}, so the node would lose writes and repeat fencing tokens.  Either this disk is "
-        "an old copy, or a clone uses the same --backup-dir; first give any clone its own.  To "
-        f'continue with the backup, run "{restore}".  {_keep_disk(settings)}'
+        f"{directory.path}: {later.evidence}, so the node would lose writes and repeat fencing "
+        "tokens.  Either this disk is an old copy, or a clone uses the same --backup-dir; first "
+        f'give any clone its own.  To continue with the backup, run "{restore}".  {later.doubt}'
+        f"{_keep_disk(settings)}.  If this disk is the original, and has never gone back in time "
+        "or been replaced by a restore, the later backups are a clone's, and moving them aside "
+        f'loses nothing: run "{set_aside}".  {STOP_SUPERVISOR}'
     )
+
+
+def backup_beyond(folder: Path, data: Path) -> Path | None:
+    """Return a backup with writes that the data directory lacks, or None if none is known.
+
+    The directory is not opened, because that changes it, and fails if it is damaged.
+    """
+    try:
+        instance, last = peek(data / JOURNAL)
+        found = hung_disk.briefly(lambda: survey(hung_disk.responsive(folder)))
+    except (OSError, StoreDamaged):
+        return None
+    manifests = [each.manifest for each in found.values() if each.manifest]
+    # A recovery keeps the instance, and the log's indexes continue.
+    own = [each for each in manifests if each.instance == instance.hex()]
+    if not own:
+        return None
+    later = _find_later(found, max(own, key=lambda each: each.succession.at).cluster, last)
+    return later.backup if later else None
+
+
+@frozen
+class _Later:
+    backup: Path
+    """The one to restore."""
+    evidence: str
+    files: list[Path]
+    """All backups that keep the node from starting."""
+    doubt: str = ""
+    """A sentence about another backup that may be the right one."""
+
+
+def _find_later(found: dict[str, Series], cluster: str, last: int) -> _Later | None:
+    own = found.get(cluster[:8])
+    files = [path for index, path in own.files if index > last] if own else []
+    before = own.manifest if own else None
+    made = successors(found, cluster)
+    replacing = [
+        series
+        for new, series in made
+        if before is None or has_replaced(new.cluster, new.revision, new.succession, before)
+    ]
+    if replacing:
+        backup = replacing[0].newest
+        evidence = f"a restore or a recovery has replaced this cluster by that of {backup}"
+        return _Later(
+            backup, evidence, files + [path for each in replacing for _, path in each.files]
+        )
+    if own is None or not files:
+        return None
+    evidence = f"the log ends at entry {last}, but the backup {own.newest} has entry {own.index}"
+    if not made:
+        return _Later(own.newest, evidence, files)
+    # This cluster has made backups since, so either of the two may be the one that is in use.
+    doubt = (
+        "If your programs have moved to the cluster that was restored from this one, restore "
+        f"{made[0][1].newest} instead.  "
+    )
+    # Without this cluster's last backups, those of the other one would seem to replace it.
+    others = [path for _, each in made for _, path in each.files]
+    return _Later(own.newest, evidence, files + others, doubt)
+
+
+def _pattern(backup: Path) -> str:
+    """Return a pattern for all backups under that name, because a clone may have earlier ones."""
+    if parsed := parse_name(backup.name):
+        cluster, node, _ = parsed
+        return f"{name_prefix(cluster, node)}*.backup"
+    return shlex.quote(backup.name)
 
 
 def _keep_disk(settings: Settings) -> str:

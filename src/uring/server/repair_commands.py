@@ -8,6 +8,8 @@ from pathlib import Path
 from uring.raft_node.peers.address import advertised
 from uring.server.options import Settings
 
+STOP_SUPERVISOR = "Before you run any of these commands, stop the supervisor that restarts the node"
+
 
 def restore_command(settings: Settings, backup: str | Path | None = None) -> str:
     """Return the command that replaces the node's data with ``backup``, or its newest one."""

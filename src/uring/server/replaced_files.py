@@ -19,8 +19,9 @@ from uring.raft_node.store.directory import JOURNAL, DataDirectory, has_data
 from uring.raft_node.store.failures import DirectoryError, StoreFailed
 from uring.raft_node.store.journal import PAGE
 from uring.server.data_replacement import MARKER, REPLACED, node_files
+from uring.server.later_backups import backup_beyond
 from uring.server.options import Settings
-from uring.server.repair_commands import recover_command, restore_command
+from uring.server.repair_commands import STOP_SUPERVISOR, recover_command, restore_command
 from uring.utils.system.durable_files import sync_directory, write_new_file
 
 CHECK_SECONDS = 1.0
@@ -113,7 +114,7 @@ def require_original(settings: Settings) -> None:
     raise DirectoryError(
         f"{path}: the node's files were replaced or deleted while it was running, so writes that "
         "it has acknowledged may be missing here.  If you still have the original directory, put "
-        f"it back, or mount its disk.  {_ways_out(settings, path)}"
+        f"it back, or mount its disk.  {_ways_out(settings, path)}.  {STOP_SUPERVISOR}"
     )
 
 
@@ -121,16 +122,7 @@ def _ways_out(settings: Settings, path: Path) -> str:
     is_alone = False
     with suppress(OSError):
         is_alone = (path / MARKER).read_bytes() == _ONLY_MEMBER
-    if has_data(path):
-        alone = (
-            "continue with these files under higher fencing tokens: run "
-            f'"{recover_command(settings)}"'
-        )
-    else:
-        alone = (
-            f'restore a backup: run "{restore_command(settings)}".  To start empty, run "rm '
-            f'{shlex.quote(str(path / MARKER))}", and add --initial-from-clock'
-        )
+    alone = _ways_out_alone(settings, path)
     if is_alone:
         return f"Otherwise, {alone}"
     aside = REPLACED + time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -141,4 +133,25 @@ def _ways_out(settings: Settings, path: Path) -> str:
         f'without --bootstrap, and run "uring members remove {node_id} && uring members add '
         f'{node_id}".  If the majority is lost, read docs/operations/lost-quorum.md, and on one '
         f"node only, {alone}"
+    )
+
+
+def _ways_out_alone(settings: Settings, path: Path) -> str:
+    restore = restore_command(settings)
+    if not has_data(path):
+        return (
+            f'restore a backup: run "{restore}".  To start empty, run "rm '
+            f'{shlex.quote(str(path / MARKER))}", and add --initial-from-clock'
+        )
+    keep = (
+        f'continue with these files under higher fencing tokens: run "{recover_command(settings)}"'
+    )
+    if settings.backup_dir and (later := backup_beyond(Path(settings.backup_dir), path)):
+        return (
+            "restore the backup that has later writes than these files: run "
+            f'"{restore_command(settings, later)}".  Or give up those writes, and {keep}'
+        )
+    return (
+        f"{keep}.  If they are damaged, or older than your last backup, restore that instead: run "
+        f'"{restore}"'
     )

@@ -16,6 +16,9 @@ from uring.raft_node.members.succession import has_record
 from uring.raft_node.store.records import DATA
 from uring.raft_node.store.snapshots import SnapshotRejected, split_chunk
 
+OPENED_MAX = 3
+"""How many of a cluster's periodic backups a survey tries to read.  There can be thousands."""
+
 
 @frozen
 class Contents:
@@ -106,22 +109,57 @@ def list_backups(folder: Path) -> list[Path]:
     return readable + unusable
 
 
-def last_entries(folder: Path) -> dict[str, tuple[int, Path]]:
-    """Return each cluster's highest log index in ``folder`` and its backup, by short cluster ID.
+@frozen
+class Series:
+    """One cluster's backups in a folder."""
 
-    Periodic backups are not opened, because there can be thousands.  Raises OSError.
-    """
+    files: list[tuple[int, Path]]
+    """Each backup's log index and path, newest first."""
+    manifest: Manifest | None
+    """That of the newest readable backup."""
+
+    @property
+    def index(self) -> int:
+        return self.files[0][0]
+
+    @property
+    def newest(self) -> Path:
+        return self.files[0][1]
+
+
+def survey(folder: Path) -> dict[str, Series]:
+    """Return the backups in ``folder`` by short cluster ID.  Raises OSError."""
     found = []
     for path in folder.iterdir():
         if parsed := parse_name(path.name):
             cluster, _, backup = parsed
-            found.append((backup.index, path, cluster))
+            found.append((backup.index, backup.taken, path, cluster))
             continue
         with suppress(BackupDamaged, OSError):
             if _may_be_backup(path):
                 manifest = read_manifest(path)
-                found.append((manifest.index, path, manifest.cluster[:8]))
-    return {cluster: (index, path) for index, path, cluster in sorted(found)}
+                found.append((manifest.index, manifest.taken, path, manifest.cluster[:8]))
+    by_cluster: dict[str, list[tuple[int, Path]]] = {}
+    for index, _, path, cluster in sorted(found, reverse=True):
+        by_cluster.setdefault(cluster, []).append((index, path))
+    return {cluster: Series(files, _first_manifest(files)) for cluster, files in by_cluster.items()}
+
+
+def _first_manifest(files: list[tuple[int, Path]]) -> Manifest | None:
+    for _, path in files[:OPENED_MAX]:
+        with suppress(BackupDamaged, OSError):
+            return read_manifest(path)
+    return None
+
+
+def successors(found: dict[str, Series], cluster: str) -> list[tuple[Manifest, Series]]:
+    """Return the clusters that restores or recoveries have made from ``cluster``, latest first."""
+    made = [
+        (each.manifest, each)
+        for each in found.values()
+        if each.manifest and cluster in each.manifest.succession.clusters
+    ]
+    return sorted(made, key=lambda each: -each[0].succession.at)
 
 
 def _may_be_backup(path: Path) -> bool:

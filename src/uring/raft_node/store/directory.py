@@ -7,7 +7,6 @@ import fcntl
 import os
 import shutil
 import stat
-import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -36,6 +35,7 @@ from uring.raft_node.store.journal import (
     Journal,
     JournalFile,
     create_file,
+    secret_of,
     title,
 )
 from uring.raft_node.store.leveldb import LevelDB, open_database
@@ -176,7 +176,7 @@ def _open(
         raise StoreDamaged("the checkpoint is missing")
     values = open_values(directory / DATABASE, db)
     database = Database(db, values, Health(), FixedFiles.of(directory / DATABASE))
-    secret = zlib.crc32(identity.instance_id)
+    secret = secret_of(identity.instance_id)
     log = LogStore(database, Journal(file, secret, checkpoint.position), window_bytes=window_bytes)
     log.load(checkpoint)
     state = StateStore(directory, database, log)

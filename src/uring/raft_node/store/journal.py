@@ -14,9 +14,11 @@ sent to followers.
 from __future__ import annotations
 
 import os
+import re
 import struct
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from pathlib import Path
 
 from attrs import define, field
@@ -135,6 +137,11 @@ def title(instance_id: bytes, size: int) -> bytes:
     """Return the journal's first page, which states its size and its data directory's ID."""
     text = f"uring journal of {size} bytes, data directory {instance_id.hex()}\n"
     return text.encode().ljust(PAGE, b"\0")
+
+
+def secret_of(instance_id: bytes) -> int:
+    """Return the seed of the checksums in a data directory's journal."""
+    return crc32(instance_id)
 
 
 @define(eq=False)
@@ -393,6 +400,30 @@ class Journal:
             entries.append(block[at : at + size])
             at += size
         return JournalRecord(HardState(*hard), first, entries)
+
+
+def peek(path: Path) -> tuple[bytes, int]:
+    """Return a journal's instance ID and last log index, without its database or any change.
+
+    Raises :exc:`StoreDamaged` or :exc:`OSError`.
+    """
+    with closing(JournalFile(path)) as file:
+        named = re.search(rb"directory ((?:[0-9a-f]{2})+)\n", file.read(0, PAGE))
+        if named is None or file.size < 2 * PAGE or file.size % PAGE:
+            raise StoreDamaged(f"{path} is not a journal")
+        instance_id = bytes.fromhex(named[1].decode())
+        # Each round through the file begins on its second page.
+        (sequence,) = _SEQUENCE.unpack_from(file.read(PAGE, PAGE), _SEQUENCE_AT)
+        journal = Journal(file, secret_of(instance_id), Position(sequence))
+        last = 0
+        for position, record in journal.recover():
+            journal.add(position, record, 0)
+            if record.entries:
+                last = record.first + len(record.entries) - 1
+            last = max(last, record.hard_state.commit)
+    if not last:
+        raise StoreDamaged(f"{path} does not show where the log ends")
+    return instance_id, last
 
 
 def _pages(size: int) -> int:
