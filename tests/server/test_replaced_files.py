@@ -15,8 +15,7 @@ from twisted.internet import reactor
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.cluster import free_ports
-from tests.raft_node.store.base import commit, entry, merge, run, write
-from tests.raft_node.store.test_state import transfer
+from tests.raft_node.store.base import commit, entry, merge, run, transfer, write
 from tests.selection import slow
 from tests.server.printed_commands import OnlyNodeTestCase
 from tests.support.waiting import WAIT_SECONDS, until

@@ -13,6 +13,7 @@ from uring.raft_node.raft.encoding import seal
 from uring.raft_node.raft.types import Entry, EntryKind, HardState
 from uring.raft_node.store.directory import DataDirectory, open_directory
 from uring.raft_node.store.log import WINDOW_BYTES, LogStore
+from uring.raft_node.store.snapshots import SnapshotReader, SnapshotSummary, SnapshotWriter
 from uring.raft_node.store.state import StateStore
 
 
@@ -68,6 +69,15 @@ def merge(state: StateStore) -> None:
     """Release the space of all deleted keys."""
     for job in state.merge():
         job.write()
+
+
+def transfer(reader: SnapshotReader, writer: SnapshotWriter, size: int = 100) -> SnapshotSummary:
+    """Stream a whole snapshot in small chunks."""
+    following: bytes | None = b""
+    while following is not None:
+        chunk, following = reader.read(writer.position, size)
+        writer.write(chunk)
+    return reader.summary()
 
 
 class DirectoryTestCase(SynchronousTestCase):

@@ -8,7 +8,16 @@ import shutil
 from pathlib import Path
 from unittest import mock
 
-from tests.raft_node.store.base import DirectoryTestCase, commit, gather, merge, run, sync, write
+from tests.raft_node.store.base import (
+    DirectoryTestCase,
+    commit,
+    gather,
+    merge,
+    run,
+    sync,
+    transfer,
+    write,
+)
 from tests.selection import slow
 from uring.raft_node.raft.types import ConfState, HardState, SnapshotMeta
 from uring.raft_node.store import database as database_module
@@ -17,9 +26,7 @@ from uring.raft_node.store.directory import DataDirectory, open_directory
 from uring.raft_node.store.failures import DirectoryError
 from uring.raft_node.store.records import CHECKPOINT, Checkpoint, load
 from uring.raft_node.store.snapshots import (
-    SnapshotReader,
     SnapshotRejected,
-    SnapshotSummary,
     SnapshotWriter,
 )
 
@@ -149,15 +156,6 @@ class MergeTests(DirectoryTestCase):
         sizes = re.findall(r"Compacted .* => (\d+) bytes", log.read_text()[before:])
         self.assertLess(max(map(int, sizes)), 25 << 20)
         self.assertLess(directory.state.database.size(), 42 << 20)
-
-
-def transfer(reader: SnapshotReader, writer: SnapshotWriter, size: int = 100) -> SnapshotSummary:
-    """Stream a whole snapshot in small chunks."""
-    following: bytes | None = b""
-    while following is not None:
-        chunk, following = reader.read(writer.position, size)
-        writer.write(chunk)
-    return reader.summary()
 
 
 class SnapshotTests(DirectoryTestCase):
