@@ -46,8 +46,9 @@ def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
             if not each["replaced"]
         ],
         (
-            "if this node has lost its disk and created an empty cluster, stop it, and mount the "
-            "disk or restore that backup: see docs/operations/backups.md",
+            "if this node has lost its disk and created an empty cluster, stop it, and restore "
+            "that backup: see docs/operations/backups.md.  Or mount the disk, and before the next "
+            "start, raise its fencing tokens above the empty cluster's with uring recover",
             f"otherwise, move those files out of the directory on {_host(member)}, and give each "
             "cluster its own --backup-dir",
         ),
