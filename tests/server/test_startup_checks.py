@@ -115,7 +115,8 @@ class ProblemsTests(SynchronousTestCase):
         options = Options()
         options.parseOptions(["-d", str(self.data), "--backup-dir", str(self.base)])
         for code in (errno.EROFS, errno.EACCES):
-            with mock.patch.object(Path, "unlink", side_effect=OSError(code, os.strerror(code))):
+            error = OSError(code, os.strerror(code))
+            with mock.patch("uring.raft_node.backup.directory.mkstemp", side_effect=error):
                 self.assertIn("docs/operations/backups.md", str(backup_problem(options.settings)))
 
     @needs_procfs
