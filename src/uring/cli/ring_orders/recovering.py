@@ -82,9 +82,7 @@ def recover_from(
             ordering.send(
                 ring, "LoadVnodes", header, complete_at=result["complete_at"] or 0, **fields
             )
-        except BadRequest as error:
-            if "complete_at" not in str(error):  # a node before 0.16.0 does not know it
-                raise
+        except BadRequest:  # a node before 0.16.0 rejects the time.  Any other cause recurs.
             ordering.send(ring, "LoadVnodes", header, **fields)
     # This comes last, because it would let a new ring without orders start empty.
     if takeover is not None:
