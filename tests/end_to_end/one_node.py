@@ -143,8 +143,10 @@ def follow(machines):
     admin.run("! uring doctor")
     remedies = re.findall(r"uring -e \S+ members .*", admin.output)
     assert len(remedies) == 2, remedies
-    for command in (*remedies, "uring doctor"):
+    for command in remedies:
         admin.run(command)
+    # Each peer reports its refusal of the empty node until it has connected to that node again.
+    admin.run("for try in {1..20}; do uring doctor && break; sleep 1; done; uring doctor")
     require_progress(5)
 
 
