@@ -265,8 +265,8 @@ def _without_empty_backups(command: str) -> str:
 
 
 def _taken(backup: Path) -> float:
-    from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader
+    from uring.raft_node.backup.backup_file import BackupDamaged, read_manifest
 
-    with suppress(BackupDamaged, OSError), backup.open("rb") as file:
-        return BackupReader(file).manifest.taken
+    with suppress(BackupDamaged, OSError):
+        return read_manifest(backup).taken
     return 0
