@@ -1,4 +1,4 @@
-"""What makes ``uring up -- COMMAND`` object to an empty cluster, and what does not."""
+"""The cases in which ``uring up -- COMMAND`` objects to an empty cluster, or accepts one."""
 
 import os
 import shutil

@@ -51,7 +51,7 @@ class EmptyStart:
     spelled: Path | None
     """The folder as the user has named it, or None for the default."""
     arguments: Sequence[str]
-    """Those of ``uring up``, without --data-dir."""
+    """The arguments of ``uring up``, without --data-dir."""
 
     def check(self) -> list[Objection]:
         """Return the objections that the start may overrule.  Raises ValueError or OSError."""

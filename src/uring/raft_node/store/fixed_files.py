@@ -21,7 +21,7 @@ _LISTINGS = 3
 
 @define(eq=False)
 class FixedFiles:
-    """Those three files, as they were when the database had just been opened."""
+    """CURRENT, its MANIFEST and LOCK, as they were when the database had just been opened."""
 
     _path: Path
     _current: bytes

@@ -121,7 +121,7 @@ class Done(Message, frozen=True):
 class Failed(Message, frozen=True):
     reason: str
     steps: tuple[str, ...] = ()
-    """Those of a :class:`CopiedDisk`."""
+    """The ways out, if the error is a :class:`CopiedDisk`."""
 
     def as_error(self) -> BackupError:
         return CopiedDisk(self.reason, self.steps) if self.steps else BackupError(self.reason)

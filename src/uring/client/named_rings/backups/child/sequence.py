@@ -60,7 +60,7 @@ class Sequence:
         self._directory = directory
         self._path = ""
         self._stored: DiskSequence | None = None
-        """What was read or written last.  It counts while the file cannot be read."""
+        """The record that was read or written last.  It counts while the file cannot be read."""
         self._fault = ""
         self._other_copy = _OtherCopy()
         self._lock = threading.Lock()

@@ -29,7 +29,7 @@ class Reading(NamedTuple):
 
 
 class PeerRecord(NamedTuple):
-    """What a round has found of a peer's progress."""
+    """The sequence number that a round has read in a peer's progress record."""
 
     backup: str
     peer: str
