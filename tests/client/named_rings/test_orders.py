@@ -3,7 +3,9 @@
 from unittest.mock import Mock
 
 from tests.client.named_rings.scenario import SIZE, Scenario, enter
+from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.orders.source import BackupSource
+from uring.errors import Unavailable
 
 
 class OrderTests(Scenario):
@@ -42,6 +44,28 @@ class OrderTests(Scenario):
         self.settle()
         self.source.begin_swap.assert_not_called()
         self.assertEqual(self.state().record.rolled_back, ())
+
+    def test_a_load_that_overtakes_the_begin_of_new_vnodes_is_not_disputed(self):
+        step = RingCalls.step
+
+        async def lose_begin(calls, operation, **fields):
+            if operation == "BeginVnodes":
+                raise Unavailable("no answer")
+            return await step(calls, operation, **fields)
+
+        self.patch(RingCalls, "step", lose_begin)
+        self.join()
+        self.until(lambda: all(self.a.disk.marks[it].kind == "held" for it in range(SIZE)))
+        backup = {"backup": "id", "size": SIZE, "lineages": [1]}
+        self.result(self.ring._calls.change("LoadVnodes", everything=True, **backup))
+        self.run_for(10)
+        self.assertEqual(self.state().suspended, 0)
+        self.assertEqual(self.source.finish_swap.call_count, SIZE)
+
+    def test_a_served_vnode_is_no_longer_flagged_as_unserved(self):
+        self.join()
+        self.settle()
+        self.assertEqual({each.is_unserved for each in self.a.disk.marks.values()}, {False})
 
     def test_a_new_ring_does_not_log_its_advice_for_each_vnode(self):
         self.source.is_of_earlier_ring.return_value = True

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.named_rings.rules import Action, Situation, decide, may_delete
+from uring.client.named_rings.rules import Action, Situation, begun_mark, decide, may_delete
 from uring.core.recipes.rings import NOBODY, Copy, Mark, Order, Vnode, base_generation
 
 GENERATION = base_generation(1) + 5
@@ -128,6 +128,36 @@ class FoundDataTests(SynchronousTestCase):
         owned = situation(self.FOUND, owner=0)
         for chosen, action in ("", Action.MISSING), ("g", Action.MISSING), ("f", Action.SERVE):
             self.assertIs(decide(owned._replace(vnode=replace(owned.vnode, chosen=chosen))), action)
+
+
+class UnservedMarkTests(SynchronousTestCase):
+    UNSERVED = replace(HELD, generation=GENERATION - 2, is_unserved=True)
+
+    def ordered(self, mark, kind, owner):
+        found = situation(mark, owner=owner)
+        return found._replace(vnode=replace(found.vnode, order=Order("id", kind)))
+
+    def test_it_is_retracted_after_a_load_is_ordered(self):
+        for owner in 0, 1:
+            self.assertIs(decide(self.ordered(self.UNSERVED, "load", owner)), Action.RETRACT)
+
+    def test_a_served_mark_is_disputed_instead(self):
+        served = replace(self.UNSERVED, is_unserved=False)
+        self.assertIs(decide(self.ordered(served, "load", 0)), Action.DISPUTE)
+
+    def test_it_is_disputed_if_the_cluster_lacks_its_generation(self):
+        for generation in GENERATION, base_generation(0) + 1:
+            mark = replace(self.UNSERVED, generation=generation)
+            self.assertIs(decide(situation(mark)), Action.DISPUTE)
+
+    def test_it_stays_if_its_copy_is_needed_or_listed(self):
+        self.assertIs(decide(self.ordered(self.UNSERVED, "replace", 0)), Action.LOAD)
+        chosen = replace(self.UNSERVED, generation=GENERATION - 1)
+        self.assertIs(decide(situation(chosen, owner=0)), Action.SERVE)
+        self.assertIs(decide(situation(self.UNSERVED, status="kept")), Action.NOTHING)
+
+    def test_a_served_vnode_that_the_cluster_takes_for_new_is_not_flagged(self):
+        self.assertFalse(begun_mark(situation(Mark("held", GENERATION), "new", 0)).is_unserved)
 
 
 class SuspensionTests(SynchronousTestCase):

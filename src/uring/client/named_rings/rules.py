@@ -16,6 +16,8 @@ class Action(Enum):
     """Do nothing yet, because a lease that ends can change the decision."""
     BEGIN = auto()
     """Start to hold a vnode that has no data."""
+    RETRACT = auto()
+    """Remove the mark of a new vnode that was taken away before the worker could serve it."""
     LOAD = auto()
     """Carry out the vnode's order."""
     SERVE = auto()
@@ -91,11 +93,23 @@ def may_delete(situation: Situation) -> bool:
 def decide(situation: Situation) -> Action:
     if situation.vnode.phase == "suspended":
         return Action.NOTHING
+    if _has_begun_in_vain(situation):
+        return Action.RETRACT
     if situation.is_owner and situation.vnode.order is not None:
         return _as_loader(situation)
     if _is_contradicted(situation):
         return Action.DISPUTE
     return _as_owner(situation) if situation.is_owner else _as_other(situation)
+
+
+def _has_begun_in_vain(situation: Situation) -> bool:
+    """Return whether a load was ordered between a new vnode's mark and the commit of its begin."""
+    vnode = situation.vnode
+    mark = situation.mark
+    is_passed = situation.is_related and mark.generation < vnode.generation
+    is_replaced = situation.is_owner and vnode.order is not None and not vnode.is_only_in_backup
+    is_needed = situation.is_usable or is_replaced
+    return mark.is_unserved and is_passed and not is_needed and situation.status is None
 
 
 def _is_contradicted(situation: Situation) -> bool:
@@ -153,6 +167,13 @@ def must_drop_to_begin(situation: Situation) -> bool:
     if situation.mark.kind == "none":
         return not is_first(situation.vnode.generation)
     return not situation.is_usable
+
+
+def begun_mark(situation: Situation) -> Mark:
+    """Return the mark under which the owner begins to hold a vnode."""
+    if situation.is_usable:
+        return situation.mark
+    return replace(held_mark(situation), is_unserved=situation.lists_copies)
 
 
 def held_mark(situation: Situation) -> Mark:

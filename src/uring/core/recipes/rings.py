@@ -134,6 +134,9 @@ class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
 
     It is a copy of unknown age, such as a restored backup, or only another program's leftovers.
     """
+    is_unserved: bool = False
+    """Whether the worker holds a new vnode that it has yet to open.  Releases before 0.17.0 ignore
+    it, and erase it when they serve."""
 
     @property
     def is_blank(self) -> bool:

@@ -130,7 +130,12 @@ class Reconciler:
     # -- tasks for vnodes --------------------------------------------------------------------------
 
     async def _act(self, session: Session, action: Action, numbers: Sequence[int]) -> None:
-        steps = {Action.SERVE: self._serve, Action.BEGIN: self._begin, Action.DROP: self._drop}
+        steps = {
+            Action.SERVE: self._serve,
+            Action.BEGIN: self._begin,
+            Action.RETRACT: self._retract,
+            Action.DROP: self._drop,
+        }
         try:
             if action is Action.BEGIN:
                 await self.loads.new_ring.check(session)
@@ -165,12 +170,16 @@ class Reconciler:
         unwanted = {it: each for it, each in stale.items() if it not in found}
         failed = stale.keys() - await self._drop(session, unwanted)
         empty = {it: each for it, each in vnodes.items() if it not in failed}
-        await resources.directory.mark({it: rules.held_mark(each) for it, each in empty.items()})
+        await resources.directory.mark({it: rules.begun_mark(each) for it, each in empty.items()})
         generations = [(number, each.vnode.generation) for number, each in empty.items()]
         await resources.calls.step(
             "BeginVnodes", worker=resources.name, lease=session.lease.id, vnodes=generations
         )
         await session.read()
+
+    async def _retract(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
+        """A ring's first owner may have had files before it began, so the storage keeps them."""
+        await self._resources.directory.mark(dict.fromkeys(vnodes, Mark()))
 
     async def _drop(self, session: Session, vnodes: Mapping[int, Situation]) -> list[int]:
         """Delete the data of some vnodes, and return those for which that has succeeded."""
