@@ -48,10 +48,14 @@ class OrderOperator(RingOperator):
         return not machine.is_running or machine.process.paused_until > self.world.now
 
     async def _abandon(self, machine):
+        await self._order("LoadVnodes", lost=self._name_lost(machine))
+
+    def _name_lost(self, *machines):
+        """Return the names of ``machines``, and of those that have lost their disks."""
         world = self.world
-        lost = [machine, *filter(world.ownership.has_lost_instance, world.machines)]
+        lost = [*machines, *filter(world.ownership.has_lost_instance, world.machines)]
         world.guarantees.named_lost.update(each.instance for each in lost)
-        await self._order("LoadVnodes", lost=[each.name for each in lost])
+        return [each.name for each in lost]
 
     async def _force(self, prefer):
         if prefer is not None:  # it suspends the vnodes of that worker's kept copies
@@ -61,15 +65,16 @@ class OrderOperator(RingOperator):
     async def load_everything(self):
         backup = self.world.backup
         pins = [(vnode, numbers[-1]) for vnode, numbers in backup.history.items()]
-        force = False
+        fields = {"everything": True, "manifests": pins, "force": False}
         while True:
             try:
-                await self._order("LoadVnodes", everything=True, manifests=pins, force=force)
+                await self._order("LoadVnodes", **fields)
                 backup.lineages = (await self._calls.read()).lineages
                 return
             except UringError as error:
                 self.process.note(f"the recovery fails: {error!r}")
-                force |= "--force" in str(error)
+                fields["force"] |= "--force" in str(error)
+                fields["lost"] = self._name_lost() if "with --lost" in str(error) else []
                 for machine in self.world.machines:
                     if f"{machine.name!r}, which is not running" in str(error):
                         machine.turn_on()
