@@ -3,7 +3,7 @@
 from tests.core.named_rings.fixture import FIRST_ATTEMPT, NONE, Refusals
 from tests.support.fake_engine import FakeEngine
 from uring.core.auth.permissions import ADMIN
-from uring.core.recipes.rings import ORDERS_VERSION, PROVISIONAL, Mark
+from uring.core.recipes.rings import ORDERS_VERSION, PROVISIONAL, Mark, compress
 from uring.errors import Conflict, Forbidden, PreconditionFailed
 from uring.request_handlers.rings import named_rings as requests
 from uring.request_handlers.rings.ring_orders import LoadVnodes, RollBackVnode, StartEmpty
@@ -92,6 +92,19 @@ class OrderTests(Refusals):
         self.commit("a", 1)
         self.assertEqual(self.order(lost=["b"]), [])
         self.assert_refused(Conflict, "been loaded", self.roll_back, token=token)
+
+    def test_a_lost_worker_without_vnodes_is_barred_although_a_recovery_forgets_it(self):
+        self.add_loader("c")
+        self.stop("c")
+        self.restore()
+        for name in "ab":
+            marks = compress(self.marks[name])
+            self.join(name, memory=self.memory, attempt=FIRST_ATTEMPT, marks=marks)
+        self.end_wait()
+        for name in "ab":
+            self.report(name)
+        self.order(lost=["c"])
+        self.assertEqual(self.state().record.abandoned, ("disk c",))
 
     def assert_newcomer_loads(self, lost, expected):
         self.announce_loader("b")

@@ -23,7 +23,8 @@ def load_lost(
     names = [
         name for name in dict.fromkeys(lost) if name in draft.members or name not in draft.lost
     ]
-    slots = {draft.member(name).slot for name in names}
+    members = {name: draft.member(name) for name in names}
+    slots = {each.slot for each in members.values()}
     for name in names:
         if name in draft.processes:
             raise Conflict(
@@ -33,6 +34,8 @@ def load_lost(
             )
     for number in _resume_held(draft, names):
         draft.order(number, NOBODY, order)
+    for name, member in members.items():
+        draft.members.setdefault(name, member)  # the recovery forgets those without vnodes
     waiting = set(draft.state.waiting)
     for number, vnode in enumerate(draft.vnodes):
         if vnode.phase != "begun":
