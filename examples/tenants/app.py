@@ -1,4 +1,4 @@
-"""Notes in one SQLite file for each tenant, sharded among workers.
+"""Notes in a folder with a SQLite database for each tenant, sharded among workers.
 
 docs/guides/ring.md explains the code, and how to run it.
 """
@@ -16,11 +16,22 @@ storage = FolderStorage(f"{WORKER}/vnodes")
 api = FastAPI()
 
 
+def sync(path):
+    """Make a file, or the names in a folder, survive a power failure."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
 @api.post("/tenants/{tenant}/notes")
 def add_note(request: Request, text: str):
     owned = request.state.owned
-    path = storage.path(owned.vnode) / f"{owned.key}.sqlite3"  # the key is an integer
-    with closing(sqlite3.connect(path)) as db, db:
+    folder = storage.path(owned.vnode) / str(owned.key)  # the key is an integer
+    folder.mkdir(exist_ok=True)
+    sync(folder.parent)
+    with closing(sqlite3.connect(folder / "db.sqlite3")) as db, db:
         db.execute("PRAGMA synchronous = EXTRA")  # commits survive a power failure
         db.execute("CREATE TABLE IF NOT EXISTS notes (text)")
         db.execute("INSERT INTO notes VALUES (?)", (text,))

@@ -58,7 +58,7 @@ def in_test_bucket(page):
     if count != 1:
         raise WrongPage("the page must set its AWS_ variables in one line")
     page = page.replace("s3://my-backups", f"s3://{moto.create_bucket()}")
-    return page.replace('["BACKUP"])', '["BACKUP"], backup_interval=1)')
+    return page.replace('["BACKUP"],', '["BACKUP"], backup_interval=1,')
 
 
 def after_backup_guide(page):

@@ -36,7 +36,7 @@ $ curl -X POST -w '\n' '127.0.0.1:8004/tenants/7/notes?text=two'
 
 <!-- retry -->
 ```console
-$ rm -rf drill; uring ring restore backup drill --ring tenants && python count.py drill/*/7.sqlite3
+$ rm -rf out; uring ring restore backup out --ring tenants && python count.py out/*/7/db.sqlite3
 restored notes: 2
 ```
 
