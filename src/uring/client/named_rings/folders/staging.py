@@ -24,7 +24,11 @@ from uring.client.named_rings.folders.tree import (
     has_folder,
     remove_folder,
 )
-from uring.client.named_rings.folders.writing import PieceWriter, create_subfolder
+from uring.client.named_rings.folders.writing import (
+    PieceWriter,
+    create_subfolder,
+    finish_subfolders,
+)
 from uring.utils.system.durable_files import sync_directory
 
 INCOMPLETE = "some of the vnode's pieces are missing; load all pieces of one dump, in their order"
@@ -94,19 +98,22 @@ class Staging:
         paths = {name: os.path.join(folder, os.fsdecode(name)) for name in modes}
         files = [name for name, mode in modes.items() if not stat.S_ISDIR(mode)]
         databases = set(filter(self._is_database, files))
+        subfolders = {
+            path_within(folder, name): mode for name, mode in modes.items() if stat.S_ISDIR(mode)
+        }
+        for path, mode in subfolders.items():
+            create_subfolder(path, mode)
         for name in databases:
             _remove_database(paths[name])
-        for name, mode in modes.items():
-            if stat.S_ISDIR(mode):
-                create_subfolder(path_within(folder, name), mode)
         # A program that finds a database must also find its log.  With other engines or encryption,
         # the log can still be recognized by its longer name.
         for name in sorted(files, key=lambda name: (name in databases, -len(name))):
             os.rename(self._path_of(name), paths[name])
         self.remove()
-        for name in modes.keys() - files:
+        finish_subfolders(subfolders)
+        for path in subfolders:
             with suppress(FileNotFoundError):  # a sidecar may already have reset its metadata
-                sync_directory(paths[name])
+                sync_directory(path)
         sync_directory(folder)
         sync_directory(os.path.dirname(folder))
 

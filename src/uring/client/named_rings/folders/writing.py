@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from itertools import groupby
 
 from uring.client.named_rings.folders.checks import damaged
@@ -21,7 +21,23 @@ _MISPLACED = (errno.ENOENT, errno.EINVAL, errno.EFBIG)
 
 
 def create_subfolder(path: str, mode: int) -> None:
+    """Create a folder that its owner can fill.  :func:`finish_subfolders` sets its real mode."""
     os.makedirs(path, mode & 0o777 | stat.S_IRWXU, exist_ok=True)
+    _set_folder_mode(path, mode | stat.S_IRWXU)  # an earlier attempt may have made it read-only
+
+
+def finish_subfolders(modes: Mapping[str, int]) -> None:
+    """Give filled folders their modes, deepest first.  The caller must sync them."""
+    for path in sorted(modes, reverse=True):
+        with suppress(FileNotFoundError):  # a sidecar may already have reset its metadata
+            _set_folder_mode(path, modes[path] | stat.S_IRUSR | stat.S_IXUSR)
+
+
+def _set_folder_mode(path: str, mode: int) -> None:
+    current = os.stat(path).st_mode
+    if (current ^ mode) & 0o777:
+        # An inherited setgid bit is how a shared root passes on its group.
+        os.chmod(path, mode & 0o777 | current & stat.S_ISGID)
 
 
 def set_attributes(descriptor: int, mode: int, modified_ns: int) -> None:

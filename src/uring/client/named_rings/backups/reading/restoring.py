@@ -47,7 +47,11 @@ from uring.client.named_rings.folders.pieces import path_within
 from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.space import Reservation
 from uring.client.named_rings.folders.tree import remove_folder, shown
-from uring.client.named_rings.folders.writing import create_subfolder, set_attributes
+from uring.client.named_rings.folders.writing import (
+    create_subfolder,
+    finish_subfolders,
+    set_attributes,
+)
 from uring.core.recipes.rings import Order
 from uring.utils.system.durable_files import replace_file, sync, sync_directory
 
@@ -280,6 +284,8 @@ class Reader:
                 set_attributes(file.fileno(), entry.mode, entry.modified_ns)
                 sync(file.fileno())
             folder.store.heartbeat()
+        entries = manifest.entries.items()
+        finish_subfolders({paths[name]: entry.mode for name, entry in entries if entry.is_folder})
         for path, _, _ in os.walk(target):
             sync_directory(path)
         return damaged
