@@ -152,7 +152,8 @@ _FINDINGS = {
     Kind.KEPT_COPIES: (
         "A ring worker keeps copies of vnodes that it does not serve, as after a forced recovery, "
         "or the files that a rollback has replaced.",
-        "Save what you need, and run `uring ring discard`. To serve kept copies instead, run "
+        "Save what you need, and run `uring ring discard`. For replaced files, the worker must be "
+        "running; if it never will, run `uring ring abandon`. To serve kept copies instead, run "
         "`uring ring recover --force --prefer WORKER`.",
     ),
     Kind.NOTICE: (

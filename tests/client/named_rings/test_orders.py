@@ -62,6 +62,27 @@ class OrderTests(Scenario):
         self.assertEqual(self.state().suspended, 0)
         self.assertEqual(self.source.finish_swap.call_count, SIZE)
 
+    def leave_with_failing_listing(self, seconds):
+        """Return the ring's members, after "a" has left."""
+
+        def list_replaced():
+            if self.world.now < works_at:
+                raise OSError("the disk is busy")
+            return [(0, "folder")]
+
+        self.start(self.b)
+        self.settle()
+        works_at = self.world.now + seconds
+        self.source.list_replaced.side_effect = list_replaced
+        self.assertTrue(self.result(self.join().leave(30)))
+        return self.state().members
+
+    def test_a_worker_announces_its_replaced_files_before_it_leaves(self):
+        self.assertEqual(self.leave_with_failing_listing(3)["a"].replaced, (0,))
+
+    def test_a_worker_that_cannot_list_its_replaced_files_still_leaves(self):
+        self.assertNotIn("a", self.leave_with_failing_listing(3600))
+
     def test_a_served_vnode_is_no_longer_flagged_as_unserved(self):
         self.join()
         self.settle()

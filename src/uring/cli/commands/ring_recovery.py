@@ -207,14 +207,16 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
     exit code is then 3.  A worker that is down deletes its copies when it returns, once their
     vnodes are served.
 
-    On a running worker, that includes the files that a rollback or a recovery has set aside.
+    That includes the files that a rollback or a recovery has set aside, but only a running worker
+    can delete those.  Otherwise they stay, and the exit code is 3.
     """
     ring = client.ring(name)
     kept = ring.kept_copies(worker)
     summary = read_summary(client, name)
-    has_replaced = any(each.get("replaced") for each in summary["workers"])
-    process = ring_state_of(ring).processes.get(worker) if has_replaced else None
+    set_aside = _replaced_vnodes(summary, worker)
+    process = ring_state_of(ring).processes.get(worker) if set_aside else None
     replaced = process.replaced if process else ()
+    stranded = [] if process and process.has_listed_replaced else set_aside
     copies = {*kept, *(number for number, _ in replaced)}
     refused: list[int] = []
     if copies:
@@ -231,11 +233,19 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
     elif summary["hold"] and summary.get("format") != FORMAT:
         warn(f"this ring lists kept copies only after: {ring_command('upgrade', name)}")
     discarded = sorted(copies.difference(refused))
-    text = None if copies else f"the ring lists no kept copies on {worker}"
+    text = None if copies or stranded else f"the ring lists no kept copies on {worker}"
     if discarded:
         text = f"{worker} will delete its copies of {describe_vnodes(discarded)}"
-    result = {"ring": name, "worker": worker, "discarded": discarded, "refused": refused}
+    remaining = sorted({*refused, *stranded})
+    result = {"ring": name, "worker": worker, "discarded": discarded, "refused": remaining}
     show(settings, result, text)
+    if stranded:
+        raise Stop(
+            exit_codes.CONFLICT,
+            f"{worker} keeps the files of {describe_vnodes(stranded)} in {REPLACED_NAME}/, which "
+            "it can delete only while it runs with backup=.  Start it, and run this again, or "
+            f"see: {ring_command('show', name)}",
+        )
     if refused:
         raise Stop(
             exit_codes.CONFLICT,
@@ -243,6 +253,11 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
             "serves those vnodes, or the copies have just changed; see: "
             f"{ring_command('show', name)}",
         )
+
+
+def _replaced_vnodes(ring: Mapping[str, Any], worker: str) -> list[int]:
+    found = (each.get("replaced", ()) for each in ring["workers"] if each["name"] == worker)
+    return [number for first, last in next(found, ()) for number in range(first, last + 1)]
 
 
 @click.command()
@@ -302,9 +317,8 @@ def _abandon_in_named_ring(
     client: Client, settings: Settings, name: str, worker: str, yes: bool
 ) -> None:
     ring = client.ring(name)
-    kept = ring.kept_copies(worker)
     before = read_summary(client, name)
-    if kept:
+    if kept := {*ring.kept_copies(worker), *_replaced_vnodes(before, worker)}:
         warn(
             f"{worker} has also kept copies of {describe_vnodes(kept)}, which may have writes that "
             "no other copy has; save them before you delete its data"

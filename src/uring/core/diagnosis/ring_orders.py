@@ -29,15 +29,30 @@ def check_orders(ring: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(Kind.UNSERVED, _subject(ring, order), text, evidence, _ways_out(ring, order))
     for worker in ring["workers"]:
         if replaced := worker.get("replaced"):
-            discard = ring_command("discard", ring["name"], worker["name"])
             yield Finding(
                 Kind.KEPT_COPIES,
                 f"the storage of {ring_worker_subject(ring['name'], worker['name'])}",
                 f"{REPLACED_NAME}/ keeps the files that a rollback or a recovery has replaced, "
                 "which may have writes that no other copy has",
-                [describe_ranges(replaced)],
-                [f"{discard}  # after you save what you need"],
+                [describe_ranges(replaced), "" if worker["alive"] else "it is not running"],
+                list(_ways_to_discard(ring, worker)),
             )
+
+
+def _ways_to_discard(ring: Mapping[str, Any], worker: Mapping[str, Any]) -> Iterator[str]:
+    def command(action: str) -> str:
+        return ring_command(action, ring["name"], worker["name"])
+
+    if not worker["alive"]:
+        yield "start it again, because only a running worker can delete them"
+    elif not worker["can_load"]:
+        yield "restart it with backup=, without which it cannot delete them"
+    yield f"{command('discard')}  # after you save what you need"
+    # Otherwise, it may have data that the ring needs, and another finding has the ways out.
+    if not (worker["alive"] or worker["vnodes"] or ring["suspended"]):
+        if not worker["weight"]:
+            yield f"{command('remove')}  # afterwards, because its start makes it join again"
+        yield f"{command('abandon')}  # instead of all that, if it will never run again"
 
 
 def order_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:

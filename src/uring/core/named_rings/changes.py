@@ -102,6 +102,7 @@ def announce_loader(
     if draft.is_running(name, lease):
         process = draft.processes[name]
         draft.processes[name] = replace(process, can_load=True, replaced=tuple(replaced))
+        draft.remember_replaced(name)
         if not process.can_load:
             draft.choose_loaders()
 
@@ -127,6 +128,7 @@ def leave(draft: Draft, name: str, instance: str, lease: int) -> bool:
     has_leftovers = any(each.status != "kept" for each in draft.copies_of(member).values())
     if has_leftovers or recovery.may_need(draft, name):
         return False
+    draft.remember_replaced(name)  # an older node may have taken its last announcement
     del draft.processes[name]
     draft.forget_departed()
     return True

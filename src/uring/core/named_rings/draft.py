@@ -112,10 +112,19 @@ class Draft:
     def set_weight(self, name: str, weight: int) -> None:
         self.members[name] = replace(self.members[name], weight=weight)
 
+    def remember_replaced(self, name: str) -> None:
+        member = self.members[name]
+        self.members[name] = replace(member, replaced=member.replaced_vnodes(self.processes[name]))
+
     def forget_departed(self) -> None:
         """Remove the workers that have left.  During a suspension, their marks may still matter."""
         if self.suspended():
             return
+        owners = {vnode.owner for vnode in self.vnodes}
+        for name, each in self.members.items():
+            if each.replaced and not (each.weight or each.slot in owners or name in self.processes):
+                # Only a running worker can discard them, so it must not leave again when it starts.
+                self.members[name] = replace(each, override=None)
         in_use = {
             slot
             for vnode in set(self.vnodes)
@@ -124,7 +133,7 @@ class Draft:
         self.members = {
             name: each
             for name, each in self.members.items()
-            if each.weight or each.slot in in_use or name in self.processes
+            if each.weight or each.slot in in_use or each.replaced or name in self.processes
         }
 
     # -- vnodes ------------------------------------------------------------------------------------

@@ -11,6 +11,7 @@ from uring.core.named_rings.changes import check_definition
 from uring.core.named_rings.draft import Draft
 from uring.core.recipes.rings import (
     FORMAT,
+    REPLACED_NAME,
     Copy,
     JoinAttempt,
     LastJoin,
@@ -277,6 +278,8 @@ def _check_replacement(
         problem = "" if is_foreign else "has another directory, which the recovery may need"
     elif listed := draft.copies_of(previous):
         problem = f"has copies of {len(listed)} vnodes in another directory"
+    elif previous.replaced:
+        problem = f"keeps files in {REPLACED_NAME}/ that belong to another directory"
     else:
         has_found = any(mark.found for mark in request.marks)
         problem = "has data that this directory does not know" if has_found else ""
@@ -334,4 +337,4 @@ def _resume(member: Member, previous: Member) -> Member:
             weight = override.weight
         else:
             override = None
-    return replace(member, weight=weight, override=override, last_join=previous.last_join)
+    return replace(previous, weight=weight, override=override, ttl=member.ttl)

@@ -65,7 +65,7 @@ class WorkerSummary(TypedDict):
     target: int
     kept: Ranges
     replaced: Ranges
-    """The vnodes with files that a load has set aside.  It is empty while the worker is down."""
+    """The vnodes with files that a load has set aside, even if the worker is down."""
     can_load: bool
     backup: BackupSummary | None
     """None unless the worker is running, and reports a backup."""
@@ -236,7 +236,7 @@ def _worker(
     process = state.processes.get(name)
     report = reports.of_worker(state, name)
     replaced: Ranges = []
-    for number in sorted(dict(process.replaced if process else ())):
+    for number in member.replaced_vnodes(process):
         _extend(replaced, number, 1)
     return {
         "name": name,

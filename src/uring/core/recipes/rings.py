@@ -330,6 +330,15 @@ class Member(Struct, frozen=True, omit_defaults=True):
     """Nodes of 0.9.0 erase this field, and the worker's next join then restores its own weight."""
     last_join: LastJoin | None = None
     """None unless the worker has joined the upgraded ring, or was running during the upgrade."""
+    replaced: tuple[int, ...] = ()
+    """The vnodes of its last ``Process.replaced``, whose files outlive the process.  Nodes before
+    0.17.0 erase this field, and the worker's next announcement restores it."""
+
+    def replaced_vnodes(self, process: Process | None) -> tuple[int, ...]:
+        """Return the vnodes with files that loads have set aside on this worker."""
+        if process is None or not process.has_listed_replaced:
+            return self.replaced
+        return tuple(sorted(dict(process.replaced)))
 
     def is_other_directory(self, instance: str, attempt: JoinAttempt) -> bool:
         """Return whether a directory is not the one with which this worker has joined last."""
@@ -358,6 +367,11 @@ class Process(Struct, frozen=True):
     """The replaced folders that an operator has told the worker to delete."""
     is_empty: bool = False
     """Whether it had no files when it last reported its marks."""
+
+    @property
+    def has_listed_replaced(self) -> bool:
+        """Whether ``replaced`` is known.  A worker announces an empty list before it has looked."""
+        return bool(self.replaced or self.discarded or (self.can_load and self.settled))
 
 
 class Record(Struct, frozen=True):
@@ -621,7 +635,7 @@ class Memory(Struct, frozen=True):
     @classmethod
     def of(cls, state: RingState) -> Memory:
         record = state.record
-        members = tuple(replace(each, last_join=None) for each in record.members)
+        members = tuple(replace(each, last_join=None, replaced=()) for each in record.members)
         return cls(state.origin, state.revision, len(state.vnodes), record.hold, members)
 
     def leads_to(self, state: RingState) -> bool:

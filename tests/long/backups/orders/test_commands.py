@@ -115,6 +115,51 @@ class CommandTests(SynchronousTestCase):
         self.site.workers[name].kill()
         self.end_lease(name)
 
+    def remove_after_a_rollback(self):
+        """Return the doctor's report, once the worker with the replaced files has left."""
+        site = self.site
+        commands.begin(site, "a")
+        mistake = commands.kill_after_backup(site, [Tenant(1, "file")])
+        self.end_lease("a")
+        site.add("a", "b")
+        mistake.roll_back(site)
+        worker = commands.owner_of(site, 1)
+        self.remove(worker, f"uring ring remove --ring {site.ring.name} {worker.name}")
+        report = site.uring("--text", "doctor").stdout
+        shown = site.uring("--text", "ring", "show", "--ring", site.ring.name)
+        for text in report, shown.stdout + shown.stderr:
+            self.assertRegex(text, f"storage of .*'{worker.name}'(?s:.*)replaced/")
+        return worker, report
+
+    def remove(self, worker, printed):
+        self.run_printed("remove", printed)
+        self.site.wait_until_expired(worker)
+        worker.kill()
+        self.run_printed("wait", f"uring ring wait --ring {self.site.ring.name} --timeout 20")
+
+    def run_printed(self, name, text, *options):
+        (command,) = re.findall(f"uring (ring {name} .*)", text)
+        done = self.site.uring(*shlex.split(command, comments=True), *options)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done
+
+    def test_replaced_files_of_a_removed_worker_are_reported_until_it_has_discarded_them(self):
+        site = self.site
+        worker, report = self.remove_after_a_rollback()
+        refused = commands.run(site, "discard", worker.name, codes=[CONFLICT])["refused"]
+        self.assertEqual(refused, [1])
+        site.add(worker.name)
+        self.run_printed("discard", report, "--yes")
+        self.remove(worker, report)
+        self.assertEqual(list(worker.root.glob(".replaced/*")), [])
+        self.assertNotIn(worker.name, ring_state_of(site.ring).members)
+        self.check_recovered()
+
+    def test_replaced_files_of_a_removed_worker_are_reported_until_it_is_abandoned(self):
+        _, report = self.remove_after_a_rollback()
+        self.assertIn("save them", self.run_printed("abandon", report).stderr)
+        self.check_recovered()
+
     def write_after_a_copy(self):
         """Return a copy of the backup that lacks the last writes.  The worker a is then dead."""
         site = self.site

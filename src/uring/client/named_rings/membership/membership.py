@@ -21,6 +21,8 @@ from uring.errors import UringError
 
 LEAVE_SECONDS = 2.0
 """The delay before a worker repeats its request to leave."""
+ANNOUNCE_SECONDS = 10.0
+"""How long a departure waits until the cluster knows the worker's replaced files."""
 TAKEOVER_SECONDS = 2.0
 """In a ring without ``hold``, how long a dead worker has to restart before it is abandoned."""
 
@@ -43,6 +45,7 @@ class Membership:
         self._unanswered_leaves = 0
         self._dead_since: dict[str, float] = {}
         self._redirect_at = 0.0
+        self._announce_by = math.inf
 
     # -- joining -----------------------------------------------------------------------------------
 
@@ -120,8 +123,10 @@ class Membership:
                 self._report_hanging_calls(),
             )
             if self._may_depart(session):
-                await self._depart(session)
-                continue
+                if not self._awaits_announcement(session.state):
+                    await self._depart(session)
+                    continue
+                wake_at = min(wake_at, self._announce_by)
             await self._wait_for_change(seen, wake_at)
         self._runtime.log.info("{subject} has left", subject=resources.subject)
         self.withdraw_problems()
@@ -241,6 +246,16 @@ class Membership:
             self.end_session("")
         else:
             await self._runtime.sleep(LEAVE_SECONDS / 2)
+
+    def _awaits_announcement(self, state: RingState) -> bool:
+        """The ring forgets a worker that leaves, unless it knows of files that the worker keeps."""
+        name = self._resources.name
+        is_announced = self.reconciler.loads.replaced.is_announced(state.processes[name])
+        if is_announced or state.members[name].weight or not state.knows_orders:
+            return False
+        now = self._runtime.seconds()
+        self._announce_by = min(self._announce_by, now + ANNOUNCE_SECONDS)
+        return now < self._announce_by
 
 
 def recovery_advice(state: RingState) -> str:

@@ -22,11 +22,18 @@ class ReplacedFiles:
     def is_current(self) -> bool:
         return self._listed_changes == self._changes
 
+    def is_announced(self, process: Process) -> bool:
+        """Return whether the cluster knows the folders, and none is about to be deleted."""
+        return self.is_current and process.replaced == self.listed and not self._discarded(process)
+
+    def _discarded(self, process: Process) -> set[str]:
+        return set(process.discarded).intersection(name for _, name in self.listed)
+
     def note_change(self) -> None:
         self._changes += 1
 
     def review(self, process: Process, size: int, tasks: WorkerTasks) -> None:
-        discarded = set(process.discarded).intersection(name for _, name in self.listed)
+        discarded = self._discarded(process)
         is_due = bool(discarded) or not self.is_current
         tasks.start_if_due("its replaced files", is_due, partial(self._update, discarded, size))
 
