@@ -176,6 +176,7 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
         ADMIN,
         False,
     ),
+    ("POST", "/rings/users/cancel-rollback", {"vnode": 0, "token": 1}, ADMIN, False),
     ("POST", "/rings/users/start-empty", {"vnodes": []}, ADMIN, False),
     ("POST", "/rings/users/upgrade", {}, ADMIN, False),
     ("POST", "/rings/none/delete", {}, ADMIN, False),

@@ -182,6 +182,9 @@ CASES: dict[tuple[str, str], list[Case]] = {
     ("post", "/rings/{name}/rollback"): [
         case(404, "/rings/none/rollback", {**BACKUP, "vnode": 0, "token": 1, "manifest": 1})
     ],
+    ("post", "/rings/{name}/cancel-rollback"): [
+        case(404, "/rings/none/cancel-rollback", {"vnode": 0, "token": 1})
+    ],
     ("post", "/rings/{name}/start-empty"): [case(404, "/rings/none/start-empty", {"vnodes": [0]})],
     ("post", "/rings/{name}/accept"): [
         case(404, "/rings/none/accept", {"worker": "w", "id": "0" * 16})

@@ -34,7 +34,13 @@ from uring.client.sync import Client
     "files",
     multiple=True,
     metavar="PATTERN",
-    help="Only the files or folders that match, with SQLite's sidecars.  Can be repeated.",
+    help="Only this file or folder, or those that match, with SQLite's sidecars.  Can be repeated.",
+)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Let --file separate files whose names extend each other, or name files that did not "
+    "exist at that time.",
 )
 @click.option("--dry-run", is_flag=True, help="List the files, but change nothing.")
 @yes_option
@@ -48,20 +54,22 @@ def rollback(
     key: str | None,
     vnode: int | None,
     files: tuple[str, ...],
+    force: bool,
     dry_run: bool,
     yes: bool,
 ) -> None:
     """Return one vnode, or some of its files, to an earlier state from the ring's backup.
 
     The vnode is closed while its worker loads the files.  The worker keeps the current ones until
-    `uring ring discard`.  If the vnode stays closed, the exit code is 3, and
-    `uring ring recover --force` cancels the rollback.  A cancelled rollback also exits with 3.
+    `uring ring discard`.  Excluded files and links stay in place.  If the worker cannot load the
+    files, the command cancels the rollback.  It then exits with 3, as it does if the vnode stays
+    closed.
     """
-    from uring.cli.ring_orders.rolling_back import Rollback, roll_back
+    from uring.cli.ring_orders.preview import Rollback
+    from uring.cli.ring_orders.rolling_back import roll_back
 
     if key is not None and vnode is None:
         vnode = client.ring(name).number(key)
     elif key is not None or vnode is None:
         raise click.UsageError("pass either --key or --vnode")
-    chosen = Rollback(backup, before, vnode, files)
-    roll_back(client, settings, name, chosen, dry_run, yes)
+    roll_back(client, settings, Rollback(name, backup, before, vnode, files, force), dry_run, yes)

@@ -1,10 +1,16 @@
-"""Warns of the nodes and workers with which a load could serve an older copy of the backup."""
+"""Says what the nodes and workers of earlier releases would do differently with an order."""
 
 from __future__ import annotations
 
 import re
 
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
+from uring.cli.ring_orders.preview import Preview
+from uring.client.named_rings.backups.patterns import matches, parents_of
+from uring.client.named_rings.backups.selection import Tree
+from uring.client.named_rings.folders.tree import database_of
 from uring.client.sync import Client
 from uring.core.recipes.rings import RingState
 from uring.core.recipes.routers import ring_reports_prefix
@@ -28,6 +34,39 @@ def warn_of_old_releases(client: Client, name: str, state: RingState | None) -> 
             f"without uring 0.16.0 on {' and '.join(old)}, an older copy of this backup could be "
             "loaded unnoticed.  Make sure that each worker's backup= is this very folder or bucket"
         )
+
+
+def check_old_owner(worker: str, preview: Preview) -> None:
+    """Refuse a rollback for which a worker before 0.17.0 would select other files than listed."""
+    patterns = preview.selection.patterns
+    differences = {
+        *(_select_as_before(preview.wanted, patterns) ^ preview.incoming.files),
+        *(_select_as_before(preview.current, patterns) ^ preview.outgoing),
+    }
+    if differences:
+        raise Stop(
+            exit_codes.CONFLICT,
+            f"nothing was changed, because the worker {worker} would take {min(differences)} for "
+            "part of an SQLite database.  Upgrade it to uring 0.17.0, and repeat the command",
+        )
+    warn(
+        f"unless the worker {worker} has uring 0.17.0, it also sets aside the matching files that "
+        "backup_exclude covers, and new files or folders whose names add -wal, -shm or -journal to "
+        "a match.  They are not listed here.  It can also get stuck at a read-only folder"
+    )
+
+
+def _select_as_before(tree: Tree, patterns: tuple[str, ...]) -> set[str]:
+    """Such a worker takes even a folder for a sidecar, and moves folders with all they contain."""
+    paths = tree.paths
+
+    def is_selected(path: str) -> bool:
+        database = database_of(path)
+        if not patterns or (database and matches(database, patterns)):
+            return True
+        return database not in paths and matches(path, patterns)
+
+    return {it for it in tree.files if any(map(is_selected, (it, *parents_of(it))))}
 
 
 def _old_loaders(client: Client, name: str, state: RingState | None) -> list[str]:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-from typing import NamedTuple
+from collections.abc import Sequence
+from typing import Any
 
 import click
 
@@ -13,137 +13,236 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import local_time, show
 from uring.cli.progress import warn
 from uring.cli.ring_orders import ordering
+from uring.cli.ring_orders.old_releases import check_old_owner
+from uring.cli.ring_orders.owner import Owner
+from uring.cli.ring_orders.preview import Preview, Rollback
 from uring.cli.ring_orders.undoing import explain_undo
 from uring.cli.ring_orders.waiting import show_outcome, wait_for
 from uring.cli.ring_restore.command import explained
 from uring.cli.ring_restore.output import describe_gaps, describe_time
+from uring.cli.ring_status import read_summary
 from uring.cli.settings import Settings
-from uring.client.named_rings.backups.patterns import select_files
-from uring.client.named_rings.backups.reading.restoring import Reader, paths_in
-from uring.client.named_rings.backups.records import Manifest
+from uring.client.internal import change_ring
+from uring.client.named_rings.backups.reading.history import before_argument
+from uring.client.named_rings.backups.reading.restoring import Reader
+from uring.client.named_rings.backups.records import Header
+from uring.client.named_rings.backups.selection import path_of
 from uring.client.named_rings.errors import BackupError
 from uring.client.sync import Client
-from uring.core.recipes.rings import ORDER_STEP, Order, ring_command
+from uring.core.recipes.rings import ORDER_STEP, REPLACED_NAME, Order, RingState, ring_command
+from uring.core.recipes.worker_reports import RollbackOutcome
+from uring.errors import BadRequest, NotFound
 from uring.utils.inputs.escaping import printable
 
 LISTED_MAX = 50
 
 
-class Rollback(NamedTuple):
-    backup: str
-    before: float
-    vnode: int
-    files: tuple[str, ...]
-
-
 @explained()
 def roll_back(
-    client: Client, settings: Settings, name: str, rollback: Rollback, dry_run: bool, yes: bool
+    client: Client, settings: Settings, rollback: Rollback, dry_run: bool, yes: bool
 ) -> None:
-    ring = client.ring(name)
-    vnode = rollback.vnode
-    reader = Reader(rollback.backup, name, rollback.before)
-    header = reader.backup.header
-    state = ordering.wake_workers(ring, ordering.read_state(ring))
-    ordering.check_size(header, state)
-    if vnode >= header.size:
-        raise Stop(exit_codes.BAD_USE, f"the vnodes are numbered from 0 to {header.size - 1}")
-    manifest, choice = reader.choose(vnode)
-    order = Order(header.id, "rollback", choice.number, rollback.files)
-    previous = state.vnodes[vnode]
-    token = previous.token
-    fields = {"vnode": vnode, "token": token, "manifest": order.manifest, "files": order.files}
-    ordering.send(ring, "RollBackVnode", header, dry_run=True, **fields)
-    _check_patterns(name, rollback, manifest)
-    _verify(reader, vnode, order)
-    for text in (*choice.damage, *describe_gaps(choice)):
-        warn(text)
-    for damaged in choice.damaged_databases:
-        warn(f"{damaged} was already damaged at that time")
-    changes = _changes(name, rollback, manifest)
-    _show_changes(settings, changes)
-    result = {"vnode": vnode, "complete_at": choice.complete_at, "changes": changes}
+    command = _Command(client, settings, rollback)
+    command.check()
+    result = command.show_preview()
+    choice = command.preview.choice
     files = "these files" if rollback.files else "all tenants' files"
     action = (
-        f"return {files} in vnode {vnode} to their state of {local_time(choice.moment)}, and set "
-        f"the current ones aside; {describe_time(choice.complete_at)}"
+        f"return {files} in vnode {rollback.vnode} to their state of {local_time(choice.moment)}, "
+        f"and set the current ones aside; {describe_time(choice.complete_at)}"
     )
     if dry_run:
-        show(settings, {"ring": name, **result}, f"this would {action}")
+        show(settings, {"ring": rollback.ring, **result}, f"this would {action}")
         return
     if yes:
         click.echo(f"about to {action}", err=settings.json)
     else:
         confirm(action, "nothing was changed")
-        _verify(reader, vnode, order)  # pruning has continued during the question
-    ordering.send(ring, "RollBackVnode", header, **fields)
-    generation = previous.generation + (0 if previous.order else ORDER_STEP)
-    state = wait_for(ring, [vnode])
-    current = state.vnodes[vnode]
-    is_open = (current.generation, current.order) == (generation, order)
-    completed = state.record.rolled_back
-    is_done = not is_open if completed is None else (vnode, generation) in completed
-    if not (is_done or is_open):
+        command.verify()  # pruning has continued during the question
+    command.carry_out(result)
+
+
+class _Command:
+    def __init__(self, client: Client, settings: Settings, rollback: Rollback) -> None:
+        self._client = client
+        self._settings = settings
+        self._rollback = rollback
+        self._vnode = rollback.vnode
+        self._ring = client.ring(rollback.ring)
+        self._header = Reader(rollback.backup, rollback.ring, rollback.before).backup.header
+        self._before = ordering.wake_workers(self._ring, ordering.read_state(self._ring))
+        _check_size(self._header, self._before, self._vnode)
+        self._previous = self._before.vnodes[self._vnode]
+        self._owner = Owner(client, self._before, self._vnode)
+        self.preview = Preview(rollback, self._owner.groups)
+        # The worker has reported its number before this reader was created.
+        self._is_copy = self.preview.reader.sequence_of(self._owner.name) < self._owner.sequence
+        self._order = Order(
+            self._header.id,
+            "rollback",
+            self.preview.choice.number,
+            self.preview.selection.patterns,
+            written_at=self.preview.manifest.time,
+            keeps_sets=not rollback.force,
+        )
+        self._generation = self._previous.generation + (0 if self._previous.order else ORDER_STEP)
+        """That of the vnode while it has the order."""
+
+    # -- before the order --------------------------------------------------------------------------
+
+    def check(self) -> None:
+        if "" in self._order.files:
+            raise Stop(exit_codes.BAD_USE, "--file is empty; name a file or a folder in the vnode")
+        self._send(dry_run=True)
+        self.preview.check()
+        if self._owner.is_old:
+            check_old_owner(self._owner.name, self.preview)
+        self.verify()
+
+    def verify(self) -> None:
+        if damage := self.preview.reader.check_order(self._vnode, self._order, self._owner.groups):
+            raise BackupError(f"{damage[0]}; nothing was changed, so choose another time")
+
+    def show_preview(self) -> dict[str, Any]:
+        choice = self.preview.choice
+        for text in (*choice.damage, *describe_gaps(choice)):
+            warn(text)
+        for damaged in choice.damaged_databases:
+            warn(f"{damaged} was already damaged at that time")
+        if self._is_copy:
+            warn(
+                f"this is an older copy of the backup= of {self._owner.name}, so the list can lack "
+                "newer files.  The worker loads from its own backup, which must have this state too"
+            )
+        changes = self.preview.changes()
+        lines = [f"{path} will be {change}" for path, change in changes.items()]
+        self._show_list(lines, len(lines), "--dry-run --json lists all")
+        newest = self.preview.newest_choice
+        moment = f" ({local_time(newest.complete_at)})" if newest and newest.complete_at else ""
+        files = "matching files" if self._order.files else "files"
+        self._say(f"{files} that are newer than the last backup{moment} will be set aside too")
+        if self._owner.groups.exclude:
+            self._say(f"excluded files stay in place: {', '.join(self._owner.groups.exclude)}")
+        return {"vnode": self._vnode, "complete_at": choice.complete_at, "changes": changes}
+
+    def _send(self, dry_run: bool = False) -> None:
+        order = self._order
+        token = self._previous.token
+        fields = {"vnode": self._vnode, "token": token, "manifest": order.manifest}
+        request = {**fields, "files": order.files, "dry_run": dry_run}
+        checks = {"written_at": order.written_at, "keeps_sets": order.keeps_sets}
+        try:
+            ordering.send(self._ring, "RollBackVnode", self._header, **request, **checks)
+        except BadRequest:  # a node before 0.17.0 rejects the checks.  Any other cause recurs.
+            ordering.send(self._ring, "RollBackVnode", self._header, **request)
+
+    # -- after the order ---------------------------------------------------------------------------
+
+    def carry_out(self, result: dict[str, Any]) -> None:
+        self._send()
+        state = wait_for(self._ring, [self._vnode], lambda state: bool(self._refusal(state)))
+        if self._has_order(state) and self._vnode in state.all_missing:
+            self._give_up(state, result)
+            return
+        completed = state.record.rolled_back
+        if self._has_order(state):
+            self._show_outcome(state, {**result, "undo": None})
+        elif completed is None or (self._vnode, self._generation) in completed:
+            self._show_success(state, result, self._owner.wait_for_swap(state))
+        else:
+            raise Stop(
+                exit_codes.CONFLICT,
+                f"the rollback of vnode {self._vnode} was cancelled, as by uring ring recover.  It "
+                "has changed no file, unless the worker had already begun to swap them.  Check the "
+                "tenant's data, and repeat the command if necessary",
+            )
+
+    def _has_order(self, state: RingState) -> bool:
+        vnode = state.vnodes[self._vnode]
+        is_ordered = vnode.order is not None and not vnode.order.is_cancelled
+        return is_ordered and vnode.generation == self._generation
+
+    def _refusal(self, state: RingState) -> str:
+        outcome = self._owner.outcome(state)
+        return outcome.refusal if outcome is not None else ""
+
+    def _give_up(self, state: RingState, result: dict[str, Any]) -> None:
+        """Cancel a rollback that keeps failing, because all of its vnode's tenants are closed."""
+        vnode = self._vnode
+        cause = self._refusal(state) or self._read_cause()
+        try:
+            change_ring(self._ring, "CancelRollback", vnode=vnode, token=state.vnodes[vnode].token)
+        except NotFound:  # the route
+            command = ring_command("recover", state.name, "--force")
+            warn(f"with a node before 0.17.0, only this cancels the rollback: {command}")
+            self._show_outcome(state, {**result, "undo": None})
+            return
+        after = wait_for(self._ring, [vnode])
+        if after.vnodes[vnode].order is not None:
+            warn(
+                "the swap has begun, so it cannot be cancelled; it continues once the cause is gone"
+            )
+            self._show_outcome(after, {**result, "undo": None})
+            return
+        if swap := self._owner.wait_for_swap(after):  # a retry was faster than the cancellation
+            self._show_success(after, result, swap)
+            return
+        self._show_outcome(after, {**result, "undo": None, "cancelled": True})
+        process = state.processes[self._owner.name]
+        is_certain = not self._owner.is_old and after.has_lease(self._owner.name, process.lease)
+        doubt = "" if is_certain else ", unless the worker had already begun to swap them"
+        options = "--vnode", str(vnode), "--before", before_argument(self.preview.choice.moment)
+        target = f"restored-vnode-{vnode}"
+        restore = ring_command("restore", state.name, self._rollback.backup, target, *options)
         raise Stop(
             exit_codes.CONFLICT,
-            f"the rollback of vnode {vnode} was cancelled, as by uring ring recover.  It has "
-            "changed no file, unless the worker had already begun to swap them.  Check the "
-            "tenant's data, and repeat the command if necessary",
+            f"the rollback was cancelled, and has changed no file{doubt}.  The worker "
+            f"{self._owner.name} reports: {cause}.  To copy that state's files to a new folder "
+            f"instead, run: {restore}",
         )
-    undo = explain_undo(rollback.backup, name, vnode, order, token) if is_done else None
-    show_outcome(client, settings, ring, [vnode], state, {**result, "undo": undo})
 
+    def _read_cause(self) -> str:
+        orders = read_summary(self._client, self._ring.name).get("orders", ())
+        causes = (it["cause"] for it in orders if it["worker"] == self._owner.name and it["cause"])
+        return next(causes, "the load has failed, and its log says why")
 
-def _check_patterns(ring: str, rollback: Rollback, manifest: Manifest) -> None:
-    paths = paths_in(manifest).keys()
-    for pattern in rollback.files:
-        if not select_files(paths, [pattern]):
-            examples = ", ".join(sorted(paths)[:3]) or "no files"
-            command = ring_command(
-                "restore", ring, rollback.backup, "--list", "--vnode", str(rollback.vnode)
-            )
-            raise BackupError(
-                f"no file of vnode {rollback.vnode} matches {pattern!r} at that time, so nothing "
-                f"was changed.  That state begins with: {examples}.  To see others, run: {command}"
-            )
-
-
-def _verify(reader: Reader, vnode: int, order: Order) -> None:
-    if damage := reader.check_order(vnode, order):
-        raise BackupError(f"{damage[0]}; nothing was changed, so choose another time")
-
-
-def _changes(ring: str, rollback: Rollback, manifest: Manifest) -> dict[str, str]:
-    """Compare with the newest state, because only the worker has the current files."""
-    wanted = _contents(manifest, rollback.files)
-    newest = dict.fromkeys(wanted)
-    with suppress(BackupError):
-        found, _ = Reader(rollback.backup, ring, None).choose(rollback.vnode)
-        newest = _contents(found, rollback.files)
-    changes = dict.fromkeys(newest.keys() - wanted.keys(), "removed")
-    for path, content in wanted.items():
-        if path not in newest:
-            changes[path] = "brought back"
-        elif content != newest[path]:
-            changes[path] = "reverted"
+    def _show_success(
+        self, state: RingState, result: dict[str, Any], swap: RollbackOutcome | None
+    ) -> None:
+        result = {**result, "set_aside": self._show_set_aside(swap), "undo": None}
+        if self._is_copy:
+            warn("to undo this rollback, run another one with the workers' own backup as --from")
         else:
-            changes[path] = "reverted, if it has changed since the last backup"
-    return dict(sorted(changes.items(), key=lambda each: (each[1], each[0])))
+            result["undo"] = explain_undo(
+                self._rollback, self._order, self._previous.token, self._owner.groups
+            )
+        self._show_outcome(state, result)
+
+    def _show_set_aside(self, swap: RollbackOutcome | None) -> dict[str, Any] | None:
+        name = self._owner.name
+        if swap is None:
+            self._say(f"{name} has not listed what it has set aside; see its {REPLACED_NAME}/")
+            return None
+        folder = f"{REPLACED_NAME}/{swap.folder}" if swap.folder else None
+        files = [path_of(each).encode(errors="replace").decode() for each in swap.files]
+        if folder is not None:
+            self._say(f"{name} has set these files aside, in {folder} in its root:")
+            self._show_list([f"  {each}" for each in files], swap.count, "see that folder")
+        return {"worker": name, "folder": folder, "count": swap.count, "files": files}
+
+    def _show_outcome(self, state: RingState, result: dict[str, Any]) -> None:
+        show_outcome(self._client, self._settings, self._ring, [self._vnode], state, result)
+
+    def _show_list(self, lines: Sequence[str], count: int, advice: str) -> None:
+        for line in lines[:LISTED_MAX]:
+            self._say(line)
+        if more := count - len(lines[:LISTED_MAX]):
+            self._say(f"and {more:,} more; {advice}")
+
+    def _say(self, text: str) -> None:
+        click.echo(printable(text), err=self._settings.json)
 
 
-def _contents(manifest: Manifest, patterns: tuple[str, ...]) -> dict[str, object]:
-    paths = paths_in(manifest)
-    entries = {it: manifest.entries[paths[it]] for it in select_files(paths.keys(), patterns)}
-    return {
-        path: (entry.size, [(each.offset, each.digest) for each in entry.chunks])
-        for path, entry in entries.items()
-        if not entry.is_folder
-    }
-
-
-def _show_changes(settings: Settings, changes: dict[str, str]) -> None:
-    lines = [f"{path} will be {change}" for path, change in changes.items()]
-    if len(lines) > LISTED_MAX:
-        lines[LISTED_MAX:] = [f"and {len(lines) - LISTED_MAX:,} more; --dry-run --json lists all"]
-    for line in lines:
-        click.echo(printable(line), err=settings.json)
+def _check_size(header: Header, state: RingState, vnode: int) -> None:
+    ordering.check_size(header, state)
+    if vnode >= header.size:
+        raise Stop(exit_codes.BAD_USE, f"the vnodes are numbered from 0 to {header.size - 1}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from uring.cli import exit_codes
@@ -71,7 +71,11 @@ def _read_when_settled(client: Client, ring: Ring) -> dict[str, Any]:
         time.sleep(next(delays))
 
 
-def wait_for(ring: Ring, vnodes: Collection[int]) -> RingState:
+def wait_for(
+    ring: Ring,
+    vnodes: Collection[int],
+    is_hopeless: Callable[[RingState], bool] = lambda state: False,
+) -> RingState:
     """Return the state in which ``vnodes`` are served, or in which waiting is pointless."""
     state = ring_state_of(ring)
     if not state.members:
@@ -100,7 +104,9 @@ def wait_for(ring: Ring, vnodes: Collection[int]) -> RingState:
                 hopeful_at = now
             if len(closed) < before:
                 opened_at = now
-            elif now >= hopeful_at + RETRY_SECONDS or (waiting and is_stalled):
+            elif now >= hopeful_at + RETRY_SECONDS or (
+                waiting and (is_stalled or is_hopeless(state))
+            ):
                 break
             elif is_stalled and not is_reported:
                 is_reported = True

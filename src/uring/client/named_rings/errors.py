@@ -41,6 +41,10 @@ class DamagedBackup(BackupError):
     """A file of the backup is missing, or is not what was written."""
 
 
+class LoadRefused(BackupError):
+    """An order cannot be carried out, and waiting will not change that."""
+
+
 class Overtaken(BackupError):
     def __init__(self) -> None:
         super().__init__("another process has changed its backup during the pass")
@@ -75,6 +79,13 @@ class FilesInUse(StorageRefused):
 
     is_quiet: Callable[[], bool] | None = None
     """A blocking function that returns whether the files were left alone since its last call."""
+
+    @classmethod
+    def of_open_file(cls, path: str) -> FilesInUse:
+        return cls(
+            f"this process has {path} open for writing; close it before its request, its key's "
+            "lifespan or its serving block ends"
+        )
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), self.args

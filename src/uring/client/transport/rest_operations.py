@@ -45,6 +45,7 @@ ROUTES = {
     "AcceptDirectory": "POST /rings/:ring/accept",
     "LoadVnodes": "POST /rings/:ring/load",
     "RollBackVnode": "POST /rings/:ring/rollback",
+    "CancelRollback": "POST /rings/:ring/cancel-rollback",
     "StartEmpty": "POST /rings/:ring/start-empty",
     "DiscardCopies": "POST /rings/:ring/discard",
     "UpgradeRing": "POST /rings/:ring/upgrade",

@@ -13,6 +13,7 @@ from uring.core.recipes.routers import report_key
 from uring.core.recipes.worker_reports import (
     REPORT_SECONDS,
     BackupReport,
+    RollbackReport,
     RoutingReport,
     WorkerReport,
     decode_reports,
@@ -44,7 +45,9 @@ class Reports:
     def note_missing_backup(self) -> None:
         self._report = replace(self._report, lacks_backup=True)
 
-    async def publish(self, lease: HeldLease, **sections: BackupReport | RoutingReport) -> None:
+    async def publish(
+        self, lease: HeldLease, **sections: BackupReport | RollbackReport | RoutingReport
+    ) -> None:
         """Replace some sections, and write the report if that is due.  Call this regularly."""
         report = replace(self._report, **sections)
         self._report = report

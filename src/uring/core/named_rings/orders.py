@@ -110,6 +110,14 @@ def roll_back(draft: Draft, number: int, order: Order, token: int) -> None:
     draft.rolled_back = draft.rolled_back or ()
 
 
+def cancel_rollback(draft: Draft, number: int, token: int) -> None:
+    """Cancel only the rollback with this token, and only if it is still open."""
+    draft.check_numbers([number])
+    vnode = draft.vnodes[number]
+    if vnode.token == token and vnode.order is not None and vnode.order.kind == "rollback":
+        draft.cancel(number)
+
+
 def give_up(draft: Draft, numbers: Collection[int]) -> list[int]:
     """Serve those of the vnodes that still wait without their backup, and return them."""
     given_up = []

@@ -221,6 +221,13 @@ class Order(Struct, frozen=True, array_like=True, gc=False):
     A copy of a backup has the same ID, so only this tells an older one.  It does not apply to a
     pinned ``manifest``.  Releases before 0.16.0 ignore it, and their nodes erase it.
     """
+    written_at: float | None = None
+    """The time of a rollback's ``manifest``.  A copy of the backup can have another of that number.
+
+    Releases before 0.17.0 ignore this field and the next, and their nodes erase them.
+    """
+    keeps_sets: bool = False
+    """Whether the worker refuses to separate a file from its companion, such as its log."""
 
 
 class Vnode(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):

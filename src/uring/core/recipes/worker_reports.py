@@ -113,6 +113,28 @@ class BackupReport(Stored, frozen=True):
         return self.age_at(now) > overdue_seconds(self.interval)
 
 
+class RollbackOutcome(Stored, frozen=True):
+    """What a worker has done about the rollback with this token.  Paths are percent-encoded."""
+
+    vnode: _Count
+    token: _Count
+    refusal: Annotated[str, Meta(max_length=TEXT_LENGTH)] = ""
+    """Why it cannot begin, if waiting will not help.  Otherwise, the files are swapped."""
+    folder: Annotated[str, Meta(max_length=64)] = ""
+    """The folder in ``.replaced`` that has the previous files, if there were any."""
+    count: _Count = 0
+    files: tuple[str, ...] = ()
+    """The first of the ``count`` files in that folder."""
+
+
+class RollbackReport(Stored, frozen=True):
+    """Lets ``uring ring rollback`` select files as this worker does, and show the result."""
+
+    exclude: tuple[str, ...] = ()
+    independent: tuple[str, ...] = ()
+    outcomes: tuple[RollbackOutcome, ...] = ()
+
+
 class Notice(Stored, frozen=True):
     """A probable mistake in a router's setup.  It never contains a key, a path or a cookie."""
 
@@ -160,6 +182,8 @@ class WorkerReport(Stored, frozen=True):
     routing: RoutingReport | None = None
     lacks_backup: bool = False
     """Whether the worker has a ``FolderStorage`` without ``backup=``, in a ring with ``hold``."""
+    rollbacks: RollbackReport | None = None
+    """It comes with ``backup``, except from workers before 0.17.0."""
 
 
 class StoredKey(HasValue, Protocol):

@@ -26,7 +26,7 @@ class FolderStorage:
     :param backup_keep: How long the backup keeps earlier states, in seconds.
     :param backup_exclude: Patterns for the files that are not backed up, such as ``["*.part"]``.
     :param backup_independent: Patterns for the files that are copied one by one, such as
-        ``["uploads/*"]``.
+        ``["*/uploads/*"]``.
     """
 
     def __init__(

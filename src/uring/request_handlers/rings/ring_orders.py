@@ -88,10 +88,28 @@ class RollBackVnode(FromBackup, frozen=True, kw_only=True):
     token: Revision
     manifest: Annotated[int, Meta(ge=1, lt=1 << 62)]
     files: FilePatterns = ()
+    written_at: Annotated[float, Meta(ge=0, le=1e11)] | None = None
+    keeps_sets: bool = False
 
     def issue(self, draft: Draft) -> None:
-        order = Order(self.backup, "rollback", self.manifest, self.files)
+        order = Order(
+            self.backup,
+            "rollback",
+            self.manifest,
+            self.files,
+            written_at=self.written_at,
+            keeps_sets=self.keeps_sets,
+        )
         orders.roll_back(draft, self.vnode, order, self.token)
+
+
+class CancelRollback(AdminChange, frozen=True):
+    vnode: Number
+    token: Revision
+
+    def apply(self, draft: Draft) -> None:
+        require_orders(draft)
+        orders.cancel_rollback(draft, self.vnode, self.token)
 
 
 class StartEmpty(AdminChange, frozen=True):
@@ -102,4 +120,4 @@ class StartEmpty(AdminChange, frozen=True):
         return {"empty": orders.give_up(draft, self.vnodes)}
 
 
-ORDER_REQUESTS = (LoadVnodes, RollBackVnode, StartEmpty)
+ORDER_REQUESTS = (LoadVnodes, RollBackVnode, CancelRollback, StartEmpty)

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import sqlite3
 from itertools import count
 from pathlib import Path
 from unittest.mock import patch
@@ -10,13 +9,16 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.disk import directory_in_memory
-from uring.client.named_rings.errors import FilesInUse
+from uring.client.named_rings.backups.selection import Selection
+from uring.client.named_rings.errors import FilesInUse, LoadRefused
 from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.swapping import Swap, finish_swaps, list_replaced
+from uring.client.named_rings.folders.tree import SQLITE_HEADER
 
-TENANT = {"7.db": "new", "7.db-wal": "new", "uploads/7/late": "new"}
-NEIGHBOR = {"8.db": "other", "8.db-wal": "other", "uploads/8/a": "other"}
-BACKUP = {"7.db": "old", "uploads/7/early": "old"}
+HEADER = SQLITE_HEADER.decode()
+TENANT = {"7.db": f"{HEADER}new", "7.db-wal": "new", "uploads/7/late": "new"}
+NEIGHBOR = {"8.db": f"{HEADER}other", "8.db-wal": "other", "uploads/8/a": "other"}
+BACKUP = {"7.db": f"{HEADER}old", "uploads/7/early": "old"}
 PATTERNS = ("7.db", "uploads/7/*")
 
 
@@ -62,7 +64,7 @@ class SwapTests(SynchronousTestCase):
         with contextlib.suppress(Crash), contextlib.ExitStack() as patches:
             for name in ("rename", "unlink", "mkdir", "rmdir", "fsync"):
                 patches.enter_context(patch.object(os, name, crashing(getattr(os, name))))
-            swap.begin(patterns)
+            swap.begin(Selection(tuple(patterns)))
             swap.finish()
             return True
         return False
@@ -87,14 +89,17 @@ class SwapTests(SynchronousTestCase):
         self.swap_until(None, self.prepare(NEIGHBOR, {"7.xml": "old"}), ["*l"])
         self.assertEqual(self.outcome(), (NEIGHBOR | {"7.xml": "old"}, []))
 
-    def test_a_file_in_the_place_of_a_folder_is_set_aside(self):
-        self.swap_until(None, self.prepare({"uploads": "file"}), PATTERNS)
+    def test_a_file_in_the_place_of_a_folder_is_set_aside_only_if_it_is_selected(self):
+        swap = self.prepare({"uploads": "file"})
+        self.assertRaises(LoadRefused, swap.begin, Selection(PATTERNS))
+        self.assertEqual(self.outcome(), ({"uploads": "file"}, []))
+        self.swap_until(None, swap, (*PATTERNS, "uploads"))
         self.assertEqual(self.outcome(), (BACKUP, [{"uploads": "file"}]))
 
     def test_only_an_open_file_that_would_be_replaced_blocks_the_swap(self):
         swap = self.prepare()
-        with contextlib.closing(sqlite3.connect(self.root / "3/7.db")):
-            self.assertRaises(FilesInUse, swap.begin, PATTERNS)
+        with (self.root / "3/7.db").open("a"):
+            self.assertRaises(FilesInUse, swap.begin, Selection(PATTERNS))
         self.assertEqual(self.outcome(), (TENANT | NEIGHBOR, []))
         with (self.root / "3/8.db").open("a"):
             self.swap_until(None, swap, PATTERNS)

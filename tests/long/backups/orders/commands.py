@@ -1,6 +1,7 @@
 """The operator's steps, and what the tenants must have afterwards."""
 
 import json
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -12,6 +13,7 @@ from tests.long.backups.history import Journal
 from tests.long.backups.load import send_all
 from tests.long.backups.tenants import ABSENT, of_vnodes
 from tests.long.runner import none_of
+from tests.support.programs import python
 from tests.support.waiting import wait_until
 from uring.cli.exit_codes import CONFLICT, OK
 from uring.client.internal import ring_state_of
@@ -155,6 +157,16 @@ def make_mistake(site, tenants):
 
 
 # -- faults during a command -----------------------------------------------------------------------
+
+
+def leave_unattended(site, arguments):
+    """End a command once it has given its order, as Ctrl-C would."""
+    words = python("-m", "uring", "ring", *arguments, "--ring", RING, "--yes")
+    with subprocess.Popen(words, env=site.environment(), stdout=subprocess.DEVNULL) as command:
+        try:
+            wait_until(lambda: open_orders(site), "the order")
+        finally:
+            command.kill()
 
 
 @contextmanager

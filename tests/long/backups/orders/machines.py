@@ -84,7 +84,7 @@ def restored_cluster(site):
     tenant = Tenant(site.vnodes_of("a")[0], "file")
     mistake = commands.make_mistake(site, [tenant])
     send_all(site, "leave_open", [tenant])
-    still_closed(site, *mistake.arguments)
+    commands.leave_unattended(site, mistake.arguments)
     loss = lose(site, "b")
     path = site.directory / "cluster.backup"
     with commands.paused_loader(site, loss.arguments, "download") as loader:

@@ -3,9 +3,10 @@
 from tests.long.backups.breakpoints import IN_A_ROLLBACK
 from tests.long.backups.load import send_all, steady_writes
 from tests.long.backups.orders import commands
-from tests.long.backups.orders.commands import begin, make_mistake, no_failures, run, still_closed
+from tests.long.backups.orders.commands import begin, make_mistake, no_failures, run
 from tests.long.backups.tenants import Tenant, of_vnodes, other_than
 from tests.support.waiting import wait_until
+from uring.cli.exit_codes import CONFLICT
 
 
 def replaced_writes(worker, tenant):
@@ -67,8 +68,8 @@ def open_file(site):
     mistake = make_mistake(site, [tenant])
     send_all(site, "leave_open", [tenant])
     with steady_writes(site, other_than([tenant])) as failures:
-        yield "it blocks the swap", still_closed(site, *mistake.arguments) == [tenant.vnode]
-        yield "--force cancels the rollback", run(site, "recover", "--force")["served"]
+        result = run(site, *mistake.arguments, codes=[CONFLICT])
+        yield "the command cancels its blocked rollback", result["cancelled"] and result["served"]
         send_all(site, "close", [tenant])
         send_all(site, "write", [tenant])
         mistake.roll_back(site)

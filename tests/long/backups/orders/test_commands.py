@@ -53,7 +53,7 @@ class CommandTests(SynchronousTestCase):
         self.check(*mistakes.wrong_commands(self.site))
 
     def test_a_cancelled_rollback_fails_and_a_finished_one_can_be_undone(self):
-        def cancel_unseen(ring, vnodes):
+        def cancel_unseen(ring, vnodes, is_hopeless):
             change_ring(ring, "RecoverRing", force=True)
             wait_until(lambda: not commands.open_orders(site), "the order's end")
             return waiting.wait_for(ring, vnodes)
@@ -84,7 +84,7 @@ class CommandTests(SynchronousTestCase):
         self.check(*site.check_end())
 
     def test_a_rollback_succeeds_with_nodes_that_do_not_record_its_end(self):
-        def wait_as_with_0_14(ring, vnodes):
+        def wait_as_with_0_14(ring, vnodes, is_hopeless):
             state = waiting.wait_for(ring, vnodes)
             return replace(state, record=replace(state.record, rolled_back=None))
 

@@ -63,7 +63,7 @@ from uring.client.named_rings.backups.records import (
     Progress,
 )
 from uring.client.named_rings.backups.stores.location import open_store
-from uring.client.named_rings.errors import BackupError, BucketError, CopiedDisk
+from uring.client.named_rings.errors import BackupError, BucketError, CopiedDisk, LoadRefused
 from uring.utils.system.descriptors import close_inherited
 
 SCRATCH_NAME = "backup-scratch"
@@ -134,7 +134,7 @@ class Copier:
         except CopiedDisk as error:
             return Failed(str(error), error.steps)
         except (BackupError, OSError) as error:
-            return Failed(str(error))
+            return Failed(str(error), is_refusal=isinstance(error, LoadRefused))
 
     def _open(self, request: Open) -> Opened:
         self._progress_due_at = math.inf

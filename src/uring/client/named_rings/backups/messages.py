@@ -8,7 +8,7 @@ import msgspec
 
 from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.records import Header, Owner, Pass
-from uring.client.named_rings.errors import BackupError, CopiedDisk
+from uring.client.named_rings.errors import BackupError, CopiedDisk, LoadRefused
 from uring.client.named_rings.orders.source import Load
 
 
@@ -108,6 +108,7 @@ class Download(Message, frozen=True):
     lineages: frozenset[int]
     load: Load
     upcoming: list[Load]
+    patterns: Patterns = Patterns()
 
 
 class Done(Message, frozen=True):
@@ -122,8 +123,11 @@ class Failed(Message, frozen=True):
     reason: str
     steps: tuple[str, ...] = ()
     """The ways out, if the error is a :class:`CopiedDisk`."""
+    is_refusal: bool = False
 
     def as_error(self) -> BackupError:
+        if self.is_refusal:
+            return LoadRefused(self.reason)
         return CopiedDisk(self.reason, self.steps) if self.steps else BackupError(self.reason)
 
 

@@ -1,16 +1,15 @@
-"""The patterns of ``backup_exclude`` and ``backup_independent``, and those of a rollback."""
+"""The patterns of ``backup_exclude`` and ``backup_independent``."""
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.named_rings.backups.records import decode_name
-from uring.client.named_rings.folders.tree import database_of
 
 Group: TypeAlias = Literal["excluded", "independent", "set"]
 _CHARACTER_CLASS = re.compile(r"\[!?+.[^]]*]")
@@ -21,11 +20,15 @@ class Patterns(NamedTuple):
     independent: tuple[str, ...] = ()
 
     def group_of(self, name: str) -> Group:
-        """A pattern that matches a folder also applies to everything in it."""
-        path = os.fsdecode(decode_name(name))
-        if _matches(path, self.exclude):
+        return self.group_of_path(os.fsdecode(decode_name(name)))
+
+    def group_of_path(self, path: str) -> Group:
+        if matches(path, self.exclude):
             return "excluded"
-        return "independent" if _matches(path, self.independent) else "set"
+        return "independent" if matches(path, self.independent) else "set"
+
+
+NO_PATTERNS = Patterns()
 
 
 def parents_of(name: str) -> Iterator[str]:
@@ -33,20 +36,9 @@ def parents_of(name: str) -> Iterator[str]:
         yield name
 
 
-def _matches(path: str, patterns: Iterable[str]) -> bool:
+def matches(path: str, patterns: Iterable[str]) -> bool:
+    """A pattern that matches a folder also applies to everything in it."""
     return any(fnmatchcase(it, each) for each in patterns for it in (path, *parents_of(path)))
-
-
-def select_files(paths: Collection[str], patterns: Collection[str]) -> set[str]:
-    """Return all paths if there is no pattern.  A sidecar is never separated from its database."""
-
-    def is_selected(path: str) -> bool:
-        database = database_of(path)
-        if database and _matches(database, patterns):
-            return True
-        return database not in paths and _matches(path, patterns)
-
-    return set(filter(is_selected, paths) if patterns else paths)
 
 
 def check_patterns(exclude: Any, independent: Any) -> Patterns:

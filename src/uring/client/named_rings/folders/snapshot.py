@@ -64,23 +64,20 @@ class Snapshot:
 
     def check_closed(self) -> None:
         if path := self.find_open_file():
-            raise self._error(
-                f"this process has {shown(path)} open for writing; close it before its request, "
-                "its key's lifespan or its serving block ends"
-            )
+            raise self._watched(FilesInUse.of_open_file(shown(path)))
 
     def check_unchanged(self) -> None:
         if change := find_change(self.entries, Snapshot(self.folder).entries):
             raise self.changed(*change)
 
     def changed(self, path: str, event: str) -> FilesInUse:
-        return self._error(
+        text = (
             f"{shown(path)} has {event} while the vnode was being copied; stop the thread or the "
             "program that writes there"
         )
+        return self._watched(FilesInUse(text))
 
-    def _error(self, text: str) -> FilesInUse:
-        error = FilesInUse(text)
+    def _watched(self, error: FilesInUse) -> FilesInUse:
         error.is_quiet = _Watch(self).is_quiet
         return error
 
@@ -109,6 +106,15 @@ def find_open_file(files: Mapping[str, os.stat_result]) -> str | None:
     """Return one of ``files`` that this process can change through a descriptor or a mapping."""
     # Open none of them: closing a file releases all of the process's POSIX locks on it.
     return next(chain(_opened(files), _mapped(files)), None) if files else None
+
+
+def is_open(status: os.stat_result) -> bool:
+    """Return whether this process has any descriptor of a file."""
+    for descriptor in possibly_open():
+        with suppress(OSError):  # it is not open
+            if os.path.samestat(os.fstat(descriptor), status):
+                return True
+    return False
 
 
 def _opened(files: Mapping[str, os.stat_result]) -> Iterator[str]:

@@ -46,7 +46,7 @@ class FolderStorage:
         They are ``fnmatch`` patterns for the path in the vnode's folder, so ``*`` also matches
         ``/``.  A pattern that matches a folder applies to everything in it.
     :param backup_independent: Patterns for the files that need not be consistent with each other,
-        such as ``["uploads/*"]``.  They are copied one by one, after the SQLite databases.
+        such as ``["*/uploads/*"]``.  They are copied one by one, after the SQLite databases.
     """
 
     def __init__(
@@ -124,7 +124,7 @@ class FolderStorage:
 
     def _bind_to_ring_worker(self, binding: Binding) -> None:
         self.__root.bind(binding)
-        finish_swaps(self.__root.path)
+        binding.link.unfinished_swaps = finish_swaps(self.__root.path)
         remove_leftovers(self.__root.path)
         if (options := self._uring_backup) is not None and binding.directory is not None:
             from uring.client.named_rings.backups.worker.folder_source import FolderSource

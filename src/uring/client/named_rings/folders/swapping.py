@@ -2,23 +2,25 @@
 
 The new files wait in a hidden folder, beside a *plan* that lists the files to set aside.  Renaming
 that folder begins the swap, and from then on, a restart finishes it.  The plan is removed once the
-old files have left, so that a repetition never takes a new file for an old one.
+old files have left, so that a repetition never takes a new file for an old one.  Read-only
+folders are writable meanwhile, until the *modes* beside the plan are applied.
 """
 
 from __future__ import annotations
 
-import gc
 import os
 import re
 import secrets
+import stat
 import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from uring.client.named_rings.backups.patterns import select_files
-from uring.client.named_rings.folders.snapshot import Snapshot
+from uring.client.named_rings.backups.selection import Selection
 from uring.client.named_rings.folders.staging import INCOMING_PREFIX
+from uring.client.named_rings.folders.swap_plan import check_writable, plan_swap
 from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
 from uring.core.recipes.rings import REPLACED_NAME
 from uring.utils.system.durable_files import create_directory, sync_directory, write_new_file
@@ -29,9 +31,22 @@ _BEGUN_PREFIX = ".swapping-"
 _REPLACED_FOLDER = re.compile(r"([0-9]{1,5})-[0-9]{8}T[0-9]{6}Z-[0-9a-f]{8}")
 
 
-def finish_swaps(root: str) -> None:
-    for begun in list(Path(root).glob(f"{_BEGUN_PREFIX}*")):
-        Swap(root, int(begun.name.removeprefix(_BEGUN_PREFIX))).finish()
+class SetAside(NamedTuple):
+    folder: str = ""
+    """The name of the folder in ``.replaced``."""
+    files: Sequence[str] = ()
+
+
+def finish_swaps(root: str) -> list[int]:
+    """Return the vnodes whose swap still fails.  They lack some files, and must stay closed."""
+    unfinished = []
+    for begun in sorted(Path(root).glob(f"{_BEGUN_PREFIX}*")):
+        vnode = int(begun.name.removeprefix(_BEGUN_PREFIX))
+        try:
+            Swap(root, vnode).finish()
+        except OSError:  # the worker tries again, and reports the cause
+            unfinished.append(vnode)
+    return unfinished
 
 
 def list_replaced(root: str) -> list[tuple[int, str]]:
@@ -55,16 +70,21 @@ class Swap:
     def discard(self) -> None:
         remove_folder(str(self._waiting))
 
-    def begin(self, patterns: Sequence[str]) -> None:
-        """Without ``patterns``, all files are replaced.  Raises FilesInUse."""
+    def begin(self, selection: Selection, keeps_sets: bool = False) -> SetAside:
+        """Return what will leave.  Raises LoadRefused or FilesInUse."""
         if not has_folder(str(self._live)):
             self.new_files.rename(self._live)
-            return
+            return SetAside()
+        plan = plan_swap(self._live, self.new_files, selection, keeps_sets)
+        if plan.names and os.path.lexists(self._root / REPLACED_NAME):
+            check_writable(self._root / REPLACED_NAME, self._waiting.stat().st_dev)
         moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        plan = [f"{self._live.name}-{moment}-{secrets.token_hex(4)}", *self._outgoing(patterns)]
-        write_new_file(self._waiting / "plan", os.fsencode("\0".join(plan)))
+        folder = f"{self._live.name}-{moment}-{secrets.token_hex(4)}"
+        _write_list(self._waiting / "plan", [folder, *plan.names])
+        _write_list(self._waiting / "modes", [f"{mode} {it}" for it, mode in plan.modes.items()])
         sync_directory(self._waiting)
         self._waiting.rename(self._begun)
+        return SetAside(folder, plan.files) if plan.files else SetAside()
 
     def finish(self) -> None:
         sync_directory(self._root)
@@ -73,38 +93,26 @@ class Swap:
             return
         plan = self._begun / "plan"
         if plan.exists():
-            folder, *names = os.fsdecode(plan.read_bytes()).split("\0")
+            folder, *names = _read_list(plan)
             self._set_aside(names, self._root / REPLACED_NAME / folder)
             plan.unlink()
         sync_directory(self._begun)
         if (self._begun / "files").exists():
             create_directory(str(self._live))
             _merge(self._begun / "files", self._live)
+            # Another merge would make folders writable again, after their modes are forgotten.
+            remove_folder(str(self._begun / "files"))
+            sync_directory(self._begun)
+        if (self._begun / "modes").exists():
+            self._set_modes(_read_list(self._begun / "modes"))
         remove_folder(str(self._begun))
         sync_directory(self._root)
-
-    def _outgoing(self, patterns: Sequence[str]) -> list[str]:
-        """Return the files and folders that must leave, without the contents of those folders."""
-        snapshot = Snapshot(str(self._live))
-        paths = {os.path.relpath(each, self._live): each for each in snapshot.entries}
-        del paths[os.curdir]
-        selected = select_files(paths.keys(), patterns)
-        # A file can be in the place of a new file's folder.
-        selected |= {it for it in paths if os.path.isfile(paths[it]) and self._is_new(it)}
-        snapshot.entries = {paths[name]: snapshot.entries[paths[name]] for name in selected}
-        if snapshot.find_open_file():
-            gc.collect()  # closes the connections that a program has merely forgotten
-            snapshot.check_closed()
-        return sorted(name for name in selected if os.path.dirname(name) not in selected)
-
-    def _is_new(self, name: str) -> bool:
-        return os.path.lexists(self.new_files / name)
 
     def _set_aside(self, names: Sequence[str], aside: Path) -> None:
         for name in names:
             create_directory(str((aside / name).parent))
             if os.path.lexists(self._live / name):
-                (self._live / name).rename(aside / name)
+                _move(self._live / name, aside / name)
         for top in (aside, self._live):
             for parent in {(top / name).parent for name in names}:
                 sync_directory(parent)
@@ -112,11 +120,34 @@ class Swap:
             if not has_files(str(aside)):  # an operator need not look at empty folders
                 remove_folder(str(aside))
 
+    def _set_modes(self, modes: Sequence[str]) -> None:
+        for mode, name in (each.split(" ", 1) for each in modes):
+            with suppress(FileNotFoundError):  # another program may have removed it
+                (self._live / name).chmod(int(mode))
+                sync_directory(self._live / name)
+
+
+def _write_list(path: Path, texts: Sequence[str]) -> None:
+    write_new_file(path, os.fsencode("\0".join(texts)))
+
+
+def _read_list(path: Path) -> list[str]:
+    return [each for each in os.fsdecode(path.read_bytes()).split("\0") if each]
+
 
 def _merge(source: Path, target: Path) -> None:
     for entry in list(source.iterdir()):
         if entry.is_dir() and (target / entry.name).is_dir():
             _merge(entry, target / entry.name)
         else:
-            entry.rename(target / entry.name)
+            _move(entry, target / entry.name)
     sync_directory(target)
+
+
+def _move(source: Path, target: Path) -> None:
+    """Moving a folder also changes it, because its entry ``..`` gets another target."""
+    for path in source.parent, source, target.parent:
+        mode = path.lstat().st_mode
+        if stat.S_ISDIR(mode) and not mode & stat.S_IWUSR and not os.access(path, os.W_OK):
+            path.chmod(stat.S_IMODE(mode) | stat.S_IWUSR)
+    source.rename(target)

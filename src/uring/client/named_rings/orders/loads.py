@@ -47,6 +47,11 @@ class Loads:
         self._has_exited = False
         self.new_ring = NewRingGuard(resources, self._calls)
         self.replaced = ReplacedFiles(self._calls)
+        self._inherited = set(resources.storage.link.unfinished_swaps)
+        """The vnodes whose swap an earlier process has begun, and which still fails."""
+        for number in sorted(self._inherited):
+            resume = partial(self._resume_swap, number)
+            resources.storage.occupy("the swap", number, resume, resources.changes.wake)
 
     @property
     def missing(self) -> dict[int, int]:
@@ -74,6 +79,8 @@ class Loads:
     def consider(self, number: int, vnode: Vnode, action: Action) -> None:
         if action is Action.LOAD:
             self._due.setdefault(number)
+            if number in self._inherited:
+                self._failed[number] = vnode
         else:
             self._due.pop(number, None)
         failed = self._failed.get(number)
@@ -231,9 +238,21 @@ class Loads:
         await self._result_of(swapping, number)
 
     async def _swap_files(self, number: int, situation: Situation) -> None:
-        """A vnode with half of its files stays busy, so that nothing can serve or send it."""
         order = _order_of(situation)
         await self._calls.run(lambda source: source.begin_swap(number, order))
+        await self._finish_swap(number, partial(self._fail, number, situation))
+
+    async def _resume_swap(self, number: int) -> None:
+        def report(error: Exception) -> None:
+            self._retries.fail(number, f"vnode {number}: {error}", is_certain=True)
+
+        await self._finish_swap(number, report)
+        self._inherited.discard(number)
+        self._failed.pop(number, None)
+        self._retries.forget(number)
+
+    async def _finish_swap(self, number: int, on_failure: Callable[[Exception], None]) -> None:
+        """A vnode with half of its files stays busy, so that nothing can serve or send it."""
         while True:
             try:
                 await self._calls.run(lambda source: source.finish_swap(number))
@@ -241,7 +260,7 @@ class Loads:
             except StepFailed as error:
                 if self._has_exited:
                     raise
-                self._fail(number, situation, error)
+                on_failure(error)
                 self._resources.changes.notify()
                 await self._resources.runtime.sleep(SWAP_RETRY_SECONDS)
         self.replaced.note_change()

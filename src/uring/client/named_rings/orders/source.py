@@ -36,7 +36,7 @@ class BackupSource(Protocol):
         """Durably set the vnode's files aside, and put the downloaded ones in their place.
 
         It can be repeated.  After a crash, a swap has either not begun, or is finished before the
-        worker joins.
+        worker joins, or is in the link's ``unfinished_swaps``.
         """
 
     def has_files(self) -> bool:

@@ -36,6 +36,8 @@ class StorageLink:
         self.root: str | None = None
         """The folder that has the storage's data, if that is known."""
         self.source: BackupSource | None = None
+        self.unfinished_swaps: list[int] = []
+        """The vnodes whose swap the storage could not finish before the worker's start."""
 
     @property
     def is_open(self) -> bool:

@@ -47,6 +47,10 @@ class NamedRingRoutes(Routes):
     async def roll_back_vnode(self, request: Request, name: str) -> bytes:
         return await self._change_ring(request, ring_orders.RollBackVnode)
 
+    @app.route("/rings/<name>/cancel-rollback", methods=["POST"])
+    async def cancel_rollback(self, request: Request, name: str) -> bytes:
+        return await self._change_ring(request, ring_orders.CancelRollback)
+
     @app.route("/rings/<name>/start-empty", methods=["POST"])
     async def start_empty(self, request: Request, name: str) -> bytes:
         return await self._change_ring(request, ring_orders.StartEmpty)

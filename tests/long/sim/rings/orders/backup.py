@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from contextlib import suppress
 
 from attrs import define
 
@@ -121,11 +122,11 @@ class Source:
         self._step("end swap", vnode)
 
     def finish_swaps(self):
-        try:
-            for vnode in list(self.disk.swaps):
+        """Return the vnodes whose swap still fails."""
+        for vnode in list(self.disk.swaps):
+            with suppress(OSError):
                 self.finish_swap(vnode)
-        except OSError:
-            raise Killed from None
+        return list(self.disk.swaps)
 
     def has_files(self):
         return any(self.disk.data.values()) or bool(self.disk.leftovers)

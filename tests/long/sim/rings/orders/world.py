@@ -7,6 +7,7 @@ import math
 from attrs import evolve
 
 from tests.long.sim.rings.faults import RingFaults
+from tests.long.sim.rings.files import Killed
 from tests.long.sim.rings.orders import incidents
 from tests.long.sim.rings.orders.backup import Backup, Source
 from tests.long.sim.rings.orders.guarantees import OrderGuarantees
@@ -44,10 +45,12 @@ class StorageWithBackup(Storage):
 
     def _bind_to_ring_worker(self, binding):
         source = Source(self.process)
-        source.finish_swaps()
+        binding.link.unfinished_swaps = source.finish_swaps()
         if self.process.machine.name not in self.process.world.without_source:
             self.source = source
             binding.link.source = source
+        elif binding.link.unfinished_swaps:
+            raise Killed  # without a backup, only another start tries again
 
 
 class OrderWorld(RingWorld):

@@ -12,6 +12,7 @@ from functools import partial
 from uring.client.named_rings.backups.child.identity import Identity
 from uring.client.named_rings.backups.layout import read_header
 from uring.client.named_rings.backups.messages import Done, Download, Identified
+from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.named_rings.backups.records import Header
 from uring.client.named_rings.backups.stores.base import Store
@@ -59,7 +60,7 @@ class Downloader:
         if prefetch and (folder := tasks.result(prefetch)):
             os.replace(folder, target)
         else:
-            tasks.run(partial(reader.download, load.vnode, load.order, target))
+            tasks.run(partial(reader.download, load.vnode, load.order, target, request.patterns))
         return Done()
 
     def _plan_prefetches(self, reader: Reader, request: Download) -> None:
@@ -69,13 +70,13 @@ class Downloader:
             self._prefetches.pop(load).add_done_callback(_discard)
         for load in wanted[:PREFETCHED_VNODES]:
             if load not in self._prefetches:
-                prefetch = partial(self._prefetch, reader, load)
+                prefetch = partial(self._prefetch, reader, load, request.patterns)
                 self._prefetches[load] = self._store.tasks.submit(prefetch)
 
-    def _prefetch(self, reader: Reader, load: Load) -> str:
+    def _prefetch(self, reader: Reader, load: Load, groups: Patterns) -> str:
         folder = os.path.join(self._root, PREFETCHED_NAME, secrets.token_hex(8))
         with suppress(BackupError, OSError):  # the vnode's own download reports it
-            manifest = reader.read_ordered(load.vnode, load.order)
+            manifest = reader.read_ordered(load.vnode, load.order, groups)
             if sum(len(each.chunks) for each in manifest.entries.values()) <= PREFETCHED_CHUNKS:
                 with suppress(FileExistsError):
                     os.mkdir(os.path.dirname(folder))

@@ -21,7 +21,7 @@ from uring.client.named_rings.backups.layout import (
     passes_of,
     read_header,
 )
-from uring.client.named_rings.backups.patterns import parents_of, select_files
+from uring.client.named_rings.backups.patterns import NO_PATTERNS, Patterns
 from uring.client.named_rings.backups.reading.history import (
     ATTEMPTS,
     Choice,
@@ -40,9 +40,10 @@ from uring.client.named_rings.backups.records import (
     Manifest,
     decode_name,
 )
+from uring.client.named_rings.backups.selection import Selection, Tree, path_of
 from uring.client.named_rings.backups.stores.base import Store
 from uring.client.named_rings.backups.stores.location import open_store
-from uring.client.named_rings.errors import BackupError, DamagedBackup
+from uring.client.named_rings.errors import BackupError, DamagedBackup, LoadRefused
 from uring.client.named_rings.folders.pieces import path_within
 from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.space import Reservation
@@ -81,6 +82,9 @@ class Reader:
     def interval(self) -> float:
         """The workers' longest ``backup_interval``, or 0 if it is unknown."""
         return max((each.interval for each in self._progress), default=0)
+
+    def sequence_of(self, worker: str) -> int:
+        return max((each.sequence for each in self._progress if each.worker == worker), default=0)
 
     def for_each(self, work: Callable[[int], T], vnodes: Collection[int]) -> dict[int, T]:
         """Work on several vnodes at a time, if the store is remote.  An error stops them all."""
@@ -137,8 +141,10 @@ class Reader:
                 return _without(choice, manifest, damaged)
         raise overtaken()
 
-    def download(self, vnode: int, order: Order, target: str) -> None:
-        self.write_ordered(self.read_ordered(vnode, order), order, target)
+    def download(
+        self, vnode: int, order: Order, target: str, groups: Patterns = NO_PATTERNS
+    ) -> None:
+        self.write_ordered(self.read_ordered(vnode, order, groups), order, target)
 
     def write_ordered(self, manifest: Manifest, order: Order, target: str) -> None:
         """Write the files of an order into an empty folder, within the disk's reserve."""
@@ -157,23 +163,25 @@ class Reader:
             name, error = damaged.popitem()
             raise DamagedBackup(f"{name}: {error}")
 
-    def check_order(self, vnode: int, order: Order) -> list[str]:
+    def check_order(self, vnode: int, order: Order, groups: Patterns = NO_PATTERNS) -> list[str]:
         """Return the damage that :meth:`download` would find."""
-        manifest = self.read_ordered(vnode, order)
+        manifest = self.read_ordered(vnode, order, groups)
         return list(self._find_damage(self.backup.vnode(vnode), manifest, {}))
 
-    def read_ordered(self, vnode: int, order: Order) -> Manifest:
+    def read_ordered(self, vnode: int, order: Order, groups: Patterns = NO_PATTERNS) -> Manifest:
+        """Return the entries that an order loads.  ``groups`` are the worker's patterns."""
         folder = self.backup.vnode(vnode)
         if not order.manifest:
             return self._read_newest(folder, order.complete_at or 0)
         intact = (each for each in read_states(folder) if isinstance(each, Manifest))
         manifest = next((each for each in intact if each.number == order.manifest), None)
-        if manifest is None:
-            raise BackupError("the chosen state is no longer kept, or damaged; choose another one")
-        paths = paths_in(manifest)
-        names = {paths[each] for each in select_files(paths.keys(), order.files)}
-        names.update([parent for name in names for parent in parents_of(name)])
-        entries = {name: entry for name, entry in manifest.entries.items() if name in names}
+        if manifest is None or order.written_at not in (None, manifest.time):
+            raise LoadRefused(
+                f"the chosen state is no longer kept in {shown(self.backup.path)}, or is damaged, "
+                "or only another copy of the backup has it; choose another one"
+            )
+        paths = Selection.of(order, groups).incoming(Tree.of(manifest)).paths
+        entries = {name: it for name, it in manifest.entries.items() if path_of(name) in paths}
         return replace(manifest, entries=entries)
 
     def _read_newest(self, folder: VnodeFolder, promised: float) -> Manifest:
@@ -289,11 +297,6 @@ class Reader:
         for path, _, _ in os.walk(target):
             sync_directory(path)
         return damaged
-
-
-def paths_in(manifest: Manifest) -> dict[str, str]:
-    """Return the name of each entry, by its path in the vnode's folder."""
-    return {os.fsdecode(decode_name(name)): name for name in manifest.entries}
 
 
 def _without(choice: Choice, manifest: Manifest, damaged: Mapping[str, str]) -> Choice:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from uring.client.named_rings.backups.messages import Done, Download, Identified, Identify
 from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.selection import Selection
 from uring.client.named_rings.backups.worker.child import Child
+from uring.client.named_rings.backups.worker.outcomes import Outcomes
+from uring.client.named_rings.errors import LoadRefused
 from uring.client.named_rings.folders.root import Root
-from uring.client.named_rings.folders.swapping import PREFETCHED_NAME, Swap, list_replaced
+from uring.client.named_rings.folders.swapping import PREFETCHED_NAME, SetAside, Swap, list_replaced
 from uring.client.named_rings.folders.tree import UnsupportedFile, remove_folder
 from uring.client.named_rings.orders.source import Load
 from uring.core.recipes.rings import REPLACED_NAME, Order
@@ -20,7 +23,11 @@ class FolderSource:
     def __init__(self, ring: str, root: Root, options: BackupOptions, directory: str) -> None:
         self._ring = ring
         self._root = root
+        self._patterns = options.patterns
         self._child = Child(options, directory)
+        self._loads: dict[int, Load] = {}
+        self._set_aside: dict[int, SetAside] = {}
+        self.outcomes = Outcomes()
 
     def is_of_earlier_ring(self, lineages: frozenset[int]) -> bool:
         header = self._running_child().call(Identify(), Identified).header
@@ -28,9 +35,12 @@ class FolderSource:
 
     def download(self, load: Load, upcoming: Sequence[Load], lineages: frozenset[int]) -> None:
         swap = self._swap(load.vnode)
+        self._loads[load.vnode] = load
+        request = Download(self._ring, lineages, load, list(upcoming), self._patterns)
         try:
             swap.prepare()
-            self._running_child().call(Download(self._ring, lineages, load, list(upcoming)), Done)
+            with self._noting_refusal(load.vnode):
+                self._running_child().call(request, Done)
         except Exception:
             swap.discard()
             raise
@@ -39,10 +49,14 @@ class FolderSource:
         self._swap(vnode).discard()
 
     def begin_swap(self, vnode: int, order: Order) -> None:
-        self._swap(vnode).begin(order.files)
+        selection = Selection.of(order, self._patterns)
+        with self._noting_refusal(vnode):
+            self._set_aside[vnode] = self._swap(vnode).begin(selection, order.keeps_sets)
 
     def finish_swap(self, vnode: int) -> None:
         self._swap(vnode).finish()
+        if vnode in self._set_aside:
+            self.outcomes.note_swap(self._loads.pop(vnode), self._set_aside.pop(vnode))
 
     def has_files(self) -> bool:
         try:
@@ -63,6 +77,14 @@ class FolderSource:
         self._child.close()
         with suppress(OSError):  # the next start tries again
             remove_folder(os.path.join(self._root.path, PREFETCHED_NAME))
+
+    @contextmanager
+    def _noting_refusal(self, vnode: int) -> Iterator[None]:
+        try:
+            yield
+        except LoadRefused as error:
+            self.outcomes.note_refusal(self._loads[vnode], error)
+            raise
 
     def _swap(self, vnode: int) -> Swap:
         self._root.check()

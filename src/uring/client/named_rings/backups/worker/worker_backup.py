@@ -13,6 +13,7 @@ from uring.client.named_rings.backups.messages import Open
 from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.backups.stores.location import is_bucket
 from uring.client.named_rings.backups.worker.child import Child
+from uring.client.named_rings.backups.worker.folder_source import FolderSource
 from uring.client.named_rings.backups.worker.peer_check import PeerCheck
 from uring.client.named_rings.backups.worker.rounds import Rounds
 from uring.client.named_rings.backups.worker.status import PeerRecord, Status
@@ -22,7 +23,7 @@ from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
 from uring.client.problems import Problem
 from uring.core.recipes.problems import TEXT_LENGTH
-from uring.core.recipes.worker_reports import BackupConflict, BackupReport
+from uring.core.recipes.worker_reports import BackupConflict, BackupReport, RollbackReport
 from uring.errors import UringError
 
 REVIEW_SECONDS = 1.0
@@ -67,6 +68,7 @@ class WorkerBackup:
         self._lease = 0
         self._reported: tuple[Status, bool, BackupReport] | None = None
         """The status at its last change, whether the backup was failing, and the report."""
+        self._rollbacks = RollbackReport(*options.patterns)
         self._review_at = -math.inf
         self._has_outcome = False
         """Whether a report under this lease has had an age or a cause."""
@@ -156,6 +158,7 @@ class WorkerBackup:
             self._has_outcome = False
             self._review_at = -math.inf
             self._reports.hurry()  # the doctor would take this worker for one without a backup
+        self._note_rollbacks()
         if self._has_outcome and now < self._review_at:
             return
         status = self._rounds.status()
@@ -171,10 +174,20 @@ class WorkerBackup:
         self._review_at = now + REVIEW_SECONDS
         if self._reported is None or self._reported[:2] != (status, is_failing):
             self._reported = status, is_failing, report
-        await self._reports.publish(session.lease, backup=self._reported[2])
+        await self._reports.publish(
+            session.lease, backup=self._reported[2], rollbacks=self._rollbacks
+        )
         if not status.id:
             await self._find_backup(session)
         await self._check_peer(session)
+
+    def _note_rollbacks(self) -> None:
+        source = self._resources.storage.link.source
+        outcomes = source.outcomes.recent() if isinstance(source, FolderSource) else ()
+        if outcomes != self._rollbacks.outcomes:
+            self._rollbacks = replace(self._rollbacks, outcomes=outcomes)
+            self._review_at = -math.inf
+            self._reports.hurry()  # a command is waiting for it
 
     def _update_problem(self, report: BackupReport, is_failing: bool) -> None:
         if is_failing:

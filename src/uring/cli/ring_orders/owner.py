@@ -1,0 +1,70 @@
+"""Reads what the worker that carries out a rollback reports about it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+from uring.cli.ring_orders.ordering import poll_delays
+from uring.client.named_rings.backups.patterns import Patterns
+from uring.client.sync import Client
+from uring.core.recipes.rings import RingState
+from uring.core.recipes.routers import report_key, ring_reports_prefix
+from uring.core.recipes.worker_reports import RollbackOutcome, WorkerReport, decode_reports
+from uring.errors import UringError
+
+REPORT_SECONDS = 3.0
+"""How long a running worker may need to report its start, or a swap."""
+
+
+class Owner:
+    """The worker of a vnode.  It may restart, so the methods take the ring's current state."""
+
+    def __init__(self, client: Client, state: RingState, vnode: int) -> None:
+        self.name = state.names.get(state.vnodes[vnode].owner, "")
+        self._client = client
+        self._vnode = vnode
+        before = state.vnodes[vnode]
+        self._lowest_token = before.token + (before.order is None)
+        """An order raises the token, unless this command only repeats it."""
+        report = self._poll(state, lambda report: report.backup, REPORT_SECONDS)
+        rollbacks = report.rollbacks
+        self.is_old = rollbacks is None
+        """Whether it may have a release before 0.17.0."""
+        self.groups = (
+            Patterns(rollbacks.exclude, rollbacks.independent) if rollbacks else Patterns()
+        )
+        self.sequence = report.backup.sequence if report.backup else 0
+
+    def outcome(self, state: RingState) -> RollbackOutcome | None:
+        return self._find(self._read(state))
+
+    def wait_for_swap(self, state: RingState) -> RollbackOutcome | None:
+        def find_swap(report: WorkerReport) -> RollbackOutcome | None:
+            outcome = self._find(report)
+            return None if outcome is None or outcome.refusal else outcome
+
+        return find_swap(self._poll(state, find_swap, 0 if self.is_old else REPORT_SECONDS))
+
+    def _find(self, report: WorkerReport) -> RollbackOutcome | None:
+        outcomes = report.rollbacks.outcomes if report.rollbacks else ()
+        own = (it for it in outcomes if it.vnode == self._vnode and it.token >= self._lowest_token)
+        return next(own, None)
+
+    def _poll(
+        self, state: RingState, is_reached: Callable[[WorkerReport], object], seconds: float
+    ) -> WorkerReport:
+        deadline = time.monotonic() + (seconds if self.name in state.processes else 0)
+        delays = poll_delays()
+        while not is_reached(report := self._read(state)) and time.monotonic() < deadline:
+            time.sleep(next(delays))
+        return report
+
+    def _read(self, state: RingState) -> WorkerReport:
+        if (process := state.processes.get(self.name)) is not None:
+            prefix = ring_reports_prefix(state.name)
+            with suppress(UringError):
+                items = self._client.keys(report_key(prefix, process.lease))
+                return decode_reports(prefix, items).get(process.lease, WorkerReport())
+        return WorkerReport()

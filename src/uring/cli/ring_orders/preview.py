@@ -1,0 +1,141 @@
+"""Works out from the backup what a rollback will change, and refuses one that would do harm."""
+
+from __future__ import annotations
+
+import glob
+import posixpath
+import re
+import shlex
+from collections.abc import Iterable, Set
+from contextlib import suppress
+from typing import NamedTuple
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.client.named_rings.backups.patterns import Patterns
+from uring.client.named_rings.backups.reading.history import Choice, read_states
+from uring.client.named_rings.backups.reading.restoring import Reader
+from uring.client.named_rings.backups.records import Entry, Manifest
+from uring.client.named_rings.backups.selection import Selection, Tree, entries_by_path
+from uring.client.named_rings.errors import BackupError
+from uring.core.recipes.rings import ring_command
+
+NAMED_MAX = 5
+_UNDECODABLE = re.compile("[\udc80-\udcff]")
+
+
+class Rollback(NamedTuple):
+    """The command's arguments."""
+
+    ring: str
+    backup: str
+    before: float
+    vnode: int
+    files: tuple[str, ...]
+    force: bool = False
+
+
+class Preview:
+    """Compares with the newest state, because only the worker has the current files.
+
+    :param groups: The worker's ``backup_exclude`` and ``backup_independent``.
+    """
+
+    def __init__(self, rollback: Rollback, groups: Patterns) -> None:
+        self._rollback = rollback
+        self.reader = Reader(rollback.backup, rollback.ring, rollback.before)
+        self.manifest, self.choice = self.reader.choose(rollback.vnode)
+        self.newest_choice: Choice | None = None
+        self._newest: Manifest | None = None
+        with suppress(BackupError):  # its damage may be the reason for the rollback
+            reader = Reader(rollback.backup, rollback.ring, None)
+            self._newest, self.newest_choice = reader.choose(rollback.vnode)
+        self.wanted = Tree.of(self.manifest)
+        self.current = Tree.of(self._newest or self.manifest)
+        paths = self.wanted.paths | self.current.paths
+        patterns = dict.fromkeys(_as_pattern(each, paths) for each in rollback.files)
+        self.selection = Selection(tuple(patterns), groups)
+        self.incoming = self.selection.incoming(self.wanted)
+        self.outgoing = self.selection.outgoing(self.current, self.incoming) & self.current.files
+
+    def check(self) -> None:
+        """Raise Stop or BackupError unless the selected files can return without the others."""
+        for pattern in self.selection.patterns:
+            self._check_match(pattern)
+        if path := self.selection.find_obstacle(self.current, self.incoming):
+            advice = f"add {file_option(path)}"
+            if self.selection.includes(path):
+                advice = "move the excluded files out of that folder"
+            raise _refusal(f"{path} is not replaced, but is in the way; {advice}")
+        companions = self.selection.find_companions(self.current, self.wanted)
+        if companions and not self._rollback.force:
+            left, selected = min(companions.items())
+            options = " ".join(map(file_option, sorted(companions)[:NAMED_MAX]))
+            more = ", and so on" if len(companions) > NAMED_MAX else ""
+            raise _refusal(
+                f"{selected} would be separated from {left}, which can lose or damage their data, "
+                f"as with a database and its log.  To roll back both, add {options}{more}.  If "
+                "they are unrelated, add --force"
+            )
+
+    def changes(self) -> dict[str, str]:
+        wanted = entries_by_path(self.manifest)
+        newest = None if self._newest is None else entries_by_path(self._newest)
+        changes = dict.fromkeys(self.outgoing - self.incoming.files, "removed")
+        for path in self.incoming.files:
+            if path not in self.outgoing:
+                changes[path] = "brought back"
+            elif newest is None or _content(wanted[path]) != _content(newest[path]):
+                changes[path] = "reverted"
+            else:
+                changes[path] = "reverted, if it has changed since the last backup"
+        return dict(sorted(changes.items(), key=lambda each: (each[1], each[0])))
+
+    def _check_match(self, pattern: str) -> None:
+        rollback = self._rollback
+        alone = self.selection._replace(patterns=(pattern,))
+        if alone.incoming(self.wanted).paths:
+            return
+        # An undo must remove the files that a rollback has only just brought back.
+        if rollback.force and any(alone.incoming(each).paths for each in self._kept_trees()):
+            return
+        if Selection((pattern,)).incoming(self.wanted).paths:
+            advice = "The worker's backup_exclude covers every match, and such files stay in place"
+        elif alone.incoming(self.current).paths:
+            advice = "To set aside the files that match now, add --force"
+        else:
+            examples = ", ".join(sorted(self.wanted.paths)[:3]) or "no files"
+            options = "--list", "--vnode", str(rollback.vnode)
+            command = ring_command("restore", rollback.ring, rollback.backup, *options)
+            advice = f"That state begins with: {examples}.  To see others, run: {command}"
+        raise BackupError(
+            f"no file of vnode {rollback.vnode} matches {pattern!r} at that time, so nothing was "
+            f"changed.  {advice}"
+        )
+
+    def _kept_trees(self) -> Iterable[Tree]:
+        states = read_states(self.reader.backup.vnode(self._rollback.vnode))
+        return (Tree.of(each) for each in states if isinstance(each, Manifest))
+
+
+def file_option(path: str) -> str:
+    return shlex.quote(f"--file={_escape(path)}")
+
+
+def _as_pattern(text: str, paths: Set[str]) -> str:
+    """A shell completes a folder's name with a slash, and a name can contain wildcards."""
+    path = posixpath.normpath(text) if text else text
+    return _escape(path) if path in paths else _UNDECODABLE.sub("?", path)
+
+
+def _escape(path: str) -> str:
+    """An order is stored as JSON, which only has valid Unicode."""
+    return _UNDECODABLE.sub("?", glob.escape(path))
+
+
+def _content(entry: Entry) -> object:
+    return entry.size, [(each.offset, each.digest) for each in entry.chunks]
+
+
+def _refusal(text: str) -> Stop:
+    return Stop(exit_codes.CONFLICT, f"nothing was changed, because {text}")
