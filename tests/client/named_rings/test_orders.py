@@ -11,6 +11,7 @@ from uring.errors import Unavailable
 class OrderTests(Scenario):
     def setUp(self):
         super().setUp()
+        self.unfinished_swaps = []
         self.source = Mock(BackupSource)
         self.source.has_files.return_value = False
         self.source.is_of_earlier_ring.return_value = False
@@ -23,6 +24,20 @@ class OrderTests(Scenario):
 
     def bind(self, binding):
         binding.link.source = self.source
+        binding.link.unfinished_swaps = self.unfinished_swaps
+
+    def test_a_swap_that_still_fails_after_a_restart_closes_only_its_vnode(self):
+        self.start(self.a)
+        self.settle()
+        self.stop(self.a)
+        self.unfinished_swaps = [1]
+        self.source.finish_swap.side_effect = OSError("no space")
+        worker = self.join()
+        self.result(enter(worker, 0))
+        self.assertRaises(Unavailable, self.result, enter(worker, 1))
+        self.assertTrue(self.logged("vnode 1: no space"))
+        self.source.finish_swap.side_effect = None
+        self.result(enter(worker, 1, timeout=5))
 
     def test_a_rollback_that_is_cancelled_during_its_drain_revokes_no_block(self):
         async def block():

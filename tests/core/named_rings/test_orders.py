@@ -6,7 +6,12 @@ from uring.core.auth.permissions import ADMIN
 from uring.core.recipes.rings import ORDERS_VERSION, PROVISIONAL, Mark, compress
 from uring.errors import Conflict, Forbidden, PreconditionFailed
 from uring.request_handlers.rings import named_rings as requests
-from uring.request_handlers.rings.ring_orders import LoadVnodes, RollBackVnode, StartEmpty
+from uring.request_handlers.rings.ring_orders import (
+    CancelRollback,
+    LoadVnodes,
+    RollBackVnode,
+    StartEmpty,
+)
 
 
 class OrderTests(Refusals):
@@ -55,6 +60,7 @@ class OrderTests(Refusals):
         self.stop("b")
         self.assert_refused(kind, text, self.order, lost=["b"])
         self.assert_refused(kind, text, self.roll_back)
+        self.assert_refused(kind, text, self.send, CancelRollback, vnode=0, token=1)
         self.assert_refused(kind, text, self.send, StartEmpty, vnodes=[1])
 
     def test_orders_need_an_admin(self):
@@ -105,6 +111,15 @@ class OrderTests(Refusals):
             self.report(name)
         self.order(lost=["c"])
         self.assertEqual(self.state().record.abandoned, ("disk c",))
+
+    def test_a_cancellation_ends_only_the_rollback_with_its_token(self):
+        def cancel(vnode, offset=0):
+            self.send(CancelRollback, vnode=vnode, token=self.state().vnodes[vnode].token + offset)
+            return self.state().orders[vnode].is_cancelled
+
+        self.roll_back()
+        self.lose("b")
+        self.assertEqual([cancel(1), cancel(0, -1), cancel(0)], [False, False, True])
 
     def assert_newcomer_loads(self, lost, expected):
         self.announce_loader("b")
