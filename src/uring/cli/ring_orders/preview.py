@@ -62,7 +62,8 @@ class Preview:
         """Raise Stop or BackupError unless the selected files can return without the others."""
         for pattern in self.selection.patterns:
             self._check_match(pattern)
-        if path := self.selection.find_obstacle(self.current, self.incoming):
+        if obstacles := self.selection.find_obstacles(self.current, self.incoming):
+            path = min(obstacles)
             advice = f"add {file_option(path)}"
             if self.selection.includes(path):
                 advice = "move the excluded files out of that folder"
@@ -96,6 +97,8 @@ class Preview:
         alone = self.selection._replace(patterns=(pattern,))
         if alone.incoming(self.wanted).paths:
             return
+        if any(map(alone.includes, self._needed_without(pattern))):
+            return
         # An undo must remove the files that a rollback has only just brought back.
         if rollback.force and any(alone.incoming(each).paths for each in self._kept_trees()):
             return
@@ -113,22 +116,32 @@ class Preview:
             f"changed.  {advice}"
         )
 
+    def _needed_without(self, pattern: str) -> list[str]:
+        """Return the paths that a refusal would ask for, even if the chosen state lacks them."""
+        others = tuple(it for it in self.selection.patterns if it != pattern)
+        rest = self.selection._replace(patterns=others)
+        incoming = rest.incoming(self.wanted)
+        if not incoming.paths:
+            return []
+        obstacles = rest.find_obstacles(self.current, incoming)
+        return [*obstacles, *rest.find_companions(self.current, self.wanted)]
+
     def _kept_trees(self) -> Iterable[Tree]:
         states = read_states(self.reader.backup.vnode(self._rollback.vnode))
         return (Tree.of(each) for each in states if isinstance(each, Manifest))
 
 
 def file_option(path: str) -> str:
-    return shlex.quote(f"--file={_escape(path)}")
+    return shlex.quote(f"--file={escape(path)}")
 
 
 def _as_pattern(text: str, paths: Set[str]) -> str:
     """A shell completes a folder's name with a slash, and a name can contain wildcards."""
     path = posixpath.normpath(text) if text else text
-    return _escape(path) if path in paths else _UNDECODABLE.sub("?", path)
+    return escape(path) if path in paths else _UNDECODABLE.sub("?", path)
 
 
-def _escape(path: str) -> str:
+def escape(path: str) -> str:
     """An order is stored as JSON, which only has valid Unicode."""
     return _UNDECODABLE.sub("?", glob.escape(path))
 

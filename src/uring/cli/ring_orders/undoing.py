@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from uring.cli.progress import warn
-from uring.cli.ring_orders.preview import Rollback
+from uring.cli.ring_orders.preview import Rollback, escape
 from uring.cli.ring_restore.output import describe_time
 from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.reading.history import Choice, before_argument
@@ -22,6 +22,7 @@ def explain_undo(rollback: Rollback, order: Order, token: int, groups: Patterns)
     ring = rollback.ring
     try:
         manifest, choice = _last_state(rollback.backup, ring, rollback.vnode, order, token)
+        earlier, _ = Reader(rollback.backup, ring, rollback.before).choose(rollback.vnode)
     except (BackupError, OSError) as error:
         warn(f"the rollback has succeeded, but the state that undoes it cannot be read: {error}")
         return None
@@ -29,11 +30,14 @@ def explain_undo(rollback: Rollback, order: Order, token: int, groups: Patterns)
         _say(f"the backup has no later state, so only {REPLACED_NAME}/ has the undone writes")
         return None
     state = "--vnode", str(rollback.vnode), "--before", before_argument(choice.moment)
-    options = [f"--file={each}" for each in order.files]
     tree = Tree.of(manifest)
-    if rollback.force or not all(
-        Selection((it,), groups).incoming(tree).paths for it in order.files
-    ):
+    selection = Selection.of(order, groups)
+    # A stray log has left because its database has returned, and no pattern names it.
+    left = selection.outgoing(tree, selection.incoming(Tree.of(earlier))) & tree.files
+    strays = sorted(left - selection.incoming(tree).files)
+    options = [f"--file={each}" for each in (*order.files, *map(escape, strays))]
+    is_matched = all(Selection((it,), groups).incoming(tree).paths for it in order.files)
+    if rollback.force or strays or not is_matched:
         options.append("--force")
     command = ring_command("rollback", ring, "--from", rollback.backup, *state, *options)
     _say(f"the backup keeps the previous files; {describe_time(choice.complete_at)}")

@@ -67,11 +67,12 @@ class Selection(NamedTuple):
         selected = self._select(current, incoming)
         return selected - _parents(current.paths - selected)
 
-    def find_obstacle(self, current: Tree, incoming: Tree) -> str | None:
-        """Return a path that stays, although something else must take its place."""
+    def find_obstacles(self, current: Tree, incoming: Tree) -> set[str]:
+        """Return what stays, although something else would take its place, or become its log."""
         staying = current.paths - self.outgoing(current, incoming)
         shared_folders = current.folders & incoming.folders
-        return min((staying & incoming.paths) - shared_folders, default=None)
+        leaders = {self._leader_of(it, current, incoming) for it in incoming.files}
+        return (staying & (incoming.paths | leaders)) - shared_folders
 
     def find_companions(self, current: Tree, wanted: Tree) -> dict[str, str]:
         """Map each file that would be left out of its set to the selected file that needs it.

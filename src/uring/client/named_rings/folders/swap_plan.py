@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gc
 import os
 import stat
@@ -54,7 +55,7 @@ class _Listing:
     def _read(self, parent: str) -> dict[str, os.stat_result]:
         found = {}
         try:
-            for name in os.listdir(self.folder / parent):
+            for name in os.listdir(f"{self.folder / parent}/."):  # the dot needs search permission
                 with suppress(FileNotFoundError):
                     found[os.path.join(parent, name)] = (self.folder / parent / name).lstat()
         except FileNotFoundError:
@@ -85,10 +86,11 @@ def plan_swap(folder: Path, new_files: Path, selection: Selection, keeps_sets: b
     staying = {"", *live.tree.folders} - outgoing
     arriving = new.tree.paths - staying
     changed = {os.path.dirname(it) for it in (*names, *arriving)} & staying
-    for path in sorted({*names, *changed}):
-        _check_movable(live, path, new.statuses[""].st_dev)
+    modes = _final_modes(live, new, selection, staying, changed)
     _check_closed(live, files)
-    return SwapPlan(names, files, _final_modes(live, new, selection, staying, changed))
+    for path in sorted({*names, *changed, *(modes.keys() & staying)}):
+        _check_changeable(live, path, new.statuses[""].st_dev, is_leaving=path in outgoing)
+    return SwapPlan(names, files, modes)
 
 
 def check_writable(folder: Path, device: int) -> None:
@@ -96,8 +98,12 @@ def check_writable(folder: Path, device: int) -> None:
     status = folder.lstat()
     if not stat.S_ISDIR(status.st_mode) or status.st_dev != device:
         raise LoadRefused(f"{shown(str(folder))} is not a folder on the root's volume; rename it")
-    if not os.access(folder, os.W_OK | os.X_OK):
+    if not may(folder, os.R_OK | os.W_OK | os.X_OK):
         raise LoadRefused(f"the worker's user may not write to {shown(str(folder))}; allow that")
+
+
+def may(path: Path, permissions: int) -> bool:
+    return os.access(path, permissions, effective_ids=True)
 
 
 def _check_selection(live: _Listing, new: Tree, selection: Selection, keeps_sets: bool) -> None:
@@ -105,7 +111,8 @@ def _check_selection(live: _Listing, new: Tree, selection: Selection, keeps_sets
         if not path or path in new.folders or selection.includes(path):
             where = shown(str(live.folder / path))
             raise LoadRefused(f"the worker's user may not read {where}; allow that")
-    if obstacle := selection.find_obstacle(live.tree, new):
+    if obstacles := selection.find_obstacles(live.tree, new):
+        obstacle = min(obstacles)
         raise LoadRefused(
             f"{shown(str(live.folder / obstacle))} is in the way of the backup's files, but must "
             "stay, as it is unselected or excluded, or is or has a link; move it away"
@@ -114,11 +121,11 @@ def _check_selection(live: _Listing, new: Tree, selection: Selection, keeps_sets
         left, selected = min(companions.items())
         raise LoadRefused(
             f"{shown(selected)} would be separated from {shown(left)}, which is newer than the "
-            "last backup; add a --file for that too, or --force to leave it"
+            "last backup; make one --file match both, as with a final *, or add --force to leave it"
         )
 
 
-def _check_movable(live: _Listing, path: str, device: int) -> None:
+def _check_changeable(live: _Listing, path: str, device: int, is_leaving: bool) -> None:
     """A folder needs write permission to be moved, and to gain or lose an entry."""
     status = live.statuses[path]
     parent = live.statuses[os.path.dirname(path)]
@@ -128,12 +135,22 @@ def _check_movable(live: _Listing, path: str, device: int) -> None:
         raise LoadRefused(
             f"{where} is a mount point, to or from which no file can move; unmount it"
         )
-    if _is_own(status) and not status.st_mode & stat.S_IWUSR:
-        return  # the swap adds the permission, if it needs it
-    needs_access = is_folder or status.st_uid == os.geteuid()  # an own file can be immutable
-    is_sticky = parent.st_mode & stat.S_ISVTX and not (_is_own(parent) or _is_own(status))
-    if is_sticky or (needs_access and not os.access(live.folder / path, os.W_OK)):
+    if _is_own(status):
+        is_fixed = _is_immutable(live.folder / path, status)
+    else:
+        is_fixed = is_leaving and bool(parent.st_mode & stat.S_ISVTX) and not _is_own(parent)
+    gets_permission = _is_own(status) and not status.st_mode & stat.S_IWUSR
+    if is_fixed or (is_folder and not gets_permission and not may(live.folder / path, os.W_OK)):
         raise LoadRefused(f"the worker's user may not change {where}; correct its owner or flags")
+
+
+def _is_immutable(path: Path, status: os.stat_result) -> bool:
+    """``access`` would miss the flag append-only, and any flag of a read-only file."""
+    try:
+        os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns))
+    except OSError as error:
+        return error.errno != errno.ENOENT
+    return False
 
 
 def _is_own(status: os.stat_result) -> bool:
@@ -156,6 +173,7 @@ def _final_modes(
     modes |= {path: new.mode_of(path) for path in new.tree.folders - staying}
     modes = {path: mode for path, mode in modes.items() if not mode & stat.S_IWUSR}
     for path in new.tree.folders & staying:
-        if selection.includes(path) and _is_own(live.statuses[path]):
-            modes[path] = live.mode_of(path) & ~0o777 | new.mode_of(path) & 0o777
+        mode = live.mode_of(path) & ~0o777 | new.mode_of(path) & 0o777
+        if mode != live.mode_of(path) and selection.includes(path) and _is_own(live.statuses[path]):
+            modes[path] = mode
     return modes

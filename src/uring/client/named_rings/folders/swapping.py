@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from uring.client.named_rings.backups.selection import Selection
 from uring.client.named_rings.folders.staging import INCOMING_PREFIX
-from uring.client.named_rings.folders.swap_plan import check_writable, plan_swap
+from uring.client.named_rings.folders.swap_plan import check_writable, may, plan_swap
 from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
 from uring.core.recipes.rings import REPLACED_NAME
 from uring.utils.system.durable_files import create_directory, sync_directory, write_new_file
@@ -148,6 +148,6 @@ def _move(source: Path, target: Path) -> None:
     """Moving a folder also changes it, because its entry ``..`` gets another target."""
     for path in source.parent, source, target.parent:
         mode = path.lstat().st_mode
-        if stat.S_ISDIR(mode) and not mode & stat.S_IWUSR and not os.access(path, os.W_OK):
+        if stat.S_ISDIR(mode) and not mode & stat.S_IWUSR and not may(path, os.W_OK):
             path.chmod(stat.S_IMODE(mode) | stat.S_IWUSR)
     source.rename(target)
