@@ -82,7 +82,7 @@ class Preview:
     def changes(self) -> dict[str, str]:
         wanted = entries_by_path(self.manifest)
         newest = None if self._newest is None else entries_by_path(self._newest)
-        changes = dict.fromkeys(self.outgoing - self.incoming.files, "removed")
+        changes = dict.fromkeys(self.outgoing, "removed")
         for path in self.incoming.files:
             if path not in self.outgoing:
                 changes[path] = "brought back"

@@ -360,7 +360,16 @@ class RareCaseTests(RollbackTestCase):
         self.check("7-wal", "7=", "7-wal", "obstacle, swapped")
 
     def test_the_undo_returns_a_stray_log_that_has_made_way_for_a_database(self):
-        self.check("7=", "7-wal 7-wal.1", "7", "swapped")
+        self.check("7=", "7/ 7-wal 7-wal.1", "7", "swapped")
+
+    def test_a_longer_number_is_no_companion(self):
+        self.check("7 70", "7 70", "7", "swapped")
+
+    def test_a_folder_with_an_excluded_file_does_not_make_way_for_a_file(self):
+        self.check("7", "7/ 7/a.log", "7", "late obstacle", exclude=("*.log",))
+
+    def test_a_name_with_brackets_is_literal_also_if_only_the_last_backup_has_it(self):
+        self.check("a1", "a1 a[1]", "a[1]", "swapped", force=True)
 
     def test_a_database_returns_with_the_commits_of_its_log(self):
         self.check("7= 8=", "7= 8=", "7", "swapped", exclude=("*-wal",))

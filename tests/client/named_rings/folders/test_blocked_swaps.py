@@ -14,6 +14,7 @@ from tests.support.disk import directory_in_memory
 from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.selection import Selection
 from uring.client.named_rings.errors import LoadRefused
+from uring.client.named_rings.folders import swap_plan
 from uring.client.named_rings.folders.swapping import Swap
 
 NOBODY = 65534
@@ -141,11 +142,21 @@ class BlockedSwapTests(SynchronousTestCase):
 
     def test_an_own_sticky_folder_does_not_block_and_stays_sticky(self):
         self.keep("7")
-        (self.swap.new_files / "7").chmod(0o750)
+        (self.swap.new_files / "7").chmod(0o2750)
         self.change("7", 0o1777)
         self.change("7/a", 0o666, STRANGER)
         self.assert_swaps()
         self.assertEqual(self.mode_of("7"), 0o1750)
+
+    def test_a_foreign_folder_does_not_block_changes_in_its_subfolders(self):
+        self.selection = Selection(("7/*",))
+        self.change("", 0o755, STRANGER)
+        self.assert_swaps()
+
+    def test_a_foreign_folder_blocks_a_root_that_cannot_override_permissions(self):
+        self.user = 0
+        self.patch(swap_plan, "may", lambda path, permissions: path != self.live / "7")
+        self.assert_refused(f"may not change {self.live}/7;")
 
     def test_nothing_foreign_blocks_root(self):
         self.user = 0
@@ -196,9 +207,17 @@ class BlockedSwapTests(SynchronousTestCase):
 
         def on_other_device(path):
             status = lstat(path)
-            return os.stat_result((*status[:2], -1, *status[3:])) if path == mount else status
+            if path != mount:
+                return status
+            times = {"st_atime_ns": status.st_atime_ns, "st_mtime_ns": status.st_mtime_ns}
+            return os.stat_result((*status[:2], -1, *status[3:]), times)
 
         self.patch(Path, "lstat", on_other_device)
+
+    def test_a_file_with_another_device_number_does_not_block_as_on_overlayfs(self):
+        self.keep("7")
+        self.pretend_mount(self.live / "7/a")
+        self.assert_swaps()
 
     def test_a_mount_point_blocks(self):
         self.pretend_mount(self.live / "7")

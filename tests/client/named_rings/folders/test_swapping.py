@@ -9,9 +9,11 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.disk import directory_in_memory
+from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.selection import Selection
 from uring.client.named_rings.errors import FilesInUse, LoadRefused
 from uring.client.named_rings.folders.staging import remove_leftovers
+from uring.client.named_rings.folders.swap_plan import plan_swap
 from uring.client.named_rings.folders.swapping import Swap, finish_swaps, list_replaced
 from uring.client.named_rings.folders.tree import SQLITE_HEADER
 
@@ -104,3 +106,21 @@ class SwapTests(SynchronousTestCase):
         with (self.root / "3/8.db").open("a"):
             self.swap_until(None, swap, PATTERNS)
         self.assertEqual(self.outcome(), (BACKUP | NEIGHBOR, [TENANT]))
+
+    def test_an_open_file_counts_as_a_database_because_reading_it_would_release_its_locks(self):
+        swap = self.prepare({"8": "", "8-wal": "log"}, {})
+        with (self.root / "3/8").open("a"):
+            self.assertEqual(swap.begin(Selection(("*-wal",))).files, ())
+
+    def test_a_plan_neither_lists_an_excluded_folder_nor_sets_a_mode_needlessly(self):
+        swap = self.prepare(TENANT | {"cache/a": ""})
+        selection = Selection((), Patterns(exclude=("cache",)))
+        with patch.object(os, "listdir", wraps=os.listdir) as listdir:
+            plan = plan_swap(self.root / "3", swap.new_files, selection, keeps_sets=True)
+        self.assertNotIn("/cache", str(listdir.call_args_list))
+        self.assertEqual(plan.modes, {})
+
+    def test_an_operators_own_file_is_not_listed_as_replaced(self):
+        self.prepare()
+        write(self.root, {".replaced/notes": ""})
+        self.assertEqual(list_replaced(self.root), [])

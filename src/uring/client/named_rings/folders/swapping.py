@@ -137,7 +137,7 @@ def _read_list(path: Path) -> list[str]:
 
 def _merge(source: Path, target: Path) -> None:
     for entry in list(source.iterdir()):
-        if entry.is_dir() and (target / entry.name).is_dir():
+        if (target / entry.name).is_dir():
             _merge(entry, target / entry.name)
         else:
             _move(entry, target / entry.name)
@@ -148,6 +148,6 @@ def _move(source: Path, target: Path) -> None:
     """Moving a folder also changes it, because its entry ``..`` gets another target."""
     for path in source.parent, source, target.parent:
         mode = path.lstat().st_mode
-        if stat.S_ISDIR(mode) and not mode & stat.S_IWUSR and not may(path, os.W_OK):
+        if stat.S_ISDIR(mode) and not may(path, os.W_OK):
             path.chmod(stat.S_IMODE(mode) | stat.S_IWUSR)
     source.rename(target)
