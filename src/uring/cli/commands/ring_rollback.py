@@ -39,8 +39,12 @@ from uring.client.sync import Client
 @click.option(
     "--force",
     is_flag=True,
-    help="Let --file separate files whose names extend each other, or name files that did not "
-    "exist at that time.",
+    help="Let --file separate files whose names extend each other, such as a database and its log.",
+)
+@click.option(
+    "--allow-absent",
+    is_flag=True,
+    help="Let --file name files that did not exist at that time, which sets them aside.",
 )
 @click.option("--dry-run", is_flag=True, help="List the files, but change nothing.")
 @yes_option
@@ -55,6 +59,7 @@ def rollback(
     vnode: int | None,
     files: tuple[str, ...],
     force: bool,
+    allow_absent: bool,
     dry_run: bool,
     yes: bool,
 ) -> None:
@@ -72,4 +77,5 @@ def rollback(
         vnode = client.ring(name).number(key)
     elif key is not None or vnode is None:
         raise click.UsageError("pass either --key or --vnode")
-    roll_back(client, settings, Rollback(name, backup, before, vnode, files, force), dry_run, yes)
+    chosen = Rollback(name, backup, before, vnode, files, force, allow_absent)
+    roll_back(client, settings, chosen, dry_run, yes)

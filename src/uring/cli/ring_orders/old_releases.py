@@ -52,7 +52,8 @@ def check_old_owner(worker: str, preview: Preview) -> None:
     warn(
         f"unless the worker {worker} has uring 0.17.0, it also sets aside the matching files that "
         "backup_exclude covers, and new files or folders whose names add -wal, -shm or -journal to "
-        "a match.  They are not listed here.  It can also get stuck at a read-only folder"
+        "a match.  They are not listed here.  It fails at a link, and can get stuck at a "
+        "read-only folder"
     )
 
 

@@ -28,6 +28,8 @@ class Owner:
         before = state.vnodes[vnode]
         self._lowest_token = before.token + (before.order is None)
         """An order raises the token, unless this command only repeats it."""
+        self.sequence = 0
+        """The number of the last progress record that it has reported."""
         report = self._poll(state, lambda report: report.backup, REPORT_SECONDS)
         rollbacks = report.rollbacks
         self.is_old = rollbacks is None
@@ -35,7 +37,6 @@ class Owner:
         self.groups = (
             Patterns(rollbacks.exclude, rollbacks.independent) if rollbacks else Patterns()
         )
-        self.sequence = report.backup.sequence if report.backup else 0
 
     def outcome(self, state: RingState) -> RollbackOutcome | None:
         return self._find(self._read(state))
@@ -66,5 +67,7 @@ class Owner:
             prefix = ring_reports_prefix(state.name)
             with suppress(UringError):
                 items = self._client.keys(report_key(prefix, process.lease))
-                return decode_reports(prefix, items).get(process.lease, WorkerReport())
+                report = decode_reports(prefix, items).get(process.lease, WorkerReport())
+                self.sequence = report.backup.sequence if report.backup else self.sequence
+                return report
         return WorkerReport()

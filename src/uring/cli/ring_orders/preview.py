@@ -6,7 +6,7 @@ import glob
 import posixpath
 import re
 import shlex
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Iterator, Set
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -16,12 +16,14 @@ from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.reading.history import Choice, read_states
 from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.named_rings.backups.records import Entry, Manifest
-from uring.client.named_rings.backups.selection import Selection, Tree, entries_by_path
+from uring.client.named_rings.backups.selection import Selection, Tree, entries_by_path, path_of
 from uring.client.named_rings.errors import BackupError
 from uring.core.recipes.rings import ring_command
 
 NAMED_MAX = 5
 _UNDECODABLE = re.compile("[\udc80-\udcff]")
+_ANY_UNDECODABLE = "[! -\ud7ff\ue000-\U0010ffff]"
+"""Stands for such a byte in an order, which is stored as JSON.  ``?`` would match any letter."""
 
 
 class Rollback(NamedTuple):
@@ -33,6 +35,7 @@ class Rollback(NamedTuple):
     vnode: int
     files: tuple[str, ...]
     force: bool = False
+    allows_absent: bool = False
 
 
 class Preview:
@@ -79,6 +82,13 @@ class Preview:
                 "they are unrelated, add --force"
             )
 
+    def gaps(self) -> Iterator[str]:
+        """Yield a warning for each selected file that the last backup could not copy."""
+        newest = self.newest_choice
+        for name, reason in (newest.stale | newest.missing).items() if newest else ():
+            if self.selection.includes(path := path_of(name)):
+                yield f"{path} has no current backup, so no undo can return it: {reason}"
+
     def changes(self) -> dict[str, str]:
         wanted = entries_by_path(self.manifest)
         newest = None if self._newest is None else entries_by_path(self._newest)
@@ -100,17 +110,18 @@ class Preview:
         if any(map(alone.includes, self._needed_without(pattern))):
             return
         # An undo must remove the files that a rollback has only just brought back.
-        if rollback.force and any(alone.incoming(each).paths for each in self._kept_trees()):
+        trees = self._kept_trees() if rollback.allows_absent else ()
+        if any(alone.incoming(each).paths for each in trees):
             return
         if Selection((pattern,)).incoming(self.wanted).paths:
             advice = "The worker's backup_exclude covers every match, and such files stay in place"
         elif alone.incoming(self.current).paths:
-            advice = "To set aside the files that match now, add --force"
+            advice = "To set aside the files that match now, add --allow-absent"
         else:
             examples = ", ".join(sorted(self.wanted.paths)[:3]) or "no files"
             options = "--list", "--vnode", str(rollback.vnode)
             command = ring_command("restore", rollback.ring, rollback.backup, *options)
-            advice = f"That state begins with: {examples}.  To see others, run: {command}"
+            advice = f"That state begins with: {examples}.  To see the other states, run: {command}"
         raise BackupError(
             f"no file of vnode {rollback.vnode} matches {pattern!r} at that time, so nothing was "
             f"changed.  {advice}"
@@ -137,13 +148,14 @@ def file_option(path: str) -> str:
 
 def _as_pattern(text: str, paths: Set[str]) -> str:
     """A shell completes a folder's name with a slash, and a name can contain wildcards."""
-    path = posixpath.normpath(text) if text else text
-    return escape(path) if path in paths else _UNDECODABLE.sub("?", path)
+    if not text:
+        raise Stop(exit_codes.BAD_USE, "--file is empty; name a file or a folder in the vnode")
+    path = posixpath.normpath(text)
+    return escape(path) if path in paths else _UNDECODABLE.sub(_ANY_UNDECODABLE, path)
 
 
 def escape(path: str) -> str:
-    """An order is stored as JSON, which only has valid Unicode."""
-    return _UNDECODABLE.sub("?", glob.escape(path))
+    return _UNDECODABLE.sub(_ANY_UNDECODABLE, glob.escape(path))
 
 
 def _content(entry: Entry) -> object:

@@ -32,7 +32,7 @@ from uring.client.sync import Client
 from uring.core.recipes.rings import ORDER_STEP, REPLACED_NAME, Order, RingState, ring_command
 from uring.core.recipes.worker_reports import RollbackOutcome
 from uring.errors import BadRequest, NotFound
-from uring.utils.inputs.escaping import printable
+from uring.utils.inputs.escaping import one_line
 
 LISTED_MAX = 50
 
@@ -74,8 +74,6 @@ class _Command:
         self._previous = self._before.vnodes[self._vnode]
         self._owner = Owner(client, self._before, self._vnode)
         self.preview = Preview(rollback, self._owner.groups)
-        # The worker has reported its number before this reader was created.
-        self._is_copy = self.preview.reader.sequence_of(self._owner.name) < self._owner.sequence
         self._order = Order(
             self._header.id,
             "rollback",
@@ -90,9 +88,14 @@ class _Command:
     # -- before the order --------------------------------------------------------------------------
 
     def check(self) -> None:
-        if "" in self._order.files:
-            raise Stop(exit_codes.BAD_USE, "--file is empty; name a file or a folder in the vnode")
-        self._send(dry_run=True)
+        if not self._send(dry_run=True) and self._order.files:
+            warn(
+                "with a node before 0.17.0, the worker does not notice a database's log that is "
+                "newer than the last backup.  Make sure that --file matches any such log"
+            )
+        choice = self.preview.choice
+        for text in (*choice.damage, *describe_gaps(choice), *self.preview.gaps()):
+            warn(text)
         self.preview.check()
         if self._owner.is_old:
             check_old_owner(self._owner.name, self.preview)
@@ -104,27 +107,31 @@ class _Command:
 
     def show_preview(self) -> dict[str, Any]:
         choice = self.preview.choice
-        for text in (*choice.damage, *describe_gaps(choice)):
-            warn(text)
         for damaged in choice.damaged_databases:
             warn(f"{damaged} was already damaged at that time")
-        if self._is_copy:
+        if self._is_older_copy():
             warn(
                 f"this is an older copy of the backup= of {self._owner.name}, so the list can lack "
                 "newer files.  The worker loads from its own backup, which must have this state too"
             )
-        changes = self.preview.changes()
+        changes = {_decodable(path): change for path, change in self.preview.changes().items()}
         lines = [f"{path} will be {change}" for path, change in changes.items()]
         self._show_list(lines, len(lines), "--dry-run --json lists all")
         newest = self.preview.newest_choice
-        moment = f" ({local_time(newest.complete_at)})" if newest and newest.complete_at else ""
+        moment = f" ({local_time(max(newest.moment, newest.complete_at or 0))})" if newest else ""
         files = "matching files" if self._order.files else "files"
         self._say(f"{files} that are newer than the last backup{moment} will be set aside too")
         if self._owner.groups.exclude:
             self._say(f"excluded files stay in place: {', '.join(self._owner.groups.exclude)}")
         return {"vnode": self._vnode, "complete_at": choice.complete_at, "changes": changes}
 
-    def _send(self, dry_run: bool = False) -> None:
+    def _is_older_copy(self) -> bool:
+        """The worker reports a number only once its own backup has it."""
+        reader = Reader(self._rollback.backup, self._rollback.ring, None)
+        return reader.sequence_of(self._owner.name) < self._owner.sequence
+
+    def _send(self, dry_run: bool = False) -> bool:
+        """Return whether the node has accepted the checks for the worker."""
         order = self._order
         token = self._previous.token
         fields = {"vnode": self._vnode, "token": token, "manifest": order.manifest}
@@ -134,12 +141,19 @@ class _Command:
             ordering.send(self._ring, "RollBackVnode", self._header, **request, **checks)
         except BadRequest:  # a node before 0.17.0 rejects the checks.  Any other cause recurs.
             ordering.send(self._ring, "RollBackVnode", self._header, **request)
+            return False
+        return True
 
     # -- after the order ---------------------------------------------------------------------------
 
     def carry_out(self, result: dict[str, Any]) -> None:
-        self._send()
-        state = wait_for(self._ring, [self._vnode], lambda state: bool(self._refusal(state)))
+        try:
+            self._send()
+            state = wait_for(self._ring, [self._vnode], lambda state: bool(self._refusal(state)))
+        except KeyboardInterrupt:
+            command = ring_command("recover", self._rollback.ring, "--force")
+            warn(f"the rollback continues without this command.  To cancel it, run: {command}")
+            raise
         if self._has_order(state) and self._vnode in state.all_missing:
             self._give_up(state, result)
             return
@@ -173,7 +187,7 @@ class _Command:
             change_ring(self._ring, "CancelRollback", vnode=vnode, token=state.vnodes[vnode].token)
         except NotFound:  # the route
             command = ring_command("recover", state.name, "--force")
-            warn(f"with a node before 0.17.0, only this cancels the rollback: {command}")
+            warn(f"{cause}.  With a node before 0.17.0, only this cancels the rollback: {command}")
             self._show_outcome(state, {**result, "undo": None})
             return
         after = wait_for(self._ring, [vnode])
@@ -209,7 +223,7 @@ class _Command:
         self, state: RingState, result: dict[str, Any], swap: RollbackOutcome | None
     ) -> None:
         result = {**result, "set_aside": self._show_set_aside(swap), "undo": None}
-        if self._is_copy:
+        if self._is_older_copy():
             warn("to undo this rollback, run another one with the workers' own backup as --from")
         else:
             result["undo"] = explain_undo(
@@ -223,7 +237,7 @@ class _Command:
             self._say(f"{name} has not listed what it has set aside; see its {REPLACED_NAME}/")
             return None
         folder = f"{REPLACED_NAME}/{swap.folder}" if swap.folder else None
-        files = [path_of(each).encode(errors="replace").decode() for each in swap.files]
+        files = [_decodable(path_of(each)) for each in swap.files]
         if folder is not None:
             self._say(f"{name} has set these files aside, in {folder} in its root:")
             self._show_list([f"  {each}" for each in files], swap.count, "see that folder")
@@ -239,7 +253,11 @@ class _Command:
             self._say(f"and {more:,} more; {advice}")
 
     def _say(self, text: str) -> None:
-        click.echo(printable(text), err=self._settings.json)
+        click.echo(one_line(text), err=self._settings.json)
+
+
+def _decodable(path: str) -> str:
+    return path.encode(errors="backslashreplace").decode()
 
 
 def _check_size(header: Header, state: RingState, vnode: int) -> None:

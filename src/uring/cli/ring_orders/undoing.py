@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import shlex
+
 import click
 
 from uring.cli.progress import warn
@@ -37,11 +40,10 @@ def explain_undo(rollback: Rollback, order: Order, token: int, groups: Patterns)
     strays = sorted(left - selection.incoming(tree).files)
     options = [f"--file={each}" for each in (*order.files, *map(escape, strays))]
     is_matched = all(Selection((it,), groups).incoming(tree).paths for it in order.files)
-    if rollback.force or strays or not is_matched:
-        options.append("--force")
+    options += ["--force"] * bool(rollback.force or strays) + ["--allow-absent"] * (not is_matched)
     command = ring_command("rollback", ring, "--from", rollback.backup, *state, *options)
     _say(f"the backup keeps the previous files; {describe_time(choice.complete_at)}")
-    _say(f"to undo this rollback, run: {command}")
+    _say(f"to undo this rollback, run: {' '.join(map(_quote, shlex.split(command)))}")
     return command
 
 
@@ -53,6 +55,19 @@ def _last_state(
     while manifest.owner.token > token and choice.number > order.manifest:
         manifest, choice = Reader(backup, ring, manifest.owned_since).choose(vnode)
     return manifest, choice
+
+
+def _quote(word: str) -> str:
+    """A control character is never printed, so only this quoting of bash and zsh can keep it."""
+    if word.isprintable():
+        return shlex.quote(word)
+    return "$'" + "".join(map(_in_c_quotes, word)) + "'"
+
+
+def _in_c_quotes(character: str) -> str:
+    if character.isprintable() and character not in "\\'":
+        return character
+    return "".join(f"\\x{byte:02x}" for byte in os.fsencode(character))
 
 
 def _say(text: str) -> None:

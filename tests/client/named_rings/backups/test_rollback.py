@@ -1,18 +1,22 @@
 """``uring ring rollback`` with a real node and a real worker."""
 
 import json
+import re
 import shlex
 import shutil
+import subprocess
 import time
 from contextlib import ExitStack
+from unittest.mock import Mock
 
 from msgspec.structs import replace
 
 from tests.client.named_rings.backups.support import NO_SPACE, RING
 from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import content, fill
+from tests.support.programs import find
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.cli.exit_codes import CONFLICT, FAILED, OK
+from uring.cli.exit_codes import CONFLICT, FAILED, INTERRUPTED, OK
 from uring.cli.ring_orders import ordering, owner, rolling_back, waiting
 from uring.client.internal import change_ring, ring_state_of
 from uring.client.named_rings.backups.reading.restoring import Reader
@@ -104,8 +108,21 @@ class SelectionTests(RollbackTestCase):
         self.back_up({})
         undo = self.roll_back("--file", "a [1].pdf", "--file", "7")["undo"]
         self.assert_served(MISTAKE | {"7/notes": b"good", "a [1].pdf": b"report"})
+        self.assertNotIn("--force", undo)
         self.run_command(*shlex.split(undo)[3:])
         self.assert_served(MISTAKE)
+
+    def test_odd_names_are_listed_and_the_printed_undo_works_in_a_shell(self):
+        names = "esc\x1b\n'", "7/\udcff"
+        self.make_mistake(dict.fromkeys(names, b"good"), dict.fromkeys(names, b"mistake"))
+        self.back_up({"7/a": b"neighbor"})
+        self.assertEqual(len(self.roll_back("--file", names[0], "--file", names[1])["changes"]), 2)
+        (printed,) = re.findall("run: uring ring rollback (.*)", self.messages)
+        words = subprocess.check_output(
+            [find("bash"), "-c", f"printf '%s\\0' {printed}"], text=True
+        )
+        self.run_command(*words.split("\0")[:-1])
+        self.assertEqual([(self.folder / each).read_bytes() for each in names], [b"mistake"] * 2)
 
     def test_the_worker_refuses_to_leave_a_log_that_is_newer_than_the_backup(self):
         self.make_mistake()
@@ -149,6 +166,12 @@ class FailureTests(RollbackTestCase):
         wait_until(lambda: not self.roll_back("--dry-run", backup=copy) or "older" in self.messages)
         self.assertIsNone(self.roll_back(backup=copy)["undo"])
         self.assert_served(GOOD)
+
+    def test_an_interrupted_command_says_that_its_order_is_open(self):
+        self.make_mistake()
+        self.patch(rolling_back, "wait_for", Mock(side_effect=KeyboardInterrupt))
+        self.roll_back(code=INTERRUPTED)
+        self.assertIn("To cancel it, run", self.messages)
 
     def test_an_open_file_cancels_the_rollback(self):
         self.make_mistake()
@@ -222,7 +245,7 @@ class EarlierReleaseTests(RollbackTestCase):
         self.patch(rolling_back, "change_ring", change_as_0_16)
         self.make_mistake()
         with (self.folder / "7/notes").open("ab"):
-            self.assertEqual(self.roll_back(code=CONFLICT)["closed"], [1])
-        self.assertIn("--force", self.messages)
+            self.assertEqual(self.roll_back("--file", "*", code=CONFLICT)["closed"], [1])
+        self.assertRegex(self.messages, "(?s)any such log.*--force")
         wait_until(lambda: not ring_state_of(self.ring).orders, "the order's end")
         self.assert_served(GOOD)

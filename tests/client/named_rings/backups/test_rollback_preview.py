@@ -22,7 +22,7 @@ class PreviewTests(BackupTestCase):
         self.a.back_up(dict.fromkeys(last, b"newer"))
 
     def rollback(self, *texts, force=False):
-        return Rollback(RING, str(self.backup), self.before, 1, texts, force)
+        return Rollback(RING, str(self.backup), self.before, 1, texts, force, allows_absent=force)
 
     def refusal(self, text, force=False, exclude=()):
         preview = Preview(self.rollback(text, force=force), Patterns(exclude))
@@ -31,9 +31,9 @@ class PreviewTests(BackupTestCase):
     def test_a_pattern_without_a_match_gets_the_advice_for_its_cause(self):
         self.back_up(["7"], ["8"])
         self.assertIn("backup_exclude covers", self.refusal("7", exclude=("7",)))
-        self.assertIn("add --force", self.refusal("8"))
+        self.assertIn("add --allow-absent", self.refusal("8"))
         self.assertIn("begins with: 7.", self.refusal("9"))
-        self.assertIn("matches ''", self.refusal(""))
+        self.assertRaises(Stop, self.refusal, "")
 
     def test_a_refusal_says_that_the_state_is_empty(self):
         self.back_up([], ["8"])

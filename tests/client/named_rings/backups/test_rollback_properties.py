@@ -110,7 +110,9 @@ class RollbackTestCase(BackupTestCase):
         last = self.state_before(None)
         if case.live != case.last:
             write_tree(self.a.folder, case.live)
-        rollback = Rollback(RING, str(self.backup), self.before, 1, case.texts, case.force)
+        rollback = Rollback(
+            RING, str(self.backup), self.before, 1, case.texts, case.force, case.force
+        )
         if done := self.follow_advice(rollback):
             self.check_undo(*done, last)
 
@@ -154,7 +156,7 @@ class RollbackTestCase(BackupTestCase):
         wanted, last = self.state_before(rollback.before), self.state_before(None)
         request = Request(rollback.files, {*wanted.nodes, *last.nodes}, groups)
         preview = Preview(rollback, groups)
-        self.check_preview(preview, rollback.force, request, last, wanted)
+        self.check_preview(preview, rollback, request, last, wanted)
         order = Order(
             "id",
             "rollback",
@@ -171,12 +173,12 @@ class RollbackTestCase(BackupTestCase):
         self.check_listed(preview.changes(), expected, live, last)
         return order
 
-    def check_preview(self, preview, force, request, last, wanted):
+    def check_preview(self, preview, rollback, request, last, wanted):
         expected = Expected(request, last, wanted)
         causes = {
-            "no match": self.unmatched(force, request, last, wanted),
+            "no match": self.unmatched(rollback.allows_absent, request, last, wanted),
             "obstacle": expected.obstacles,
-            "companion": not force and expected.companions,
+            "companion": not rollback.force and expected.companions,
         }
         try:
             preview.check()
@@ -196,8 +198,8 @@ class RollbackTestCase(BackupTestCase):
                 changes[path] = "reverted, if it has changed since the last backup"
         self.assertEqual(preview.changes(), changes)
 
-    def unmatched(self, force, request, last, wanted):
-        states = list(self.states.values()) if force else [wanted]
+    def unmatched(self, allows_absent, request, last, wanted):
+        states = list(self.states.values()) if allows_absent else [wanted]
         for text in request.texts:
             alone = request._replace(texts=(text,))
             if any(map(alone.returning, states)):
@@ -287,7 +289,8 @@ class RollbackTestCase(BackupTestCase):
         if not is_caught_up:
             self.backed_up = {}
         try:
-            self.roll_back(rollback._replace(before=before, files=texts, force="--force" in words))
+            options = {"force": "--force" in words, "allows_absent": "--allow-absent" in words}
+            self.roll_back(rollback._replace(before=before, files=texts, **options))
         except Refused as refusal:
             # Only what is newer than the last backup may stand in its way.
             self.assertNotEqual(refusal.kind, "no match", refusal)

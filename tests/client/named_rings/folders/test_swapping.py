@@ -87,6 +87,16 @@ class SwapTests(SynchronousTestCase):
             self.assertEqual(self.outcome(), swapped)
             self.assertGreater(next(steps), 2)
 
+    def test_a_repeated_order_reports_what_it_has_set_aside_at_first(self):
+        swap = self.prepare()
+        first = swap.begin(Selection(PATTERNS), token=7)
+        for token, is_repeated in (7, True), (8, False):
+            swap.finish()
+            swap.prepare()
+            write(swap.new_files, BACKUP)
+            self.assertEqual(swap.begin(Selection(PATTERNS), token=token) == first, is_repeated)
+        self.assertEqual(first.files, sorted(TENANT))
+
     def test_a_pattern_never_takes_a_log_from_its_database(self):
         self.swap_until(None, self.prepare(NEIGHBOR, {"7.xml": "old"}), ["*l"])
         self.assertEqual(self.outcome(), (NEIGHBOR | {"7.xml": "old"}, []))

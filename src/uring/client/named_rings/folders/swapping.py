@@ -70,21 +70,35 @@ class Swap:
     def discard(self) -> None:
         remove_folder(str(self._waiting))
 
-    def begin(self, selection: Selection, keeps_sets: bool = False) -> SetAside:
-        """Return what will leave.  Raises LoadRefused or FilesInUse."""
+    def begin(self, selection: Selection, keeps_sets: bool = False, token: int = 0) -> SetAside:
+        """Return what the order with this token sets aside.  Raises LoadRefused or FilesInUse."""
         if not has_folder(str(self._live)):
             self.new_files.rename(self._live)
             return SetAside()
         plan = plan_swap(self._live, self.new_files, selection, keeps_sets)
         if plan.names and os.path.lexists(self._root / REPLACED_NAME):
             check_writable(self._root / REPLACED_NAME, self._waiting.stat().st_dev)
-        moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        folder = f"{self._live.name}-{moment}-{secrets.token_hex(4)}"
+        tag = f"{token % 0x100_0000:06x}" if token else secrets.token_hex(3)
+        earlier = self._find_set_aside(tag)
+        folder = self._new_folder(tag)
         _write_list(self._waiting / "plan", [folder, *plan.names])
         _write_list(self._waiting / "modes", [f"{mode} {it}" for it, mode in plan.modes.items()])
         sync_directory(self._waiting)
         self._waiting.rename(self._begun)
-        return SetAside(folder, plan.files) if plan.files else SetAside()
+        return earlier or (SetAside(folder, plan.files) if plan.files else SetAside())
+
+    def _new_folder(self, tag: str) -> str:
+        moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        names = (f"{self._live.name}-{moment}-{tag}{number:02x}" for number in range(0x100))
+        return next(it for it in names if not os.path.lexists(self._root / REPLACED_NAME / it))
+
+    def _find_set_aside(self, tag: str) -> SetAside | None:
+        """After a crash, an order is carried out again, which only replaces the backup's files."""
+        folders = (self._root / REPLACED_NAME).glob(f"{self._live.name}-*Z-{tag}??")
+        if (folder := min(folders, default=None)) is None:
+            return None
+        files = (each for each in folder.rglob("*") if each.is_file())
+        return SetAside(folder.name, sorted(str(each.relative_to(folder)) for each in files))
 
     def finish(self) -> None:
         sync_directory(self._root)

@@ -50,8 +50,9 @@ class FolderSource:
 
     def begin_swap(self, vnode: int, order: Order) -> None:
         selection = Selection.of(order, self._patterns)
+        token = self._loads[vnode].token
         with self._noting_refusal(vnode):
-            self._set_aside[vnode] = self._swap(vnode).begin(selection, order.keeps_sets)
+            self._set_aside[vnode] = self._swap(vnode).begin(selection, order.keeps_sets, token)
 
     def finish_swap(self, vnode: int) -> None:
         self._swap(vnode).finish()
