@@ -30,6 +30,7 @@ RUNS = {
     "mixed-workers": Run(
         "upgrade.mixed_workers", "Kill workers of several releases; needs git's history"
     ),
+    "operators": Run("operators", "Copy, restore and unmount all stores; needs git's history"),
     "outbox": Run("outbox", "Change timers in database transactions, under faults"),
     "partitions": Run("partitions", "Kill, pause and cut off workers that share partitions"),
     "protections": Run(

@@ -1,0 +1,156 @@
+"""The ways out that concern a node's data and its backups."""
+
+import math
+import re
+import time
+from pathlib import Path
+
+from tests.long.operators import KEYS
+from tests.long.operators.mishaps import (
+    CLONED,
+    FOREIGN,
+    MISSING,
+    OLDER,
+    REPLACED,
+    UNWRITABLE,
+    start,
+)
+from tests.long.operators.site import ONE
+from tests.long.operators.stores import DATA, NODE_BACKUP
+from tests.long.operators.ways import way
+
+WAYS = []
+DISPLACED = (MISSING, OLDER, REPLACED, FOREIGN)
+
+
+@way(WAYS, r"put it back|[Mm]ount (it|its|the (member's )?disk)|are mounted|right disk")
+def put_the_data_back(case):
+    return case.undoing(DISPLACED, [DATA])
+
+
+@way(WAYS, r"[Mm]ount|own --backup-dir|repair that")
+def put_the_backup_folder_back(case):
+    return case.undoing(DISPLACED, [NODE_BACKUP])
+
+
+@way(WAYS, r"[Pp]ermission|chown|chmod")
+def grant_the_node_access(case):
+    return case.undoing([UNWRITABLE], [DATA, NODE_BACKUP])
+
+
+@way(WAYS, r"clone|unique|same --id|other copy")
+def stop_the_cloned_node(case):
+    return (
+        case.undoing([CLONED], [DATA]) if any(it.clone for it in case.mishaps([CLONED])) else None
+    )
+
+
+@way(WAYS, r"make it, or mount it")
+def create_the_lost_backup_folder(case):
+    if case.mishaps([MISSING], [NODE_BACKUP]) and not case.machine.stores[NODE_BACKUP].exists():
+        return case.machine.stores[NODE_BACKUP].create
+    return None
+
+
+def _lost_since(case):
+    """Return since when the cluster lacks writes, unless a majority of its nodes have them all."""
+    mishaps = case.mishaps(DISPLACED, [DATA], machine=None)
+    affected = {each for mishap in mishaps for each in mishap.machines}
+    if 2 * len(affected) < len(case.site.nodes):
+        return None
+    return min(each.since for each in mishaps)
+
+
+def _begin_new_cluster(case, survivor, command):
+    """Follow "Restoring a backup" and "Recover from a lost quorum" in the manual."""
+    site = case.site
+    for node in site.nodes:
+        node.stop()
+    done = case.operator.run(command, machine=survivor)
+    if not done.code:
+        for mishap in case.mishaps(DISPLACED, [DATA], machine=None):
+            mishap.undo = None  # the manual forbids the return of a replaced cluster
+        for node in site.nodes if site.shape != ONE else ():
+            node.may_found = False
+            if node is not survivor:
+                node.stores[DATA].move_to(site.new_path("attic"))
+    start(site.nodes)
+    for node in site.nodes if not done.code else ():
+        if node is not survivor:
+            case.operator.run(f"uring members add {node.number} {node.address}")
+    return done
+
+
+@way(WAYS, r"(?P<command>(URING_NODE_DIR=\S+ )?uring restore /[^\"\n]*?--replace[^\"\n#]*)")
+def restore_the_printed_backup(case):
+    if _lost_since(case) is None:
+        return None
+    return lambda: _restore(case, case.machine or case.site.nodes[0], case.command)
+
+
+def _restore(case, node, command):
+    done = _begin_new_cluster(case, node, command)
+    if not done.code:
+        # A backup has every write from before it was begun, which takes less than its interval.
+        (path,) = re.findall(r"/\S+\.backup", done.text)[:1]
+        case.site.ledger.waive("a restore", [KEYS], Path(path).stat().st_mtime - 1)
+
+
+@way(WAYS, r"restore (that|a) backup|uring restore")
+def restore_as_the_manual_says(case):
+    site = case.site
+    backups = [(it, node) for node in site.nodes for it in node.stores[NODE_BACKUP].path.glob("*p")]
+    is_printed = re.search(r"uring restore /.*--replace", case.alarm.text)
+    if _lost_since(case) is None or is_printed or not backups:
+        return None
+    node = case.machine if case.machine in site.nodes else site.nodes[0]
+    command = f"uring restore {node.stores[NODE_BACKUP]} --replace"
+    if site.shape != ONE:
+        command += f" --id {node.number} --advertise {node.address} --data-dir {node.stores[DATA]}"
+    return lambda: _restore(case, node, command)
+
+
+@way(WAYS, r"(?P<command>uring recover --id \d+ --data-dir \S+ --yes)")
+def continue_with_this_disk(case):
+    since = _lost_since(case)
+    if since is None or since == -math.inf:
+        return None
+
+    def take():
+        if not _begin_new_cluster(case, case.machine or case.site.nodes[0], case.command).code:
+            case.site.ledger.waive("a recovery without the later writes", [KEYS], since)
+
+    return take
+
+
+@way(WAYS, r"uring members remove|members\.md|add the member again|When a disk is wrong")
+def add_the_member_again(case):
+    node = case.machine
+    if node is None or _lost_since(case) is not None or not case.mishaps(DISPLACED, [DATA]):
+        return None
+
+    def take():
+        node.stop()
+        node.stores[DATA].move_to(case.site.new_path("attic"))
+        node.may_found = False
+        node.start()
+        time.sleep(1)
+        case.operator.run(f"uring members remove {node.number}")
+        case.operator.run(f"uring members add {node.number} {node.address}")
+        for mishap in case.mishaps(DISPLACED, [DATA]):
+            mishap.undo = None
+
+    return take
+
+
+@way(WAYS, r"(?P<command>mkdir -p \S+/set-aside && mv [^\"#\n]+)")
+def set_the_other_backups_aside(case):
+    has_clone = any(each.name == case.machine.name for each in case.site.clones)
+    if has_clone or _lost_since(case) is not None:
+        return None
+
+    def take():
+        case.operator.run(case.command.strip())
+        start([] if case.machine.is_running else [case.machine])
+
+    return take if case.site.has_had_mishap else None

@@ -1,0 +1,203 @@
+"""The operator, who answers each alarm with a way out that its message prints."""
+
+import json
+import re
+import shlex
+import shutil
+import time
+from collections import Counter
+from datetime import datetime
+
+from tests.long.operators import (
+    BACKUP_SECONDS,
+    LATER_SECONDS,
+    RING,
+    TENANTS,
+    alarms,
+    node_ways,
+    ring_ways,
+)
+from tests.long.operators.mishaps import CLONED
+from tests.long.operators.site import ONE
+from tests.long.operators.stores import NODE_BACKUP
+from tests.long.operators.ways import Case
+
+WAYS = (*node_ways.WAYS, *ring_ways.WAYS)
+PATIENCE_SECONDS = 1.2
+"""How long a finding must last.  Restarts cause some that end by themselves."""
+REPEAT_SECONDS = 6
+STUCK_SECONDS = 25
+"""How long the site may be unhealthy while the operator finds nothing to do."""
+DOCTOR_SECONDS = 1.5
+RESTART_SECONDS = 5
+ATTEMPTS = 3
+MAX_AGE_SECONDS = 8
+_PROMISE = re.compile(r"every write from before (\S+)")
+
+
+class Fault(AssertionError):
+    """The drill cannot go on."""
+
+
+class Operator:
+    def __init__(self, site, chance):
+        self.site = site
+        self.chance = chance
+        self.answered = []
+        """The alarms of this step that the operator has acted on."""
+        self._attempts = Counter()
+        self._first_seen = {}
+        self._answered_at = {}
+
+    # -- acting ------------------------------------------------------------------------------------
+
+    def run(self, command, *tenants, machine=None):
+        """Run a printed command, and take note of the writes that it says it gives up."""
+        site = self.site
+        command = re.sub(r"(?<=--from )BACKUP\b", shlex.quote(str(site.ring_backup)), command)
+        if site.shape == ONE and command.startswith("uring ring") and not site.nodes[0].is_running:
+            command = f"uring up -- {command}"
+        command = re.sub(r"(uring ring (recover|rollback|discard|abandon)\b)", r"\1 --yes", command)
+        done = site.run(command, machine, as_text=True)
+        site.tell(f"$ {command}  -> {done.code}: {alarms.summary(done.text, 300)}")
+        if "ring recover" in command and "--from" not in command:
+            return done
+        if promise := _PROMISE.search(done.text):
+            moment = datetime.fromisoformat(promise[1]).timestamp()
+            site.ledger.waive("a command has printed its time", tenants or TENANTS, moment, 1e12)
+        return done
+
+    def has_tried(self, way):
+        return any(prepare is way for _, prepare in self._attempts)
+
+    def undo(self, mishap):
+        names = ", ".join(map(str, mishap.machines))
+        self.site.tell(f"the operator undoes this: {mishap.action}, {mishap.stores[0]} of {names}")
+        self.site.mishaps.remove(mishap)
+        mishap.undo()
+
+    # -- looking after the site --------------------------------------------------------------------
+
+    def restore_health(self):
+        """Return once all is served, healthy and backed up, with the faults of the one check."""
+        site = self.site
+        self.answered = []
+        self._attempts.clear()
+        self._first_seen.clear()
+        self._answered_at.clear()
+        quiet_since = acted_at = asked_at = time.time()
+        findings = []
+        snapshot = None
+        while True:
+            time.sleep(0.2)
+            refusals = alarms.supervise(site)
+            is_current = snapshot is not None and self._has_later_node_backups(snapshot)
+            if has_asked := is_current or time.time() > asked_at + DOCTOR_SECONDS:
+                findings = self._ask(time.time() - quiet_since)
+                asked_at = time.time()
+            found = [*refusals, *findings]
+            if (has_asked or refusals) and self._answer(found):
+                acted_at = time.time()
+                findings = []
+            if found or not all(each.is_running for each in site.machines):
+                quiet_since = time.time()
+                snapshot = None
+            elif snapshot is None and not site.ledger.unwritten_since(quiet_since):
+                snapshot = site.take_snapshot()
+            elif is_current and (faults := self._check(snapshot)) is not None:
+                site.snapshots.append(snapshot)
+                return faults
+            if time.time() > acted_at + STUCK_SECONDS:
+                raise Fault(self._describe(found, quiet_since))
+
+    def _ask(self, quiet_seconds):
+        site = self.site
+        found = alarms.ask_doctor(site)
+        for clone in site.clones if site.shape == ONE else ():
+            found += alarms.ask_doctor(site, clone) if clone.is_running else ()
+        is_due = quiet_seconds > MAX_AGE_SECONDS or "the backup's check fails" in self._first_seen
+        return found + (alarms.check_backup(site, MAX_AGE_SECONDS) if is_due else [])
+
+    def _answer(self, found):
+        """Take one way out, if any is due.  Refusals come first, as they cause the findings."""
+        now = time.time()
+        self._first_seen = {it.title: self._first_seen.get(it.title, now) for it in found}
+        for alarm in found:
+            waited = now - self._first_seen[alarm.title]
+            is_new = alarm.kind == alarms.REPORTED and waited < PATIENCE_SECONDS
+            was_answered = now < self._answered_at.get(alarm.title, 0) + REPEAT_SECONDS
+            if is_new or (was_answered and alarm.kind == alarms.REPORTED):
+                continue
+            if ways := self._ways_out(alarm):
+                self._take(alarm, *self.chance.choice(ways))
+                return True
+        for alarm in (each for each in found if each.kind == alarms.REFUSED):
+            if now > alarm.machine.started_at + RESTART_SECONDS:  # its supervisor keeps trying
+                alarm.machine.restart()
+        return False
+
+    def _ways_out(self, alarm):
+        if alarm.kind == alarms.REFUSED and alarm.machine in self.site.clones:
+            # Whatever it lacks, it should not run.
+            return [(node_ways.stop_the_cloned_node, Case(self, alarm, "").undoing([CLONED]))]
+        ways = []
+        for printed, prepare in WAYS:
+            if (match := printed.search(alarm.text)) is None:
+                continue
+            if self._attempts[alarm.title, prepare] >= ATTEMPTS:
+                continue
+            command = match.groupdict().get("command") or match[0]
+            if take := prepare(Case(self, alarm, command)):
+                ways.append((prepare, take))
+        return ways
+
+    def _take(self, alarm, prepare, take):
+        site = self.site
+        text = alarm.text.partition("\n")[2] if alarm.kind == alarms.REPORTED else ""
+        site.tell(
+            f"{alarm.title}: {text.partition(chr(10))[0][:300] or alarms.summary(alarm.text)}"
+        )
+        site.tell(f"the operator chooses: {prepare.__name__.replace('_', ' ')}")
+        site.ledger.has_error = True
+        self.answered.append(alarm)
+        self._attempts[alarm.title, prepare] += 1
+        take()
+        self._answered_at[alarm.title] = time.time()
+
+    def _describe(self, found, quiet_since):
+        if found:
+            return "no way out works for:\n" + "\n\n".join(f"{it.title}\n{it.text}" for it in found)
+        if names := self.site.ledger.unwritten_since(quiet_since):
+            return f"nothing is reported, but {', '.join(sorted(names))} accept no writes"
+        return "nothing is reported, but a backup is not current, or a tenant cannot be read"
+
+    # -- the check ---------------------------------------------------------------------------------
+
+    def _has_later_node_backups(self, snapshot):
+        moment = snapshot.time + LATER_SECONDS
+        folders = (each.stores[NODE_BACKUP].path for each in self.site.nodes)
+        is_due = time.time() > moment + BACKUP_SECONDS
+        return is_due and all(
+            any(_modified(it) > moment for it in each.glob("*p")) for each in folders
+        )
+
+    def _check(self, snapshot):
+        """Return None until the ring's backup has writes that the snapshot lacks."""
+        site = self.site
+        moment = snapshot.time + LATER_SECONDS
+        target = site.new_path("snapshots")
+        done = site.run(f"uring --json ring restore {site.ring_backup} {target} --ring {RING}")
+        try:
+            complete_at = (not done.code and json.loads(done.stdout)["complete_at"]) or 0
+            if complete_at <= moment or (faults := site.ledger.check_served()) is None:
+                return None
+            return faults + site.ledger.check_restored(target, complete_at)
+        finally:
+            shutil.rmtree(target, ignore_errors=True)
+
+
+def _modified(path):
+    try:
+        return path.stat().st_mtime
+    except FileNotFoundError:
+        return 0

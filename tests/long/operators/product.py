@@ -1,0 +1,61 @@
+"""A copy of uring that reports within seconds what otherwise takes it minutes."""
+
+import compileall
+import re
+import shutil
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+from contrib import ROOT, SOURCE
+from tests.support.older_release import older_source
+from tests.support.shared_folders import built_once
+
+WAITS = {
+    "client/named_rings/backups/reading/silence.py": {"SILENT_SECONDS": 3},
+    "client/named_rings/backups/records.py": {"PROGRESS_SECONDS": 1},
+    "client/named_rings/backups/worker/peer_check.py": {"BEHIND_SECONDS": 4},
+    "client/named_rings/storage_watch.py": {"CHECK_SECONDS": 0.5},
+    "client/problems.py": {"LINGER_SECONDS": 1},
+    "cli/ring_orders/waiting.py": {"RETRY_SECONDS": 3},
+    "core/recipes/worker_reports.py": {"REPORT_SECONDS": 1, "OVERDUE_SECONDS_MIN": 6},
+    "raft_node/backup/schedule.py": {
+        "RETRY_SECONDS": 1,
+        "FIRST_SECONDS": 1,
+        "GRACE_SECONDS": 6,
+        "RESCAN_SECONDS": 1,
+    },
+}
+"""Nothing else differs from the source."""
+
+
+class Product(NamedTuple):
+    folder: Path
+    release: str | None
+    """None for this checkout."""
+
+    def variables(self, path):
+        return {"PYTHONPATH": f"{self.folder}:{ROOT}", "PATH": f"{self.folder / 'bin'}:{path}"}
+
+
+def product_of(release=None):
+    def build(folder):
+        source = older_source(release) if release else SOURCE
+        shutil.copytree(source, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.pyc"))
+        for module, waits in WAITS.items():
+            path = folder / "uring" / module
+            if path.exists() or not release:
+                path.write_text(_shortened(path.read_text(), waits, is_exact=not release))
+        compileall.compile_dir(folder, quiet=1)
+        (folder / "bin").mkdir()
+        (folder / "bin/uring").write_text(f'#!/bin/sh\nexec {sys.executable} -m uring "$@"\n')
+        (folder / "bin/uring").chmod(0o755)
+
+    return Product(built_once(f"operators-{release or 'checkout'}", build), release)
+
+
+def _shortened(text, waits, is_exact):
+    for name, seconds in waits.items():
+        text, count = re.subn(f"(?m)^{name} = .*", f"{name} = {seconds:.1f}", text)
+        assert count == 1 or not is_exact, f"{name} has moved"
+    return text

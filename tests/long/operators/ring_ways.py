@@ -1,0 +1,231 @@
+"""The ways out that concern a worker's disk and the ring's backup."""
+
+import re
+import time
+
+from tests.long.operators import TENANTS
+from tests.long.operators.mishaps import (
+    CLONED,
+    FOREIGN,
+    MISSING,
+    OLDER,
+    REPLACED,
+    UNWRITABLE,
+    WORKER_STORES,
+)
+from tests.long.operators.routine import ROLLED_BACK
+from tests.long.operators.stores import DIRECTORY, RING_BACKUP, ROOT
+from tests.long.operators.ways import way
+
+WAYS = []
+DISPLACED = (MISSING, OLDER, REPLACED, FOREIGN)
+
+
+def _uring(action):
+    return rf"(?P<command>uring ring {action})"
+
+
+@way(WAYS, r"its own (data|root)|use that one|its volume|current disk|put it back|another ring")
+def put_the_workers_disk_back(case):
+    return case.undoing(DISPLACED, WORKER_STORES)
+
+
+@way(WAYS, r"mounted|[Mm]ount it|check the bucket|same backup=|another ring|earlier ring")
+def put_the_backup_back(case):
+    return case.undoing(DISPLACED, [RING_BACKUP], machine=None)
+
+
+@way(
+    WAYS,
+    r"choose one copy|same (folder|bucket|backup=)|[Cc]orrect (\S+ )*backup=|use this backup",
+)
+def correct_the_workers_backup(case):
+    return case.undoing([CLONED], [RING_BACKUP], machine=None)
+
+
+@way(WAYS, r"[Pp]ermission|may not (write|read)|cannot be written|user access")
+def grant_the_worker_access(case):
+    return case.undoing([UNWRITABLE], [*WORKER_STORES, RING_BACKUP])
+
+
+@way(WAYS, r"clone|other copy|another (process|copy)|its own (data|root)|another cluster")
+def stop_the_cloned_worker(case):
+    if any(each.clone for each in case.mishaps([CLONED], WORKER_STORES)):
+        return case.undoing([CLONED], WORKER_STORES)
+    return None
+
+
+def _displaced(case, machine=...):
+    return case.mishaps(DISPLACED, WORKER_STORES, machine=machine)
+
+
+def _is_original(case):
+    return case.machine not in case.site.clones
+
+
+def _give_up_disk(case, machine):
+    for mishap in _displaced(case, machine):
+        mishap.undo = None
+
+
+def _start_afresh(case, machine):
+    machine.stop()
+    for store in WORKER_STORES:
+        machine.stores[store].move_to(case.site.new_path("attic"))
+    _give_up_disk(case, machine)
+    machine.start()
+
+
+def _run_when_expired(case, command):
+    """The command asks for that patience itself."""
+    for _ in range(8):
+        done = case.operator.run(command)
+        if not re.search("is still (running|alive)|try again", done.text):
+            break
+        time.sleep(1)
+    return done
+
+
+@way(WAYS, _uring(r"recover --ring \w+ --from BACKUP --lost \w+"))
+def load_the_lost_workers_files(case):
+    site = case.site
+    name = case.command.split()[-1]
+    machine = next((each for each in site.workers if each.name == name), None)
+    if machine is not None and not _displaced(case, machine):
+        return None
+
+    def take():
+        if machine is not None:
+            machine.stop()
+        done = _run_when_expired(case, case.command)
+        if absent := re.search(r"name them with --lost: ([\w, ]+)", done.text):
+            lost = [it for it in site.workers if it.name in absent[1] and _displaced(case, it)]
+            done = case.operator.run(case.command + "".join(f" --lost {it}" for it in lost))
+        if machine is not None:
+            _start_afresh(case, machine) if "about to" in done.text else machine.start()
+
+    return take
+
+
+@way(WAYS, r"(?P<command>uring ring recover [^\n#]*--lost \w+ && mv [^\n#]+)")
+def load_the_newer_backup(case):
+    if not (_is_original(case) and _displaced(case)):
+        return None
+
+    def take():
+        case.machine.stop()
+        _run_when_expired(case, case.command.strip())
+        _give_up_disk(case, case.machine)
+        case.machine.start()
+
+    return take
+
+
+@way(WAYS, r"(?P<command>rm \S+backup-sequence\S+json)")
+def keep_this_disk(case):
+    has_clone = any(each.name == case.machine.name for each in case.site.clones)
+    if has_clone or not case.site.has_had_mishap:
+        return None
+
+    def take():
+        case.operator.run(case.command)
+        for mishap in _displaced(case):
+            case.site.ledger.waive("the operator keeps an older disk", TENANTS, mishap.since)
+        _give_up_disk(case, case.machine)
+
+    return take
+
+
+@way(WAYS, _uring(r"accept --ring \w+ \w+ [0-9a-f]{16}"))
+def accept_this_directory(case):
+    has_clone = any(each.name == case.machine.name for each in case.site.clones)
+    if has_clone or not case.site.has_had_mishap or any(it.undo for it in _displaced(case)):
+        return None
+
+    def take():
+        case.operator.run(case.command)
+        # The clone's time counts too, because it may have joined and served.
+        since = min(each.since for each in case.site.past_mishaps if each.concerns(case.machine))
+        case.site.ledger.waive("an accepted directory", TENANTS, since, 1e12)
+        case.machine.start()
+
+    return take
+
+
+@way(WAYS, r"to start afresh, delete both its data and its directory")
+def start_afresh(case):
+    if not _is_original(case):
+        return None
+    if any(each.undo for each in _displaced(case)):
+        return case.undoing(DISPLACED, WORKER_STORES)
+    return (lambda: _start_afresh(case, case.machine)) if case.site.has_had_mishap else None
+
+
+def _all_run(case):
+    return all(each.is_running for each in case.site.workers)
+
+
+@way(WAYS, r"(?m)^(?P<command>uring ring recover --ring \w+)$")
+def resume_the_ring(case):
+    if not (case.site.has_had_mishap and _all_run(case)):
+        return None
+    return lambda: case.operator.run(case.command)
+
+
+@way(WAYS, _uring(r"recover --ring \w+ --force") + r"(?! --prefer)")
+def force_a_recovery(case):
+    is_reversible = any(each.undo for each in case.site.mishaps)
+    is_last = "suspended" not in case.alarm.text or "disputed" in case.alarm.text
+    is_due = is_last or case.operator.has_tried(resume_the_ring)
+    if is_reversible or not (case.site.has_had_mishap and _all_run(case) and is_due):
+        return None
+
+    def take():
+        if not case.operator.run(case.command).code:
+            case.site.ledger.waive("a forced recovery", TENANTS)
+
+    return take
+
+
+@way(WAYS, _uring(r"recover --ring \w+ --from BACKUP --everything"))
+def load_everything(case):
+    site = case.site
+    if not all(_displaced(case, each) for each in site.workers):
+        return None
+
+    def take():
+        for worker in site.workers:
+            worker.stop()
+        _run_when_expired(case, case.command)
+        for worker in site.workers:
+            _start_afresh(case, worker)
+
+    return take
+
+
+@way(WAYS, _uring(r"discard --ring \w+ \w+"))
+def discard_the_copies(case):
+    if not (case.site.has_had_mishap or case.mishaps([ROLLED_BACK])):
+        return None
+
+    def take():
+        case.machine.stores[ROOT].copy_to(case.site.new_path("attic"))  # "save what you need"
+        case.operator.run(case.command)
+
+    return take
+
+
+@way(WAYS, r"To begin a new backup there|does not exist")
+def begin_a_new_backup(case):
+    site = case.site
+    mishaps = case.mishaps([MISSING], [RING_BACKUP], machine=None)
+    if not mishaps or any(each.undo for each in mishaps):
+        return None
+
+    def take():
+        site.ring_backup.create()
+        site.backups_begun += 1
+        for worker in site.workers:
+            (worker.stores[DIRECTORY].path / "backup.json").unlink(missing_ok=True)
+
+    return take

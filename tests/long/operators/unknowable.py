@@ -1,0 +1,20 @@
+"""The losses of which uring has no evidence.  docs/operations/copies.md lists them."""
+
+from tests.long.operators import KEYS, TENANTS
+from tests.long.operators.mishaps import OLDER, REPLACED
+from tests.long.operators.stores import DATA, NODE_BACKUP, RING_BACKUP, ROOT
+
+WITH_ITS_BACKUP = "cannot be known: a disk goes back in time, and its backup has nothing newer"
+BEFORE_NUMBERS = (
+    "cannot be known: a root goes back to a time before it had a number for this backup"
+)
+
+
+def excuse_unknowable(site):
+    """Call it after a step's events."""
+    for mishap in (each for each in site.mishaps if each.action in (OLDER, REPLACED)):
+        for disk, backup, names in (DATA, NODE_BACKUP, [KEYS]), (ROOT, RING_BACKUP, TENANTS):
+            if disk in mishap.stores and any(it.concerns(None, backup) for it in site.mishaps):
+                site.ledger.waive(WITH_ITS_BACKUP, names, mishap.since)
+        if ROOT in mishap.stores and mishap.predates_numbers:
+            site.ledger.waive(BEFORE_NUMBERS, TENANTS, mishap.since)
