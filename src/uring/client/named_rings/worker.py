@@ -31,6 +31,7 @@ from uring.client.named_rings.router_hooks import RouterHooks
 from uring.client.named_rings.serving.blocks import Admission, AsyncBlock, BlockingBlock
 from uring.client.named_rings.storage.storage import Binding, VnodeStorage
 from uring.client.named_rings.transfers.receiver import Reception
+from uring.client.workers.errors import StepFailed
 from uring.client.workers.handshake import FORWARDING, TRANSFER
 from uring.client.workers.joining import join_once
 from uring.client.workers.port import Port
@@ -239,20 +240,22 @@ class RingWorker:
         resources.follower.observers.append(membership.observe)
         self._context.state.resources[self] = None
         await membership.start()
+        await self._record_join()
         self._start_backup(membership)
         self._admission = Admission(resources, membership)
         self._on_joined(resources.follower, self._admission.size)
         if self._router_hooks is not None:
             self._router_hooks.note_joined(resources, membership, self._admission)
         self._running = resources.runtime.start(membership.run(), self._check_running)
-        await self._record_size(self._admission.size)
         await resources.changes.until(membership.has_opened, self._context.timeout)
 
     async def _bind_storage(self) -> None:
         directory = self._resources.directory
         has_copies = directory.holds and any(mark.has_data for mark in directory.marks)
         storage = self._resources.storage
-        binding = Binding(self._ring, self.name, self._options.directory, has_copies, storage.link)
+        instance = directory.instance if directory.is_paired else ""
+        path = self._options.directory
+        binding = Binding(self._ring, self.name, path, has_copies, storage.link, instance)
         storage.link.open()
         await storage.bind(binding)
         if storage.link.root is not None or self._options.directory is not None:
@@ -288,10 +291,14 @@ class RingWorker:
             size = len((await resources.follower.read()).vnodes) if memory is None else memory.size
             await storage.in_thread(partial(storage.link.check_size, size))
 
-    async def _record_size(self, size: int) -> None:
+    async def _record_join(self) -> None:
         storage = self._resources.storage
+        directory = self._resources.directory
         if self._holds_files():
-            await storage.in_thread(partial(storage.link.record_size, size))
+            record = partial(storage.link.record_join, len(directory.marks), directory.instance)
+            directory.set_paired(await storage.in_thread(record))
+            with suppress(StepFailed):  # the next mark's write includes it
+                await directory.sync()
 
     def _holds_files(self) -> bool:
         """Return whether the worker has a ``FolderStorage`` whose data is not disposable."""

@@ -1,9 +1,7 @@
 """Real workers report a copy of their disk or of their backup, and the printed ways out work."""
 
 import os
-import shlex
 import shutil
-import subprocess
 
 from tests.client.named_rings.backups.both_stores import InBucket
 from tests.client.named_rings.backups.support import SIZE, notes
@@ -51,15 +49,6 @@ class OutdatedDiskTestCase(CopyTestCase):
     def printed(self, start):
         steps = self.wait_for_finding("another copy of its disk")["next"]
         return next(it for it in steps if it.startswith(start))
-
-    def run_printed(self, line):
-        for command in line.partition("  # ")[0].split(" && "):
-            words = shlex.split(command)
-            if words[0] == "uring":
-                result = self.uring(*words[2:], "--yes")
-                self.assertEqual(result.exit_code, 0, result.output)
-            else:
-                subprocess.run(words, check=True)
 
 
 class SnapshotTests(OutdatedDiskTestCase):

@@ -1,6 +1,8 @@
 """A real node with a ring, and real workers that back it up."""
 
 import json
+import shlex
+import subprocess
 
 from click.testing import CliRunner
 
@@ -58,6 +60,15 @@ class WorkerTestCase(FolderTestCase):
     def uring(self, *words):
         words = ["--json", "-e", self.endpoint, "ring", *map(str, words), "--ring", RING]
         return CliRunner().invoke(main, words)
+
+    def run_printed(self, line):
+        for command in line.partition("  # ")[0].split(" && "):
+            words = shlex.split(command)
+            if words[0] == "uring":
+                result = self.uring(*words[2:], "--yes")
+                self.assertEqual(result.exit_code, 0, result.output)
+            else:
+                subprocess.run(words, check=True)
 
     def restore(self, target, *words):
         result = self.uring("restore", self.backup, self.base / target, *words)

@@ -71,6 +71,7 @@ class _Content(msgspec.Struct, frozen=True):
     memory: Memory | None
     marks: tuple[tuple[RunLength, Mark], ...]
     joins: JoinIds = JoinIds()
+    is_paired: bool = False
 
 
 class Directory:
@@ -86,6 +87,8 @@ class Directory:
         self.marks: list[Mark] = []
         """The mark of each vnode.  The list is empty until the worker has joined once."""
         self.joins = JoinIds()
+        self.is_paired = False
+        """Whether the storage has recorded :attr:`instance`.  Releases up to 0.16.0 erase this."""
         self._runtime = runtime
         self._path = path
         self._ring = ring
@@ -174,6 +177,7 @@ class Directory:
         self.memory = content.memory
         self.marks = expand(content.marks)
         self.joins = content.joins
+        self.is_paired = content.is_paired
 
     def remember(self, state: RingState) -> None:
         """Note a state of the ring.  A newer revision alone is written only with the next mark."""
@@ -187,6 +191,11 @@ class Directory:
     def set_joins(self, joins: JoinIds) -> None:
         if joins != self.joins:
             self.joins = joins
+            self._changes += 1
+
+    def set_paired(self, is_paired: bool) -> None:
+        if is_paired != self.is_paired:
+            self.is_paired = is_paired
             self._changes += 1
 
     async def mark(self, marks: Mapping[int, Mark]) -> None:
@@ -232,9 +241,8 @@ class Directory:
         marks = compress(self.marks)
         if any(mark.found for _, mark in marks):  # 0.11.0 would delete that data
             file_format = _FORMAT_WITH_FOUND
-        content = _Content(
-            file_format, self._ring, self._worker, self.instance, self.memory, marks, self.joins
-        )
+        identity = self._ring, self._worker, self.instance
+        content = _Content(file_format, *identity, self.memory, marks, self.joins, self.is_paired)
         memory_bytes = len(msgspec.json.encode(self.memory))
         reserve = memory_bytes + _GROWTH_BYTES + _MARK_BYTES * len(self.marks)
         return msgspec.json.encode(content), reserve

@@ -7,7 +7,7 @@ import re
 import shlex
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from urllib.parse import quote
@@ -53,6 +53,8 @@ class _Record(Stored, frozen=True):
     worker: str
     size: int = 0
     """The size of the ring, once the worker has joined one with ``hold``."""
+    instance: str = ""
+    """The ID of the directory with which it has done so last."""
 
 
 class Root:
@@ -143,11 +145,24 @@ class Root:
                 f"the storage's root {root} belongs to {owner}; give each worker its own root.  To "
                 f"pass this one on, delete {path}"
             )
+        if binding.instance and found.instance not in ("", binding.instance):
+            raise self._wrong_pair(binding)
         self._link = binding.link
         binding.link.check = self.check
         binding.link.check_size = partial(self._check_size, found)
-        binding.link.record_size = partial(self._record_size, found)
+        binding.link.record_join = partial(self._record_join, found)
         binding.link.root = root
+
+    def _wrong_pair(self, binding: Binding) -> Conflict:
+        text = (
+            f"the storage's root {self.path} was last used with another directory than "
+            f"{binding.directory}, so one of them is outdated, or from another cluster.  The "
+            "worker would serve and back up these files in place of its own.  Find the one that "
+            "belongs here, and put it back"
+        )
+        if self._has_vnodes() or not binding.has_copies:  # or it would be refused as empty
+            text += f".  Only to keep this pair, run: {shlex.join(['rm', self._record])}"
+        return Conflict(text)
 
     def _check_size(self, record: _Record, size: int) -> None:
         restored = Restored.read(self.path) or Restored()
@@ -158,7 +173,7 @@ class Root:
             raise self._wrong_size(record.ring, previous, size)
         # The root was emptied, and its records would refuse the files that arrive from now on.
         Path(self.path, RESTORED_NAME).unlink(missing_ok=True)
-        self._record_size(record, 0)
+        self._record_join(record, 0, record.instance)
 
     def _wrong_size(self, ring: str, previous: int, size: int) -> Conflict:
         forget = shlex.join(["rm", "-f", self._record, os.path.join(self.path, RESTORED_NAME)])
@@ -171,19 +186,23 @@ class Root:
             f"{ring_command('delete', ring)} && {ring_command('size', ring, str(previous))}"
         )
 
-    def _record_size(self, record: _Record, size: int) -> None:
-        if record.size != size:
-            # A worker must start even on a full disk.  Its next start tries again.
-            with suppress(OSError), self._staging(replace(record, size=size)) as temporary:
-                self.check()
-                os.replace(temporary, self._record)
+    def _record_join(self, record: _Record, size: int, instance: str) -> bool:
+        new = replace(record, size=size, instance=instance)
+        if new != record:
+            try:
+                with self._staging(new) as temporary:
+                    self.check()
+                    os.replace(temporary, self._record)
+            except OSError:  # A worker must start even on a full disk.  Its next start tries again.
+                return False
+        return True
 
     def _is_used(self) -> bool:
         """A new volume is not used, although it has entries such as lost+found."""
-        names = os.listdir(self.path) if os.path.isdir(self.path) else ()
-        return RECORD_NAME in names or any(
-            _is_vnode_folder(Path(self.path, name)) for name in names
-        )
+        return os.path.exists(self._record) or (os.path.isdir(self.path) and self._has_vnodes())
+
+    def _has_vnodes(self) -> bool:
+        return any(map(_is_vnode_folder, Path(self.path).iterdir()))
 
     def _create_record(self, path: Path, record: _Record) -> None:
         create_directory(self.path)

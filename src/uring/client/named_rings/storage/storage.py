@@ -69,6 +69,8 @@ class Binding(NamedTuple):
     has_copies: bool
     """Whether the directory says that the storage has vnodes which must not be lost."""
     link: StorageLink
+    instance: str = ""
+    """The directory's ID, if its storage is known to have recorded that."""
 
 
 def check_storage(runtime: Runtime, storage: object) -> None:

@@ -29,8 +29,8 @@ class StorageLink:
         """A blocking function that raises OSError while the storage is unusable."""
         self.check_size: Callable[[int], None] = lambda size: None
         """A blocking function that raises Conflict if the data is from a ring of another size."""
-        self.record_size: Callable[[int], None] = lambda size: None
-        """A blocking function that stores the ring's size with the data, for that check."""
+        self.record_join: Callable[[int, str], bool] = lambda size, instance: False
+        """A blocking function that tries to store the ring's size and the directory's ID."""
         self.before_creating: Callable[[int], None] = lambda vnode: None
         """Called in any thread before the storage creates a vnode's folder."""
         self.root: str | None = None
