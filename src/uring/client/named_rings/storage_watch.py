@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from contextlib import suppress
 
 from uring.client.named_rings.backups.options import MEMORY_NAME
@@ -12,11 +13,12 @@ from uring.client.named_rings.resources import Resources
 from uring.client.problems import Problem
 from uring.core.recipes.problems import FAILING_STEP, Topic
 
-CHECK_SECONDS = 2.0
+CHECK_SECONDS = 1.0
 
 
 class StorageWatch:
-    def __init__(self, resources: Resources) -> None:
+    def __init__(self, resources: Resources, halt: Callable[[str], None]) -> None:
+        self._halt = halt
         self._resources = resources
         self._link = resources.storage.link
         self._folders = [each for each in (self._link.root, resources.options.directory) if each]
@@ -32,10 +34,13 @@ class StorageWatch:
             Problem(resources.context, resources.subject, fails_health=False, topic=topic)
             for topic in topics
         ]
+        problems.append(Problem(resources.context, resources.subject))
         try:
             while True:
                 await resources.runtime.sleep(CHECK_SECONDS)
-                texts = await resources.storage.in_thread(self._check)
+                replacement = await self._check_replacement()
+                others = await resources.storage.in_thread(self._check)
+                texts = ("", "", "", replacement) if replacement else (*others, "")
                 for problem, text in zip(problems, texts, strict=True):
                     if text:
                         problem.report(text)
@@ -44,6 +49,14 @@ class StorageWatch:
         finally:
             for problem in problems:
                 problem.withdraw()
+
+    async def _check_replacement(self) -> str:
+        root = self._link.open_root
+        in_thread = self._resources.storage.in_thread
+        if root is None or not await in_thread(root.is_replaced):
+            return ""
+        self._halt("its storage's root was replaced, moved or deleted; see uring doctor")
+        return await in_thread(root.mark)
 
     def _check(self) -> tuple[str, str, str]:
         return self._check_root(), self._check_space(), self._check_backup()

@@ -72,7 +72,8 @@ class RingWorker:
 
     If the ring refuses the worker for good, for example because a copy of its directory has
     replaced it, the worker exits.  :meth:`serving` then raises Unavailable, ``client.health()``
-    fails, and the end of the block raises Conflict.
+    fails, and the end of the block raises Conflict.  The same happens if the root of its
+    ``FolderStorage`` is replaced, moved or deleted.
     """
 
     _context: Context
@@ -261,7 +262,7 @@ class RingWorker:
         if storage.link.root is not None or self._options.directory is not None:
             from uring.client.named_rings.storage_watch import StorageWatch  # needs a POSIX system
 
-            watch = StorageWatch(self._resources)
+            watch = StorageWatch(self._resources, self._halt)
             if watch.is_needed:
                 self._watching = self._resources.runtime.start(watch.run())
 
@@ -299,6 +300,7 @@ class RingWorker:
             directory.set_paired(await storage.in_thread(record))
             with suppress(StepFailed):  # the next mark's write includes it
                 await directory.sync()
+            storage.link.open_root = await storage.in_thread(storage.link.hold_root)
 
     def _holds_files(self) -> bool:
         """Return whether the worker has a ``FolderStorage`` whose data is not disposable."""
@@ -336,6 +338,18 @@ class RingWorker:
                 resources.runtime.log_error("a ring's worker has failed", running.error)
             self._context.state.failures[f"the ring {self._ring!r}"] = repr(running.error)
             resources.runtime.spawn(self._shut_down())
+
+    def _halt(self, reason: str) -> None:
+        """Stop serving for good.  The worker does not exit, so that it can go on reporting why."""
+        admission = self._admission
+        if admission and self._running and self._membership and not admission.is_closed:
+            self._error = JoinRefused(reason)
+            admission.close(self._error)
+            self._running.cancel()
+            self._membership.end_session("")
+            self._membership.withdraw_problems()
+            if self._backup is not None:
+                self._resources.runtime.spawn(self._backup.close())
 
     # -- exiting -----------------------------------------------------------------------------------
 
@@ -424,5 +438,8 @@ class RingWorker:
             self._membership.withdraw_problems()
         if (source := resources.storage.link.source) is not None:
             await resources.storage.in_thread(source.close)
+        if (root := resources.storage.link.open_root) is not None:
+            # A deployment may stop the worker before the watch's next check.
+            await resources.storage.in_thread(root.mark)
         resources.storage.link.close()
         resources.directory.close()

@@ -655,7 +655,8 @@ class RingWorker(Facade, core="uring.client.named_rings.worker.RingWorker"):
 
     If the ring refuses the worker for good, for example because a copy of its directory has
     replaced it, the worker exits.  :meth:`serving` then raises Unavailable, ``client.health()``
-    fails, and the end of the block raises Conflict.
+    fails, and the end of the block raises Conflict.  The same happens if the root of its
+    ``FolderStorage`` is replaced, moved or deleted.
     """
 
     _core: CoreRingWorker

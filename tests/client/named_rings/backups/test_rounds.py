@@ -152,7 +152,7 @@ class RoundTests(BackupTestCase):
             raise StorageRefused("the root is lost")
 
         self.check_nothing_is_published(lambda: setattr(self.link, "check", refuse))
-        self.assertEqual(self.rounds.status().cause, "vnode 1: the root is lost")
+        self.assertEqual(self.rounds.status().cause, "the root is lost")
 
     def test_a_draining_vnode_is_still_backed_up(self):
         self.gates.drain(1)

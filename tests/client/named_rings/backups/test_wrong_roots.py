@@ -2,13 +2,21 @@
 
 import json
 import shutil
+from contextlib import contextmanager
+
+from click.testing import CliRunner
 
 from tests.client.named_rings.backups.support import RING, SIZE, notes
 from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import content
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.cli.main import main
+from uring.client.fencing import LockLost
+from uring.client.named_rings import storage_watch
+from uring.client.named_rings.folders.replacement import MARKER_NAME
 from uring.client.sync import Client
-from uring.errors import Conflict
+from uring.client.wrappers import core_of
+from uring.errors import Conflict, Unavailable
 from uring.testing import fresh_node
 
 
@@ -24,6 +32,9 @@ class RootTestCase(WorkerTestCase):
             pass
         self.assertEqual(content(self.root), before)
         return str(caught.exception)
+
+    def doctor(self):
+        return CliRunner().invoke(main, ["--json", "-e", self.endpoint, "doctor"]).stdout
 
     def check_serves(self, *texts, **options):
         with self.join("a", **options) as a, a.serving(vnode=1):
@@ -70,3 +81,106 @@ class PairTests(RootTestCase):
         del state["is_paired"]
         (self.directory / "ring.json").write_text(json.dumps(state))
         self.check_serves("staging", backup=None)
+
+
+class ReplacementTests(RootTestCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(storage_watch, "CHECK_SECONDS", 0.02)
+        self.copy = self.base / "copy"
+        self.original = self.base / "original"
+        self.marker = self.root / MARKER_NAME
+        with self.join("a") as a:
+            self.write(a, 1, "old")
+        shutil.copytree(self.root, self.copy)
+
+    @contextmanager
+    def halting_worker(self, **options):
+        with self.assertRaises(Conflict), self.join("a", **options) as a:
+            self.write(a, 1, "new")
+            yield a
+
+    def swap(self):
+        self.root.rename(self.original)
+        self.copy.rename(self.root)
+
+    def printed(self, start):
+        lines = map(str.strip, self.refusal().splitlines())
+        return next(each for each in lines if each.startswith(start))
+
+    def test_a_moved_root_ends_all_blocks_and_a_later_copy_is_marked(self):
+        with self.halting_worker() as a:
+            with self.assertRaises(LockLost), a.serving(vnode=1):
+                self.root.rename(self.original)
+                wait_until(lambda: not self.client.health().ok, "the report")
+            self.assertRaises(Unavailable, a.serving(vnode=1).__enter__)
+            self.assertFalse(self.root.exists())
+            self.copy.rename(self.root)
+            wait_until(lambda: f"rm {self.marker}" in self.doctor(), "the finding")
+        self.assertIn("put it back", self.refusal())
+        shutil.rmtree(self.root)
+        self.original.rename(self.root)
+        self.check_serves("old", "new")
+
+    def test_the_original_is_not_marked_if_it_returns_before_the_exit(self):
+        with self.halting_worker():
+            self.root.rename(self.original)
+            wait_until(lambda: not self.client.health().ok, "the report")
+            self.original.rename(self.root)
+        self.check_serves("old", "new")
+
+    def test_the_printed_command_keeps_the_copy_even_before_the_exit(self):
+        with self.halting_worker(backup=None):
+            self.swap()
+            wait_until(self.marker.exists, "the marker")
+            self.marker.unlink()
+        self.check_serves("old")
+
+    def test_the_printed_command_loads_the_backup(self):
+        with self.join("a") as a:
+            self.write(a, 1, "backed up")
+        with self.halting_worker(backup=None):
+            self.swap()
+            wait_until(self.marker.exists, "the marker")
+        self.run_printed(self.printed("uring ring recover"))
+        self.check_serves("old", "backed up")
+
+    def test_a_swap_just_before_the_exit_is_marked_and_not_backed_up(self):
+        self.patch(storage_watch, "CHECK_SECONDS", 3600)
+        before = content(self.copy)
+        with self.join("a", backup_interval=3600) as a:
+            wait_until(lambda: self.report_of("a").get("age") is not None, "the first round")
+            self.swap()
+            self.assertRaises(OSError, next, core_of(a)._storage.dump(1))
+        self.run_printed(self.printed("rm "))
+        self.assertEqual(content(self.root), before)
+
+    def test_a_link_that_is_pointed_at_a_copy_counts_as_a_replacement(self):
+        self.root.rename(self.original)
+        self.root.symlink_to(self.original)
+        with self.halting_worker():
+            self.root.unlink()
+            self.root.symlink_to(self.copy)
+            wait_until(self.marker.exists, "the marker")
+
+    def test_a_restore_into_an_emptied_root_removes_its_marker(self):
+        with self.halting_worker():
+            self.root.rename(self.original)
+            self.root.mkdir()
+            wait_until(self.marker.exists, "the marker")
+        self.restore("a/vnodes", "--worker", "a")
+        self.assertFalse(self.marker.exists())
+
+    def test_a_directory_from_before_a_handoff_loses_no_files(self):
+        with self.join("a") as a:
+            with self.join("b") as b:
+                self.assertTrue(self.ring.wait(WAIT_SECONDS))
+                self.write(b, SIZE - 1, "moved")
+                shutil.copytree(self.directory, self.base / "earlier")
+                self.assertTrue(b.leave(WAIT_SECONDS))
+            wait_until(lambda: len(a.vnodes) == SIZE, "all vnodes")
+            shutil.rmtree(self.directory)
+            (self.base / "earlier").rename(self.directory)
+        with self.join("a") as a:
+            self.assertRaises(Unavailable, a.serving(vnode=SIZE - 1).__enter__)
+        self.assertEqual(notes(self.root / f"{SIZE - 1}/db"), ["moved"])

@@ -297,8 +297,10 @@ class JoinTests(FolderTestCase):
         self.assertEqual(content(self.base / "target/1"), files)
         wait_until(lambda: not open_links(), "the workers' exits")
 
-    def test_a_lost_root_is_reported_until_it_returns(self):
+    def test_a_lost_root_of_disposable_data_is_reported_until_it_returns(self):
         self.patch(storage_watch, "CHECK_SECONDS", 0.01)
+        self.ring = self.client.ring("cache")
+        self.ring.create(2, hold=False)
 
         def is_reported():
             return "has lost its worker.json" in str(self.client.health().notices)

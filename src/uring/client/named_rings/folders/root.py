@@ -18,6 +18,7 @@ from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidValue
 from uring.client.named_rings.backups.options import WRAPPED
 from uring.client.named_rings.errors import StorageRefused
+from uring.client.named_rings.folders.replacement import OpenRoot, require_original
 from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
 from uring.client.named_rings.folders.tree import LITESTREAM_SUFFIX, has_files, shown
 from uring.client.named_rings.storage.storage import Binding
@@ -58,9 +59,10 @@ class _Record(Stored, frozen=True):
 
 
 class Root:
-    def __init__(self, path: str, has_backup: bool) -> None:
+    def __init__(self, path: str, alias: str, backup: str | None) -> None:
         self.path = path
-        self._has_backup = has_backup
+        self._alias = alias
+        self._backup = backup
         self._record = os.path.join(path, RECORD_NAME)
         self._link: StorageLink | None = None
         self._possible_links: list[StorageLink] = []
@@ -93,12 +95,17 @@ class Root:
         """Raise StorageRefused if the root was lost, or if a wrapper prevents its backup."""
         if self._link is None:
             self._check_without_record()
-        elif not os.access(self._record, os.F_OK) and self._link.is_open:
-            raise self._lost(f"has lost its {RECORD_NAME}")
+        elif self._link.is_open:
+            open_root = self._link.open_root
+            is_replaced = open_root is not None and open_root.is_replaced()
+            if not os.access(self._record, os.F_OK):
+                raise self._lost(f"has lost its {RECORD_NAME}")
+            if is_replaced:
+                raise self._lost("was replaced")
 
     def _check_without_record(self) -> None:
         indirect = [link for link in open_links() if not link.is_direct]
-        if indirect and self._has_backup:
+        if indirect and self._backup is not None:
             raise StorageRefused(WRAPPED)
         if os.access(self.path, os.F_OK):
             self._possible_links = indirect
@@ -125,6 +132,7 @@ class Root:
                 f"the restore into the storage's root {root} has not finished; wait for it, or "
                 "empty the root and restore it again"
             )
+        require_original(root, binding, self._backup)
         if binding.has_copies and not self._is_used():
             raise Conflict(
                 f"the storage's root {root} is missing or empty, but the directory {directory} "
@@ -151,6 +159,7 @@ class Root:
         binding.link.check = self.check
         binding.link.check_size = partial(self._check_size, found)
         binding.link.record_join = partial(self._record_join, found)
+        binding.link.hold_root = partial(OpenRoot, self._record, self._alias, binding)
         binding.link.root = root
 
     def _wrong_pair(self, binding: Binding) -> Conflict:

@@ -16,6 +16,7 @@ from uring.client.named_rings.backups.options import (
 from uring.client.named_rings.backups.patterns import check_patterns
 from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
+from uring.client.named_rings.folders.replacement import spelled
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.swapping import finish_swaps
@@ -31,7 +32,8 @@ class FolderStorage:
     Close a vnode's files before its ``serving`` blocks end.  A vnode stays with its owner while
     its files change or this process has one open for writing, or if it does not fit on the
     receiver's disk.  A folder with a symbolic link or a special file is neither moved nor deleted.
-    If the root is lost under a running worker, all methods raise OSError.
+    If the root is lost or replaced under a running worker, it stops serving, and all methods raise
+    OSError.
 
     :param root: The folder that contains the vnodes' folders.  It records its worker, and refuses
         any other.  It must be on the same volume as ``directory``, but must not contain it.
@@ -64,13 +66,15 @@ class FolderStorage:
             raise InvalidType(f"root must be a string or a path, not {root!r}")
         if not os.fspath(root):
             raise InvalidValue("root must not be empty; name a folder on the data's volume")
-        path = os.path.realpath(os.path.expanduser(os.fsdecode(root)))
+        given = os.path.expanduser(os.fsdecode(root))
+        path = os.path.realpath(given)
         patterns = check_patterns(backup_exclude, backup_independent)
         self._uring_backup = check_backup_options(
             path, backup, backup_interval, backup_keep, patterns
         )
+        location = None if self._uring_backup is None else self._uring_backup.location
         # The names are mangled, because a program's subclass may have a ``_root`` of its own.
-        self.__root = Root(path, has_backup=backup is not None)
+        self.__root = Root(path, spelled(given), location)
         self.__dumper = Dumper()
         self.__loader = Loader(self.__root, self.path)
         self.__synced: dict[str, Path] = {}

@@ -14,7 +14,6 @@ import shlex
 import threading
 import time
 from contextlib import suppress
-from datetime import UTC, datetime
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -30,12 +29,12 @@ from uring.client.named_rings.backups.records import (
     seal,
     unseal,
 )
-from uring.client.named_rings.directory.state_file import NAME as STATE_NAME
 from uring.client.named_rings.errors import CopiedDisk
+from uring.client.named_rings.folders.replacement import reload_command
 from uring.client.named_rings.folders.restored import Restored
 from uring.client.named_rings.folders.root import RECORD_NAME, sequence_path
 from uring.client.named_rings.folders.tree import shown
-from uring.core.recipes.rings import load_command, ring_command
+from uring.core.recipes.rings import ring_command
 from uring.utils.system.durable_files import replace_file
 
 STEP_MAX = 100
@@ -217,13 +216,8 @@ class Sequence:
         )
 
     def _load_command(self, overtaken_at: float) -> str:
-        aside = f"{self._root}.{datetime.fromtimestamp(overtaken_at, UTC):%Y%m%dT%H%M%SZ}"
-        commands = (
-            load_command(self._opening.ring, self._opening.worker, self._backup.path),
-            shlex.join(["mv", self._root, aside]),
-            shlex.join(["mv", os.path.join(self._directory, STATE_NAME), aside]),
-        )
-        return " && ".join(commands)
+        places = self._backup.path, self._root, self._directory
+        return reload_command(self._opening.ring, self._opening.worker, *places, overtaken_at)
 
 
 _WRITING = "still writes there"

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.folders.replacement import MARKER_NAME
 from uring.client.named_rings.folders.restored import RESTORED_NAME
 from uring.client.named_rings.folders.root import (
     RECORD_NAME,
@@ -19,7 +20,7 @@ from uring.client.named_rings.folders.root import (
 from uring.client.named_rings.folders.tree import remove_folder, shown
 from uring.utils.system.durable_files import create_directory, sync_directory
 
-_IGNORED = {RECORD_NAME, RESTORED_NAME, RESTORING_NAME, "lost+found"}
+_IGNORED = {RECORD_NAME, RESTORED_NAME, RESTORING_NAME, MARKER_NAME, "lost+found"}
 """Even a worker that was refused leaves its record in the root."""
 
 
@@ -58,6 +59,7 @@ def filling(target: Path) -> Iterator[str]:
             remove_folder(str(staged))
             raise
         if exists:
+            (target / MARKER_NAME).unlink(missing_ok=True)
             _move_content(staged, target)
         sync_directory(str(staged.parent))
 

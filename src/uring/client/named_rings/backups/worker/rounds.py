@@ -196,6 +196,7 @@ class Rounds:
         """Start the child if necessary, and look up the backups that other processes have made."""
         if self.inbox.is_stopped:
             raise BackupError("the worker has stopped")
+        self._resources.storage.link.check()
         opening = self.inbox.opening
         served = self._resources.gates.served()
         owners = {it: owner for it in served if (owner := self._owner_of(self._ownership(it)))}
@@ -331,6 +332,8 @@ class Rounds:
             self._open()
         if self._publishing:
             self._note_published(self._child.call(Flush(), Published))
+        # A number in a root's replacement would make the original look outdated.
+        self._resources.storage.link.check()
         passes = {vnode: found for vnode, (found, _) in self._unstored.items()}
         done = self._child.call(StoreProgress(passes), Done)
         for vnode, (_, coverage) in self._unstored.items():
