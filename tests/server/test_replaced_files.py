@@ -227,7 +227,7 @@ class NodeTests(OnlyNodeTestCase):
         self.swap()
         await self.failures.get()
         local = LocalNode(node.settings, Machine())
-        self.assertIn("uring recover", next(local._replaced_files()).next[0])
+        self.assertIn("uring recover", str(next(local.refusals()).next))
 
     async def test_an_immediate_stop_leaves_only_the_marker_in_the_new_files(self):
         self.patch(replaced_files, "CHECK_SECONDS", 3600)

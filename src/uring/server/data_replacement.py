@@ -38,6 +38,18 @@ _NODE_FILES = (
 """A node's files in either format, in the order in which they leave."""
 
 
+def backup_dir_on_record(path: Path) -> str | None:
+    """Return the backup folder of the node that has left MARKER or BEHIND in ``path``.
+
+    It follows the file's first line, because the doctor of a service has no other way to know it.
+    """
+    for name in (MARKER, BEHIND):
+        with suppress(OSError):
+            if folder := (path / name).read_bytes().partition(b"\n")[2]:
+                return os.fsdecode(folder)
+    return None
+
+
 def require_no_restore(path: Path) -> None:
     """Raise DirectoryError if a restore has begun in ``path``, which has no cluster's data."""
     if os.path.exists(path / STAGING):

@@ -6,6 +6,7 @@ only the backups show that the cluster has gone further.
 
 from __future__ import annotations
 
+import os
 import shlex
 from contextlib import suppress
 from pathlib import Path
@@ -19,7 +20,7 @@ from uring.raft_node.backup.contents import Series, successors, survey
 from uring.raft_node.backup.names import name_prefix, parse_name
 from uring.raft_node.backup.replacement import has_replaced
 from uring.raft_node.store.directory import JOURNAL, DataDirectory
-from uring.raft_node.store.failures import DirectoryError, StoreDamaged
+from uring.raft_node.store.failures import DirectoryOutdated, StoreDamaged
 from uring.raft_node.store.journal import peek
 from uring.server.data_replacement import BEHIND
 from uring.server.options import Settings
@@ -31,21 +32,20 @@ _log = Logger(namespace="uring.store")
 
 
 def require_no_later_backup(settings: Settings, directory: DataDirectory) -> None:
-    """Raise DirectoryError if the node is alone, and a backup has writes that its log lacks."""
+    """Raise DirectoryOutdated if the node is alone, and a backup has writes that its log lacks."""
     if settings.backup_dir is None or not _is_only_member(directory):
         return
     folder = Path(settings.backup_dir).absolute()
     cluster = directory.identity.cluster_id.hex()
     last = directory.log.last_index()
-    # A supervisor keeps restarting the node, and one slow answer must not undo a refusal.
-    verdict = directory.path / BEHIND
-    position = f"The log of cluster {cluster} ends at entry {last}, before its backups.\n".encode()
+    path = Path(settings.data_dir).absolute()
     try:
         found = hung_disk.briefly(lambda: survey(hung_disk.responsive(folder)))
     except OSError as problem:
-        if _has_content(verdict, position):
-            raise DirectoryError(
-                f"{directory.path}: an earlier start has found a backup that is newer than this "
+        # A supervisor keeps restarting the node, and one slow answer must not undo a refusal.
+        if was_refused(directory):
+            raise DirectoryOutdated(
+                f"{path}: an earlier start has found a backup that is newer than this "
                 f"data, and {folder} cannot be read now ({problem.strerror}); repair that, and "
                 f"start again.  {_keep_disk(settings)}.  {STOP_SUPERVISOR}"
             ) from None
@@ -58,21 +58,35 @@ def require_no_later_backup(settings: Settings, directory: DataDirectory) -> Non
     later = _find_later(found, cluster, last)
     if later is None:
         with suppress(OSError):
-            verdict.unlink()
+            (directory.path / BEHIND).unlink()
         return
     with suppress(OSError):
-        replace_file(verdict, position)
+        replace_file(directory.path / BEHIND, _position(directory) + os.fsencode(folder))
     # "uring restore" may refuse to choose among several clusters.
     restore = restore_command(settings, folder if len(found) == 1 else later.backup)
     set_aside = set_aside_command(str(folder), sorted(set(map(_pattern, later.files))))
-    raise DirectoryError(
-        f"{directory.path}: {later.evidence}, so the node would lose writes and repeat fencing "
+    raise DirectoryOutdated(
+        f"{path}: {later.evidence}, so the node would lose writes and repeat fencing "
         "tokens.  Either this disk is an old copy, or a clone uses the same --backup-dir; first "
         f'give any clone its own.  To continue with the backup, run "{restore}".  {later.doubt}'
         f"{_keep_disk(settings)}.  If this disk is the original, and has never gone back in time "
         "or been replaced by a restore, the later backups are a clone's, and moving them aside "
         f'loses nothing: run "{set_aside}".  {STOP_SUPERVISOR}'
     )
+
+
+def was_refused(directory: DataDirectory) -> bool:
+    """Return whether a start on exactly this log was refused.  The file outlasts a recovery."""
+    try:
+        return (directory.path / BEHIND).read_bytes().startswith(_position(directory))
+    except OSError:
+        return False
+
+
+def _position(directory: DataDirectory) -> bytes:
+    cluster = directory.identity.cluster_id.hex()
+    last = directory.log.last_index()
+    return f"The log of cluster {cluster} ends at entry {last}, before its backups.\n".encode()
 
 
 def backup_beyond(folder: Path, data: Path) -> Path | None:
@@ -149,13 +163,6 @@ def _keep_disk(settings: Settings) -> str:
         "To continue with this disk, without the later writes and under higher fencing tokens, run "
         f'"{recover_command(settings)}"'
     )
-
-
-def _has_content(path: Path, content: bytes) -> bool:
-    try:
-        return path.read_bytes() == content
-    except OSError:
-        return False
 
 
 def _is_only_member(directory: DataDirectory) -> bool:

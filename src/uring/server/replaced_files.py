@@ -16,7 +16,7 @@ from pathlib import Path
 from attrs import define, field
 
 from uring.raft_node.store.directory import JOURNAL, DataDirectory, has_data
-from uring.raft_node.store.failures import DirectoryError, StoreFailed
+from uring.raft_node.store.failures import DirectoryOutdated, StoreFailed
 from uring.raft_node.store.journal import PAGE
 from uring.server.data_replacement import MARKER, REPLACED, node_files
 from uring.server.later_backups import backup_beyond
@@ -55,6 +55,7 @@ class FileWatch:
     A deployment may point its links at a release without a node, or with one of its own.  So only a
     copy of this node's files counts there.
     """
+    backup_dir: str | None = None
     _has_noticed: bool = field(default=False, init=False)
 
     def check(self) -> str | None:
@@ -67,7 +68,7 @@ class FileWatch:
         self.directory.state.health.fail(StoreFailed(reason))
         try:
             members = set(self.directory.state.member_addresses)
-            mark(path, is_alone=members == {self.directory.identity.node_id})
+            mark(path, self.backup_dir, is_alone=members == {self.directory.identity.node_id})
         except OSError as problem:
             return (
                 f"{reason}, and {MARKER} cannot be written there ({problem.strerror}).  Before you "
@@ -98,20 +99,21 @@ class FileWatch:
         return None
 
 
-def mark(path: Path, is_alone: bool) -> None:
+def mark(path: Path, backup_dir: str | Path | None, is_alone: bool) -> None:
     """Keep nodes from starting in ``path``.  Raises OSError."""
+    content = (_ONLY_MEMBER if is_alone else _ANY_MEMBER) + os.fsencode(backup_dir or "")
     # A missing folder is not created, or "mv" would put the original inside it.
     with suppress(FileExistsError):
-        write_new_file(path / MARKER, _ONLY_MEMBER if is_alone else _ANY_MEMBER)
+        write_new_file(path / MARKER, content)
     sync_directory(path)
 
 
 def require_original(settings: Settings) -> None:
-    """Raise DirectoryError if the data directory has taken the place of a running node's."""
+    """Raise DirectoryOutdated if the data directory has taken the place of a running node's."""
     path = Path(settings.data_dir).absolute()
     if not os.path.exists(path / MARKER):
         return
-    raise DirectoryError(
+    raise DirectoryOutdated(
         f"{path}: the node's files were replaced or deleted while it was running, so writes that "
         "it has acknowledged may be missing here.  If you still have the original directory, put "
         f"it back, or mount its disk.  {_ways_out(settings, path)}.  {STOP_SUPERVISOR}"
@@ -121,7 +123,7 @@ def require_original(settings: Settings) -> None:
 def _ways_out(settings: Settings, path: Path) -> str:
     is_alone = False
     with suppress(OSError):
-        is_alone = (path / MARKER).read_bytes() == _ONLY_MEMBER
+        is_alone = (path / MARKER).read_bytes().startswith(_ONLY_MEMBER)
     alone = _ways_out_alone(settings, path)
     if is_alone:
         return f"Otherwise, {alone}"

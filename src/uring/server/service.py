@@ -91,7 +91,7 @@ class NodeService(ApiService):
         )
         self._directory = open_data(self.settings)
         alias = self.data_alias or replaced_files.spelled(given.data_dir)
-        self._files = replaced_files.FileWatch(self._directory, alias)
+        self._files = replaced_files.FileWatch(self._directory, alias, self.settings.backup_dir)
         self._add(stop=self._close_directory)
         if self._directory.log.last_index() and not self._directory.identity.cluster_id:
             # A log without a cluster ID means that the process died while bootstrapping a cluster.

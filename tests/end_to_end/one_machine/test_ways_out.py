@@ -14,6 +14,7 @@ from tests.selection import slow
 from tests.support.programs import python
 from tests.support.waiting import wait_until
 from uring.cli.one_machine.backup_folder import MARK
+from uring.core.auth.tokens import new_id_and_secret
 
 URING = python("-m", "uring")
 
@@ -166,11 +167,41 @@ class WayOutTests(WayOutTestCase):
         self.shell("uring up -- uring backup 'backup disk/a.backup'")
         shutil.rmtree(self.data)
         snapshot.rename(self.data)
-        self.assertFails(self.complete(*UP, "--", "true"), 6, "repeat fencing tokens")
+        refused = self.complete(*UP, "--", "true")
+        self.assertFails(refused, 6, "repeat fencing tokens")
+        del self.environment["URING_BACKUP_DIR"]
         (finding,) = self.doctor()["findings"]
-        self.assertIn("a backup is newer", finding["text"])
-        self.shell(finding["next"][-1])
+        self.assertIn(finding["text"], refused.stderr)
+        self.assertIn(f"uring restore '{self.backups}' ", str(finding["next"]).replace("\\", ""))
+        self.shell(re.search('"(uring recover .*?)"', " ".join(finding["next"]))[1])
         self.assertFails(self.complete(*URING, "doctor"), 4, "is not running; start it")
+
+    def test_replaced_files_end_the_service_at_once_and_the_doctor_says_why_meanwhile(self):
+        self.enable_backups()
+        self.environment["URING_NODE_DIR"] = str(self.data)
+        lingering = "trap '' TERM; echo started; until test -e done; do sleep 0.1; done"
+        up = self.start("sh", "-c", lingering)
+        up.wait_for("started")
+        journal = self.data / "node/journal"
+        shutil.copy(journal, self.folder / "copy")
+        (self.folder / "copy").rename(journal)
+        up.wait_for("stopping the command")
+        self.assertEqual(up.output.count("restarting it"), 1)
+        del self.environment["URING_BACKUP_DIR"]
+        (finding,) = self.doctor()["findings"]
+        self.assertIn("files were replaced", finding["text"])
+        self.assertIn(f"uring restore '{self.backups}", " ".join(finding["next"]))
+        (self.folder / "done").touch()
+        self.assertEqual(up.wait(), 6)
+
+    def test_data_that_does_not_know_the_token_is_first_suspected_to_be_another_nodes(self):
+        self.environment["URING_NODE_DIR"] = str(self.data)
+        self.shell("uring up -- uring token add app --preset jobs --prefix app/")
+        (self.data / "token").write_text(".".join(new_id_and_secret()))
+        refused = self.complete(*UP, "--", "true")
+        self.assertFails(refused, 6, "may be another node's data")
+        self.shell(re.search('put it back.*uring restore.*"(rm .*)"', refused.stderr)[1])
+        self.shell("uring up -- true")
 
     def test_a_backup_folder_is_remembered_at_the_start_and_if_it_is_created_later(self):
         self.enable_backups()

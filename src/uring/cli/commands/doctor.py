@@ -9,7 +9,7 @@ import click
 from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.report import show_diagnosis
-from uring.cli.doctor.service_node import check_services, refusals_of_stopped_service
+from uring.cli.doctor.service_node import check_services, refusals_of_service
 from uring.cli.exit_codes import Stop
 from uring.cli.node_probe import probe_again, probe_all, probe_jobs
 from uring.cli.parameter_types import UserPath
@@ -67,12 +67,15 @@ def doctor(
     try:
         named = list(settings.nodes if settings.endpoints or node is None else ())
     except Stop:
-        if settings.endpoints or not (refusals := list(refusals_of_stopped_service())):
+        if settings.endpoints or not (refusals := list(refusals_of_service())):
             raise
         show_diagnosis(settings, ClusterView([]), refusals)
         raise Stop(exit_codes.FINDINGS) from None
     named += endpoints(node) if node is not None else []
     view, findings = examine(settings, named, None if node is None else LocalNode(node, Machine()))
+    if not (settings.endpoints or node or view.clusters):
+        # "uring up" keeps the node's port open until its command has stopped.
+        findings = list(refusals_of_service()) or findings
     show_diagnosis(settings, view, findings)
     if findings:
         raise Stop(exit_codes.FINDINGS)

@@ -38,12 +38,12 @@ from uring.core.diagnosis.procfs import Machine, Process, is_here
 from uring.raft_node.monitoring.disk_probe import measure
 from uring.raft_node.peers.address import advertised, format_address, listening, parse
 from uring.raft_node.store.directory import LOCK, has_data
-from uring.raft_node.store.failures import DirectoryError, StoreFailed
+from uring.raft_node.store.failures import DirectoryError, DirectoryOutdated, StoreFailed
 from uring.raft_node.store.file_permissions import is_exposed
 from uring.server.data_replacement import BEHIND
+from uring.server.later_backups import require_no_later_backup, was_refused
 from uring.server.options import Options, Settings
 from uring.server.recover import opened
-from uring.server.repair_commands import recover_command, restore_command
 from uring.server.replaced_files import require_original
 from uring.server.security import secure
 from uring.server.start_command import twist_uring
@@ -256,38 +256,18 @@ class LocalNode:
             yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])
 
     def refusals(self) -> Iterator[Finding]:
-        """Report the files by which the node has marked its data as unfit to start on."""
-        yield from self._replaced_files()
-        yield from self._behind_backups()
-
-    def _behind_backups(self) -> Iterator[Finding]:
-        try:
-            verdict = (self.path / BEHIND).read_text(errors="replace")
-            # The file outlasts a recovery, which gives the cluster a new ID.
-            with opened(self.path, self.settings.node_id) as directory:
-                if directory.identity.cluster_id.hex() not in verdict:
-                    return
-        except (DirectoryError, StoreFailed, OSError, ValueError):  # usually, there is no verdict
-            return
-        yield Finding(
-            Kind.DIRECTORY,
-            self.name,
-            "its last start was refused, because a backup is newer than its data, so it would lose "
-            "writes and repeat fencing tokens",
-            [f"{self.path / BEHIND}: {verdict.strip()}"],
-            [
-                "if a clone of this node uses the same backup folder, first give it its own",
-                f"{restore_command(self.settings)}  # to continue with the backup",
-                f"{recover_command(self.settings)}  # to keep this disk, without the later writes",
-            ],
-        )
-
-    def _replaced_files(self) -> Iterator[Finding]:
+        """Repeat the refusal of a node that has marked its data as unfit to start on."""
         try:
             require_original(self.settings)
-        except DirectoryError as refusal:
-            text, _, advice = str(refusal).partition(".  ")
-            yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])
+            if exists(self.path / BEHIND):
+                with opened(self.path, self.settings.node_id) as directory:
+                    if was_refused(directory):
+                        require_no_later_backup(self.settings, directory)
+        except DirectoryOutdated as refusal:
+            text, *ways = str(refusal).split(".  ")
+            yield Finding(Kind.DIRECTORY, self.name, text, next=ways)
+        except (DirectoryError, StoreFailed, OSError, ValueError):  # usually, the node is running
+            return
 
     def _doctor_command(self) -> str:
         return "uring doctor -- " + self.settings.command.removeprefix(f"{twist_uring()} ")

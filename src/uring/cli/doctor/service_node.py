@@ -19,6 +19,7 @@ from uring.core.diagnosis.cluster_view import ClusterView, MemberView
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.diagnosis.procfs import Machine
 from uring.raft_node.store.directory import has_data
+from uring.server.data_replacement import backup_dir_on_record
 
 
 def check_services(view: ClusterView) -> Iterator[Finding]:
@@ -47,7 +48,7 @@ def check_services(view: ClusterView) -> Iterator[Finding]:
         )
 
 
-def refusals_of_stopped_service() -> Iterator[Finding]:
+def refusals_of_service() -> Iterator[Finding]:
     """Yield the reasons why the node that commands here are waiting for refuses to start."""
     named = named_folder()
     nearest = next(filter(None, map(folders_of, places(current_directory()))), [])
@@ -56,6 +57,7 @@ def refusals_of_stopped_service() -> Iterator[Finding]:
         with suppress(OSError, ValueError):  # the caller still reports that it is not running
             # A service's node has no fixed port, and any address will do for its restore.
             settings = parse_command([f"--endpoint={HOST}:{PORTS[0]}", f"--data-dir={data}"])
+            settings = evolve(settings, backup_dir=backup_dir_on_record(data))
             for each in LocalNode(settings, Machine()).refusals() if has_data(data) else ():
                 yield evolve(each, subject=f"the service's node in {folder}")
 

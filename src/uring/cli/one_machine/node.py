@@ -20,6 +20,8 @@ HOST = "127.0.0.1"
 PORTS = range(7481, 7981)
 """Apart from the ports of a three-node cluster, and from those that web servers prefer."""
 FAILED_STARTS_MAX = 5
+REFUSED = 78
+"""The node's exit code if no restart can help."""
 STOP_SECONDS = 10.0
 SILENT_SECONDS = 10.0
 """How long the node may take to start, or to answer a ping, before that is reported."""
@@ -145,7 +147,8 @@ class SupervisedNode:
         self._channel.close()
         self._failed_starts = 0 if self.is_ready else self._failed_starts + 1
         self.is_ready = False
-        is_refused = not self._has_served and self.process.returncode >= 0
+        code = self.process.returncode
+        is_refused = code == REFUSED or (not self._has_served and code >= 0)
         if is_refused or self._failed_starts >= FAILED_STARTS_MAX:
             self.has_failed = True
             return

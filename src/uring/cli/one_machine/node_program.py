@@ -12,7 +12,8 @@ import os
 import shlex
 import socket
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from threading import Thread
@@ -26,6 +27,7 @@ from twisted.python.usage import UsageError
 
 from uring.cli.one_machine import backup_folder
 from uring.cli.one_machine.folder import NodeFolder
+from uring.cli.one_machine.node import REFUSED
 from uring.cli.one_machine.objections import assign_to_cluster
 from uring.client.local_choice import assignment
 from uring.core.auth.tokens import digest, is_id
@@ -35,7 +37,7 @@ from uring.raft_node.node import Node
 from uring.raft_node.peers.address import BACKLOG, format_address
 from uring.raft_node.store.directory import has_data
 from uring.raft_node.store.disk_thread import DiskThread
-from uring.raft_node.store.failures import DirectoryError
+from uring.raft_node.store.failures import DirectoryDamaged, DirectoryError, DirectoryOutdated
 from uring.server import admin_token, new_cluster
 from uring.server.data_replacement import require_no_restore
 from uring.server.log_format import text_line
@@ -47,7 +49,6 @@ from uring.utils.inputs.files import exists
 from uring.utils.inputs.token_files import read_token
 
 _POLL_SECONDS = 0.01
-_WRONG_TOKEN = "{} does not have a token of this node; delete the file to get a new one"
 
 
 class SoleNode(NodeProcess):
@@ -60,7 +61,9 @@ class SoleNode(NodeProcess):
     def _read_settings(self) -> Settings:
         token_id, _, secret = self._token.partition(".")
         if not is_id(token_id):
-            raise ValueError(_WRONG_TOKEN.format(self._folder.token_file))
+            raise ValueError(
+                f"{self._folder.token_file} does not have a token; delete the file to get a new one"
+            )
         options = Options()
         options.parseOptions(
             [
@@ -70,6 +73,10 @@ class SoleNode(NodeProcess):
             ]
         )
         return evolve(options.settings, command="")
+
+    def _open(self) -> None:
+        with _final_refusals():
+            super()._open()
 
     def _listen_on(self, endpoint: str, factory: Factory) -> IListeningPort:
         with self._listener as listener:
@@ -97,7 +104,7 @@ class SoleNode(NodeProcess):
             assign_to_cluster(self._folder.path, self.node.engine.status()["cluster"])
             _answer_parent()
         elif is_current and not is_adding_token:
-            self.fail_stop(_WRONG_TOKEN.format(self._folder.token_file))
+            self.fail_stop(_unknown_token(self._folder))
         else:
             self.reactor.callLater(_POLL_SECONDS, self.report_when_ready)
 
@@ -107,6 +114,17 @@ class SoleNode(NodeProcess):
                 self.reactor.callFromThread(_answer_parent)
         self.reactor.callFromThread(self._stop_reactor)
         exit_after(STOP_SECONDS, 1)
+
+
+@contextmanager
+def _final_refusals() -> Iterator[None]:
+    """Keep the parent from retrying.  It does retry for missing files, which may soon be back."""
+    try:
+        yield
+    except (DirectoryDamaged, DirectoryOutdated) as refusal:
+        with suppress(OSError):  # the terminal may be gone
+            print(f"uring: {refusal}", file=sys.stderr)
+        raise SystemExit(REFUSED) from None
 
 
 def _answer_parent() -> None:
@@ -120,13 +138,26 @@ def _show_warning(event: LogEvent) -> None:
             os.write(2, f"uring: node: {text_line(event)}".encode())
 
 
+def _restore_command(folder: NodeFolder) -> str:
+    backups = shlex.quote(str(backup_folder.configured() or "BACKUP"))
+    return f"{assignment(folder.path)} uring restore {backups} --replace"
+
+
+def _unknown_token(folder: NodeFolder) -> str:
+    return (
+        f"{folder.data} may be another node's data, because it does not know the token in "
+        f"{folder.token_file}.  The service would then run without its own keys, jobs and rings.  "
+        "If you still have its own data, put it back, or mount the right disk.  If that is lost, "
+        f'run "{_restore_command(folder)}".  Only if this is the right data, and its token was '
+        f'removed or replaced, get a new one: run "rm {shlex.quote(str(folder.token_file))}"'
+    )
+
+
 def _require_data(folder: NodeFolder, advice: str) -> None:
     if not has_data(folder.data):
         require_no_restore(folder.data)
-        backups = backup_folder.configured()
         raise ValueError(
-            f"{folder.data} has lost its data; {advice} with: {assignment(folder.path)} uring "
-            f"restore {shlex.quote(str(backups or 'BACKUP'))} --replace"
+            f"{folder.data} has lost its data; {advice} with: {_restore_command(folder)}"
         )
 
 
@@ -138,7 +169,7 @@ def _require_files(folder: NodeFolder, is_replaced: bool) -> None:
         "it back.  If it is gone for good, stop the service, and restore it",
     )
     if is_replaced:
-        mark(folder.data, is_alone=True)
+        mark(folder.data, backup_folder.configured(), is_alone=True)
     if not exists(folder.token_file):
         raise ValueError(
             f"{folder.token_file} was deleted while the service was running; restart "
@@ -163,7 +194,8 @@ def main(folder: NodeFolder, listener: socket.socket, mode: str, alias: NodeFold
             new_cluster.create(folder.data, settings.node_id, settings.endpoint, size)
         _require_data(folder, "put it back, or restore it")
         node.data_alias = alias.data
-        require_original(evolve(node.settings, data_dir=str(alias.data)))
+        with _final_refusals():
+            require_original(evolve(node.settings, data_dir=str(alias.data)))
     except PermissionError as problem:
         raise SystemExit(f"uring: {folder.explain(problem)}") from None
     except (DirectoryError, OSError, UsageError, ValueError) as problem:

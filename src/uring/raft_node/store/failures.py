@@ -32,6 +32,10 @@ class DirectoryDamaged(DirectoryError):
     """The data directory's files are corrupt."""
 
 
+class DirectoryOutdated(DirectoryError):
+    """The data directory may lack acknowledged writes, so an operator must decide."""
+
+
 class DirectoryInUse(DirectoryError):
     """Another process has locked the data directory."""
 
