@@ -225,8 +225,7 @@ class RecoveryTests(SynchronousTestCase):
         self.assertIn("cannot see the copies of a", self.uring("recover", "--force", "--prefer=b"))
 
     def test_abandon_names_the_copies_that_the_worker_has_kept(self) -> None:
-        self.answer("abandon", 0)
-        self.answer("kept_copies", {})
+        self.stop_worker(vnodes=0, suspended=0)
         self.assertNotIn("copies", self.uring("abandon", "a"))
         self.answer("kept_copies", {4: "x", 5: "y"})
         self.assertRegex(self.uring("abandon", "a"), "copies of vnodes 4-5.*save them")

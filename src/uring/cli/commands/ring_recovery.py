@@ -318,6 +318,11 @@ def _abandon_in_named_ring(
 ) -> None:
     ring = client.ring(name)
     before = read_summary(client, name)
+    if any(each["name"] == worker and each["alive"] for each in before["workers"]):
+        from uring.cli.ring_orders.ordering import wait_for_expiry
+
+        wait_for_expiry(ring, [worker])
+        before = read_summary(client, name)
     if kept := {*ring.kept_copies(worker), *_replaced_vnodes(before, worker)}:
         warn(
             f"{worker} has also kept copies of {describe_vnodes(kept)}, which may have writes that "

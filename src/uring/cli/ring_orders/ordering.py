@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from itertools import count
 from typing import Any
+
+import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.client.internal import change_ring, ring_state_of
 from uring.client.named_rings.backups.records import Header
+from uring.client.named_rings.membership.joining import EXPIRY_SECONDS
 from uring.client.sync import Ring
 from uring.core.recipes.rings import ORDERS_NEEDED, RingState, ring_command
 from uring.errors import NotFound
 from uring.utils.backoff import backoff_delay
+from uring.utils.inputs.escaping import printable
 
 POLL_SECONDS = 0.1
 POLL_SECONDS_MAX = 1.0
@@ -71,6 +75,26 @@ def poll(ring: Ring, is_reached: Callable[[RingState], object], seconds: float) 
     while not is_reached(state := read_state(ring)) and time.monotonic() < deadline:
         time.sleep(next(delays))
     return state
+
+
+def wait_for_expiry(ring: Ring, workers: Collection[str]) -> None:
+    """Wait for as long as the leases of dead ``workers`` can last.
+
+    Repeating the command would not help under ``uring up``, whose node renews them when it starts.
+    """
+    term = None
+    deadline = 0.0
+    delays = poll_delays()
+    while alive := sorted((state := ring_state_of(ring)).processes.keys() & workers):
+        if state.term != term:  # a new leader resets each lease to its full TTL
+            term = state.term
+            seconds = max(state.members[each].ttl for each in alive) + EXPIRY_SECONDS
+            deadline = time.monotonic() + seconds
+            text = f"waiting up to {seconds:g} s for the lease of {', '.join(alive)} to expire"
+            click.echo(printable(text), err=True)
+        elif time.monotonic() >= deadline:
+            return
+        time.sleep(next(delays))
 
 
 def wake_workers(ring: Ring, state: RingState) -> RingState:

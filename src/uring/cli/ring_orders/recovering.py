@@ -52,6 +52,9 @@ def recover_from(
     state = ordering.read_state_if_any(ring)
     if state is not None:
         ordering.check_size(header, state)
+        if state.processes.keys() & loss.lost:
+            ordering.wait_for_expiry(ring, loss.lost)
+            state = ordering.read_state(ring)
     loss = _complete(loss, state, reader)
     takeover = None
     if not (dry_run or belongs_to(header, state)):

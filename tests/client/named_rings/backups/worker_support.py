@@ -43,11 +43,11 @@ class WorkerTestCase(FolderTestCase):
         (self.base / "backup").mkdir()
         return self.base / "backup"
 
-    def join(self, name, kind=FolderStorage, ring=None, **options):
+    def join(self, name, kind=FolderStorage, ring=None, ttl=WAIT_SECONDS, **options):
         options = {"backup": str(self.backup), "backup_interval": 0.1} | options
         storage = kind(self.base / name / "vnodes", **options)
         directory = self.base / name / "ring"
-        return (ring or self.ring).join(storage, worker=name, directory=directory, ttl=WAIT_SECONDS)
+        return (ring or self.ring).join(storage, worker=name, directory=directory, ttl=ttl)
 
     def write(self, joined, vnode, text):
         with joined.serving(vnode=vnode):
