@@ -10,10 +10,12 @@ from uring.client.named_rings.backups.options import MEMORY_NAME
 from uring.client.named_rings.folders.space import find_shortage
 from uring.client.named_rings.folders.tree import shown
 from uring.client.named_rings.resources import Resources
+from uring.client.named_rings.storage.permissions import is_denied, permission_advice
 from uring.client.problems import Problem
 from uring.core.recipes.problems import FAILING_STEP, Topic
 
 CHECK_SECONDS = 1.0
+VNODES_PER_CHECK = 64
 
 
 class StorageWatch:
@@ -22,6 +24,8 @@ class StorageWatch:
         self._resources = resources
         self._link = resources.storage.link
         self._folders = [each for each in (self._link.root, resources.options.directory) if each]
+        self._unchecked: list[int] = []
+        """The vnodes whose folders are next in turn."""
 
     @property
     def is_needed(self) -> bool:
@@ -59,7 +63,26 @@ class StorageWatch:
         return await in_thread(root.mark)
 
     def _check(self) -> tuple[str, str, str]:
-        return self._check_root(), self._check_space(), self._check_backup()
+        return (
+            self._check_permissions() or self._check_root(),
+            self._check_space(),
+            self._check_backup(),
+        )
+
+    def _check_permissions(self) -> str:
+        denied = next(filter(is_denied, self._folders), None) or self._check_vnodes()
+        return f"{FAILING_STEP}: {permission_advice(denied)}" if denied else ""
+
+    def _check_vnodes(self) -> str:
+        """Return the root if a vnode's folder is denied.  Subfolders are the tenants' business."""
+        if (root := self._link.root) is None:
+            return ""
+        vnodes = self._unchecked or list(self._resources.gates.served())
+        self._unchecked = vnodes
+        if any(is_denied(os.path.join(root, str(each))) for each in vnodes[:VNODES_PER_CHECK]):
+            return root
+        del vnodes[:VNODES_PER_CHECK]
+        return ""
 
     def _check_root(self) -> str:
         try:

@@ -29,6 +29,7 @@ from uring.client.named_rings.options import JoinOptions
 from uring.client.named_rings.resources import Resources
 from uring.client.named_rings.router_hooks import RouterHooks
 from uring.client.named_rings.serving.blocks import Admission, AsyncBlock, BlockingBlock
+from uring.client.named_rings.storage.permissions import explaining_denial
 from uring.client.named_rings.storage.storage import Binding, VnodeStorage
 from uring.client.named_rings.transfers.receiver import Reception
 from uring.client.workers.errors import StepFailed
@@ -228,7 +229,8 @@ class RingWorker:
 
     async def _join(self, port: Port) -> None:
         resources = self._resources
-        await resources.directory.open(self._options.stop_seconds)
+        with explaining_denial(self._options.directory):
+            await resources.directory.open(self._options.stop_seconds)
         self._warn_if_created_at_startup()
         await self._bind_storage()
         address = await port.open()

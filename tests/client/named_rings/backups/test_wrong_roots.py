@@ -1,6 +1,7 @@
 """A worker does not serve a root that is not its own, and the printed ways out work."""
 
 import json
+import os
 import shutil
 from contextlib import contextmanager
 
@@ -18,6 +19,8 @@ from uring.client.sync import Client
 from uring.client.wrappers import core_of
 from uring.errors import Conflict, Unavailable
 from uring.testing import fresh_node
+
+NOBODY = 65534
 
 
 class RootTestCase(WorkerTestCase):
@@ -184,3 +187,44 @@ class ReplacementTests(RootTestCase):
         with self.join("a") as a:
             self.assertRaises(Unavailable, a.serving(vnode=SIZE - 1).__enter__)
         self.assertEqual(notes(self.root / f"{SIZE - 1}/db"), ["moved"])
+
+
+class PermissionTests(RootTestCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(storage_watch, "CHECK_SECONDS", 0.02)
+        with self.join("a", backup=None) as a:
+            self.write(a, 1, "one")
+        (self.root / "1/archive").mkdir(0o500)
+        for path in self.base, *self.base.rglob("*"):
+            os.chown(path, os.geteuid() or NOBODY, -1)
+
+    @contextmanager
+    def unprivileged(self):
+        user = os.geteuid()
+        os.seteuid(user or NOBODY)
+        try:
+            yield
+        finally:
+            os.seteuid(user)
+
+    def test_a_read_only_folder_is_reported_unless_it_is_a_tenants(self):
+        with self.join("a", backup=None):
+            for folder in self.root, self.root / "1", self.directory:
+                with self.unprivileged():
+                    folder.chmod(0o500)
+                    self.wait_for_notice("permission")
+                    folder.chmod(0o700)
+                    wait_until(lambda: not self.client.health().notices, "the report's end")
+
+    def test_a_start_without_permission_prints_a_command_that_helps(self):
+        for folder, mode in (self.root, 0), (self.directory, 0), (self.directory, 0o500):
+            folder.chmod(mode)
+            with (
+                self.unprivileged(),
+                self.assertRaises(PermissionError) as caught,
+                self.join("a", backup=None),
+            ):
+                pass
+            self.run_printed(str(caught.exception).partition("run as root: ")[2])
+            self.assertEqual(folder.stat().st_mode & 0o700, 0o700)

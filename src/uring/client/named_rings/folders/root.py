@@ -7,7 +7,7 @@ import re
 import shlex
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from urllib.parse import quote
@@ -127,6 +127,8 @@ class Root:
                 f"the storage's root {root} contains the directory {directory}; put them side by "
                 'side, as in FolderStorage("data/vnodes") and directory="data/ring"'
             )
+        with suppress(FileNotFoundError):  # a root that cannot be read must not pass for empty
+            os.stat(self._record)
         if os.path.exists(os.path.join(root, RESTORING_NAME)):
             raise Conflict(
                 f"the restore into the storage's root {root} has not finished; wait for it, or "

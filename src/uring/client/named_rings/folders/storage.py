@@ -21,6 +21,7 @@ from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.swapping import finish_swaps
 from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
+from uring.client.named_rings.storage.permissions import explaining_denial
 from uring.client.named_rings.storage.storage import Binding
 from uring.utils.system.durable_files import sync_directory
 from uring.utils.system.windows import refuse_windows
@@ -127,9 +128,10 @@ class FolderStorage:
         return has_files(self.__root.folder(vnode))
 
     def _bind_to_ring_worker(self, binding: Binding) -> None:
-        self.__root.bind(binding)
-        binding.link.unfinished_swaps = finish_swaps(self.__root.path)
-        remove_leftovers(self.__root.path)
+        with explaining_denial(self.__root.path):
+            self.__root.bind(binding)
+            binding.link.unfinished_swaps = finish_swaps(self.__root.path)
+            remove_leftovers(self.__root.path)
         if (options := self._uring_backup) is not None and binding.directory is not None:
             from uring.client.named_rings.backups.worker.folder_source import FolderSource
 

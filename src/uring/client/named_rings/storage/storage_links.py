@@ -8,15 +8,22 @@ process keeps a list of its workers.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
+from typing import Protocol
 from weakref import WeakValueDictionary
 
 from uring.client.named_rings.orders.source import BackupSource
 
-if TYPE_CHECKING:
-    from uring.client.named_rings.folders.replacement import OpenRoot
-
 _links: WeakValueDictionary[int, StorageLink] = WeakValueDictionary()
+
+
+class HeldRoot(Protocol):
+    """See ``folders/replacement.py``."""
+
+    def is_replaced(self) -> bool: ...
+
+    def mark(self) -> str: ...
+
+    def close(self) -> None: ...
 
 
 class StorageLink:
@@ -39,9 +46,9 @@ class StorageLink:
         """Called in any thread before the storage creates a vnode's folder."""
         self.root: str | None = None
         """The folder that has the storage's data, if that is known."""
-        self.hold_root: Callable[[], OpenRoot | None] = lambda: None
+        self.hold_root: Callable[[], HeldRoot | None] = lambda: None
         """A blocking function that opens that folder, to notice if it is replaced."""
-        self.open_root: OpenRoot | None = None
+        self.open_root: HeldRoot | None = None
         self.source: BackupSource | None = None
         self.unfinished_swaps: list[int] = []
         """The vnodes whose swap the storage could not finish before the worker's start."""
