@@ -92,6 +92,17 @@ class OutdatedWorkerTests(OutdatedDiskTestCase):
             self.assertTrue(self.ring.wait(WAIT_SECONDS))
             self.assertEqual(self.ring.owner(vnode=SIZE - 1).name, "b")
 
+    def test_a_stored_verdict_holds_its_vnodes_while_the_backup_is_unreachable(self):
+        with self.join("a"):
+            keep = self.printed("rm ")
+        self.backup.rename(self.base / "away")
+        with self.join("a") as a, self.join("b", backup=None):
+            self.wait_for_finding("hands no vnodes over")
+            self.assertFalse(core_of(a)._resources.may_send)
+            self.assertEqual(self.ring.owner(vnode=SIZE - 1).name, "a")
+            self.run_printed(keep)
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+
     def test_a_backup_that_hangs_from_the_start_delays_moves_only_briefly(self):
         self.patch(worker_backup, "FIRST_LOOK_SECONDS", 0.2)
         self.patch(worker, "LAST_ROUND_SECONDS", 0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 import time
 from contextlib import suppress
 from functools import partial
@@ -17,6 +18,7 @@ from uring.client.named_rings.backups.worker.folder_source import FolderSource
 from uring.client.named_rings.backups.worker.peer_check import PeerCheck
 from uring.client.named_rings.backups.worker.rounds import Rounds
 from uring.client.named_rings.backups.worker.status import PeerRecord, Status
+from uring.client.named_rings.backups.worker.stored_verdict import find_verdict
 from uring.client.named_rings.folders.root import forget_sequences
 from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.membership.session import Session
@@ -63,6 +65,11 @@ class WorkerBackup:
         self._logged_steps: tuple[str, ...] = ()
         self._first_look_until = runtime.seconds() + FIRST_LOOK_SECONDS
         resources.may_send = False
+        self._verdict: str | None = None
+        """The file with a stored verdict that the disk is a copy, or None before the first look."""
+        self._find_verdict = partial(
+            find_verdict, options.root, resources.options.directory, resources.name
+        )
         self._has_started = False
         self._is_running = False
         self._lease = 0
@@ -127,6 +134,7 @@ class WorkerBackup:
     async def _review_until_left(self) -> None:
         resources = self._resources
         while not self._membership.has_left:
+            await self._read_verdict()
             self._update_handoffs()
             if (session := self._membership.session) is not None:
                 try:
@@ -140,10 +148,15 @@ class WorkerBackup:
         self._rounds.stop()
         self._problem.withdraw()
 
+    async def _read_verdict(self) -> None:
+        """The child reports it only once it has reached the backup."""
+        if self._verdict != "":
+            self._verdict = await self._resources.storage.in_thread(self._find_verdict)
+
     def _update_handoffs(self) -> None:
         """A receiver would back outdated files up as current ones, and report no error."""
         resources = self._resources
-        is_in_doubt = self._rounds.is_disk_in_doubt
+        is_in_doubt = bool(self._verdict) or self._rounds.is_disk_in_doubt
         if is_in_doubt is None:
             is_in_doubt = resources.runtime.seconds() < self._first_look_until
         if resources.may_send == is_in_doubt:
@@ -162,7 +175,8 @@ class WorkerBackup:
         if self._has_outcome and now < self._review_at:
             return
         status = self._rounds.status()
-        status = status._replace(conflict=status.conflict or self._peer_check.conflict)
+        conflict = status.conflict or self._stored_conflict(status) or self._peer_check.conflict
+        status = status._replace(conflict=conflict)
         report = self._report_of(status, now)
         is_failing = report.is_failing(report.reported_at)
         self._update_problem(report, is_failing)
@@ -180,6 +194,20 @@ class WorkerBackup:
         if not status.id:
             await self._find_backup(session)
         await self._check_peer(session)
+
+    def _stored_conflict(self, status: Status) -> BackupConflict | None:
+        if not (self._verdict and status.cause):
+            return None
+        steps = (
+            f"first repair the backup, to see both ways out: {status.cause}",
+            f"{shlex.join(['rm', self._verdict])}  # or on the worker's machine, to keep this "
+            "disk, although the backup may have later writes",
+        )
+        return BackupConflict(
+            "a snapshot or a clone of its disk was noticed earlier, so it hands no vnodes over, "
+            "and now it cannot use the backup",
+            tuple(each.encode(errors="replace").decode() for each in steps),
+        )
 
     def _note_rollbacks(self) -> None:
         source = self._resources.storage.link.source
