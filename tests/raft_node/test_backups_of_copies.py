@@ -1,6 +1,7 @@
 """A node shares its backup directory with a clone or a snapshot of itself."""
 
 import errno
+import shutil
 import subprocess
 
 from twisted.logger import Logger, formatEvent
@@ -188,6 +189,33 @@ class FalseAlarmTests(CopyTestCase):
             self.back_up()
         self.assertNotIn(self.first.encode(), self.note.read_bytes())
         (self.path / self.first).write_bytes(self.content)
+        self.assert_only_the_last_backup_is_left()
+
+
+class FolderTests(CopyTestCase):
+    """The node has made a backup since its folder was copied."""
+
+    def setUp(self):
+        super().setUp()
+        self.copy = shutil.copytree(self.path, self.path.with_name("copy"))
+        self.back_up()
+
+    def swap_copy_in(self):
+        shutil.rmtree(self.path)
+        self.copy.rename(self.path)
+
+    def test_an_older_folder_is_harmless(self):
+        self.swap_copy_in()
+        self.restart()
+        self.assert_only_the_last_backup_is_left()
+
+    def test_a_copy_at_another_path_is_harmless(self):
+        self.path = self.copy
+        self.restart()
+        self.assert_only_the_last_backup_is_left()
+
+    def test_a_folder_that_is_replaced_under_the_node_is_harmless(self):
+        self.swap_copy_in()
         self.assert_only_the_last_backup_is_left()
 
 
