@@ -45,6 +45,7 @@ class PeriodicTestCase(SynchronousTestCase):
         directory = harness.node.context.directory
         instance = directory.identity.instance_id.hex()
         note = BackupNote(directory.path / NOTE, instance, directory.log.last_index())
+        self.addCleanup(note.close)
         found = PeriodicBackups(
             harness.node.context,
             harness.node.engine.begin_backup,

@@ -3,6 +3,8 @@
 import errno
 import shutil
 import subprocess
+from pathlib import Path
+from unittest import mock
 
 from twisted.logger import Logger, formatEvent
 
@@ -254,6 +256,27 @@ class UnusableNoteTests(CopyTestCase):
         self.note.write_bytes(outdated)
         self.fill_disk()
         self.restart()
+        self.assert_only_the_last_backup_is_left()
+
+    def test_backups_made_while_the_directory_was_read_only_are_no_clones(self):
+        def denied(method):
+            def call(path, *arguments, **options):
+                if path == self.note and arguments != ("rb",) and options.get("mode") != "rb":
+                    raise PermissionError(errno.EACCES, "Permission denied")
+                return method(path, *arguments, **options)
+
+            return call
+
+        # A clone that was set aside long ago must not matter.
+        clone = self.path / self.plant()
+        self.back_up()
+        clone.unlink()
+        patch = self.fill_disk()
+        with mock.patch.multiple(Path, open=denied(Path.open), unlink=denied(Path.unlink)):
+            self.back_up()
+        patch.restore()
+        self.restart()
+        self.assertEqual(self.notices(), [])
         self.assert_only_the_last_backup_is_left()
 
     def test_a_known_clone_is_not_forgotten_because_the_note_cannot_be_written(self):

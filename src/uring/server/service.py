@@ -304,6 +304,7 @@ class NodeService(ApiService):
         directory = self._directory
         instance = directory.identity.instance_id.hex()
         note = BackupNote(directory.path / NOTE, instance, directory.log.last_index())
+        self._add(stop=note.close)
 
         def archive(cluster: str) -> Archive:
             reserve = settings.disk_reserve_mb << 20

@@ -1,8 +1,10 @@
 """The doctor's advice in each state of a quota and a disk."""
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.diagnosis.results import answer, findings, line
+from uring.core.diagnosis.findings import Kind
 from uring.raft_node.maintenance import headroom
 
 ABOVE_QUOTA = {"fault_codes": ["space"], "faults": ["the keys exceed --quota-mb (1)"]}
@@ -12,6 +14,16 @@ LITTLE_SPACE = {"disk_free": 1 << 20, "disk_total": 1 << 30}
 def finding(**status):
     (found,) = findings([answer(1, line(1, age=0.0), line(2), line(3, **status))])
     return found
+
+
+class WriteTests(SynchronousTestCase):
+    def test_a_failed_test_write_is_a_matter_of_permissions_and_a_late_one_of_speed(self):
+        denied = "nothing can be written to /srv/uring: [Errno 13] Permission denied"
+        (found,) = findings([evolve(answer(1), write_error=denied)])
+        self.assertEqual((found.kind, found.evidence), (Kind.DIRECTORY, (denied,)))
+        self.assertRegex(found.next[-1], "chmod -R u.rwX /srv/uring .* permission")
+        (found,) = findings([evolve(answer(1), write_error="no answer in time")])
+        self.assertEqual(found.kind, Kind.SLOW_DISK)
 
 
 class SpaceTests(SynchronousTestCase):

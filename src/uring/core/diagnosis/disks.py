@@ -35,6 +35,8 @@ FREE_MIN = 64 * MIB
 FREE_SHARE = 0.05
 FREE_ENOUGH = 2**30
 """A disk with this many free bytes is not reported, even if less than FREE_SHARE of it is free."""
+UNWRITABLE = "nothing can be written to"
+"""Marks a test write that has failed, unlike one that has timed out."""
 _FREE_QUOTA = "delete keys, cancel timers, or restart the nodes with a higher --quota-mb"
 _DRAIN = "if due timers take the space, run their workers and fix the jobs that fail"
 _BLOCKED = "if a set's running jobs all wait for space, more workers do not help: raise --quota-mb"
@@ -93,6 +95,24 @@ def _check_disk(member: MemberView) -> Finding | None:
     return evolve(finding, evidence=[*finding.evidence, work])
 
 
+def check_writes(member: MemberView) -> Finding | None:
+    """Report a member that cannot create files.  It keeps working until it needs a new one."""
+    error = member.answer.write_error if member.answer else ""
+    if UNWRITABLE not in error or _is_full(member):
+        return None
+    place = shlex.quote(member.location[1] or "DIR")
+    return Finding(
+        Kind.DIRECTORY,
+        member.name,
+        "it cannot create files in its data directory, so it stops as soon as it needs one",
+        [error],
+        (
+            f"ls -ld {place}; findmnt -T {place}  # on its machine: check the owner and the mount",
+            f"chmod -R u+rwX {place}  # if the owner lacks the permission to write",
+        ),
+    )
+
+
 def check_speed(cluster: Cluster, member: MemberView) -> Finding | None:
     evidence = _slowness(member)
     if not evidence:
@@ -123,7 +143,7 @@ def _slowness(member: MemberView) -> list[str]:
         evidence.append(f"its last {count} log writes took {mean:.0f} ms on average")
     if "disk" in (entry.get("fault_codes") or ()):
         evidence += map(str, entry.get("faults", ()))
-    if answer is not None and answer.write_error and not _is_full(member):
+    if answer and answer.write_error and not (_is_full(member) or check_writes(member)):
         evidence.append(answer.write_error)
     return evidence
 

@@ -11,7 +11,7 @@ from uring.core.diagnosis.cluster_view import (
     MemberView,
     Outcome,
 )
-from uring.core.diagnosis.disks import check_space, check_speed
+from uring.core.diagnosis.disks import check_space, check_speed, check_writes
 from uring.core.diagnosis.findings import (
     Finding,
     Kind,
@@ -89,6 +89,7 @@ def check_member(
     """Yield the findings about one member."""
     if member.is_alive:
         yield _behind(view, cluster, member) or _isolated(cluster, member)
+        yield check_writes(member)
         yield check_speed(cluster, member)
         if member.latest.get("data_exposed"):
             host, data_dir = member.location

@@ -9,13 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import BinaryIO
 
 from attrs import define, field
 
 from uring.raft_node.backup.names import Kept, parse_name
 from uring.raft_node.store import records
 from uring.raft_node.store.failures import StoreDamaged
-from uring.utils.system.durable_files import replace_file
+from uring.utils.system.durable_files import replace_file, sync
 
 NOTE = "backup-names"
 MISSING_MAX = 100
@@ -33,6 +34,16 @@ class BackupNote:
     """Why the note could not be read or written.  The next backup that is noted clears it."""
     _is_own: dict[str, bool] = field(factory=dict, init=False)
     _is_loaded: bool = field(default=False, init=False)
+    _has_copy: bool = field(default=False, init=False)
+    _file: BinaryIO | None = field(default=None, init=False)
+    """The note stays open, so that it can be emptied if its directory becomes unwritable."""
+
+    def __attrs_post_init__(self) -> None:
+        self._reopen()
+
+    def close(self) -> None:
+        if self._file:
+            self._file.close()
 
     def own(self, found: Sequence[Kept], instance_of: Callable[[Kept], str]) -> list[Kept]:
         """Return the node's own backups among all that were ``found`` under its name."""
@@ -55,8 +66,9 @@ class BackupNote:
         names = {each.name for each in found}
         for name in [each for each in self._is_own if each not in names][:-MISSING_MAX]:
             del self._is_own[name]
+        self._is_own |= new
+        self._has_copy = not all(self._is_own[name] for name in names)
         if new:
-            self._is_own |= new
             self._save()
         return [each for each in found if self._is_own[each.name]]
 
@@ -69,13 +81,16 @@ class BackupNote:
     def withdraw(self, name: str) -> None:
         """Note that a copy has taken ``name`` first."""
         self._is_own[name] = False
+        self._has_copy = True
         self._save()
 
     def _load(self) -> bool:
         """Read the note, and return whether it can be trusted to have all the node's backups."""
         self._is_loaded = True
         try:
-            self._is_own = records.decode(NOTE.encode(), self.path.read_bytes(), dict[str, bool])
+            if not (content := self.path.read_bytes()):
+                return False
+            self._is_own = records.decode(NOTE.encode(), content, dict[str, bool])
         except FileNotFoundError:
             return False
         except (OSError, StoreDamaged) as problem:
@@ -91,8 +106,18 @@ class BackupNote:
         except OSError as problem:
             self.problem = f"cannot write the file {NOTE} in the data directory: {problem.strerror}"
             # With an outdated note, the next start would take the node's backups for a copy's.
-            if all(self._is_own.values()):
-                with suppress(OSError):
-                    self.path.unlink()
+            if self._file and not self._has_copy:
+                with suppress(OSError, ValueError):  # The node may have stopped, and closed it.
+                    self._file.truncate(0)
+                    sync(self._file.fileno())
             return False
+        finally:
+            self._reopen()
         return True
+
+    def _reopen(self) -> None:
+        if self._file is None or not self._file.closed:
+            with suppress(OSError):
+                file = self.path.open("r+b", buffering=0)
+                self.close()
+                self._file = file

@@ -15,6 +15,7 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from uring.core.diagnosis.disks import UNWRITABLE
 from uring.errors import Unavailable
 from uring.utils.system.durable_files import sync_data
 
@@ -74,7 +75,7 @@ class DiskProbe:
     def _measured(self, found: list[float] | Failure) -> None:
         waiting, self._waiting = self._waiting, []
         if isinstance(found, Failure):
-            why = f"nothing can be written to {self.directory}: {found.getErrorMessage()}"
+            why = f"{UNWRITABLE} {self.directory}: {found.getErrorMessage()}"
             for answer in waiting:
                 answer.errback(Unavailable(why))
             return
