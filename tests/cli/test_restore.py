@@ -10,6 +10,7 @@ from itertools import count
 from pathlib import Path
 from unittest import mock
 
+from attrs import evolve
 from click.testing import CliRunner
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
@@ -21,6 +22,7 @@ from tests.support.waiting import WAIT_SECONDS
 from uring.cli.main import main
 from uring.cli.one_machine.empty_start import EmptyStart
 from uring.cli.one_machine.folder import NodeFolder
+from uring.core.keyspace.state_machine import StateMachine
 from uring.raft_node.backup import hung_disk
 from uring.raft_node.store.directory import open_directory
 from uring.raft_node.store.failures import DirectoryError
@@ -35,16 +37,18 @@ class RestoreTestCase(SynchronousTestCase):
         self.folder.mkdir()
         self.patch(restore, "open_directory", partial(open_directory, journal_bytes=1 << 20))
 
-    def backup(self, name, keys, cluster=b"a"):
+    def backup(self, name, keys, cluster=b"a", instance=b"a" * 16):
         """Write a backup that is an hour newer than the previous one."""
         harness, taken = make_harness(self.mktemp()), 3600.0 * next(self.hours)
         self.addCleanup(harness.close)
         harness.settle()
         for number in range(keys):
             harness.submit(put(f"key {number}", "value"))
-        harness.settle()
+            harness.settle()
         harness.node.context.facts = lambda: {"wall_time": taken}
         harness.node.context.directory.set_cluster_id(cluster * 16, replace=True)
+        directory = harness.node.context.directory
+        directory.identity = evolve(directory.identity, instance_id=instance)
         source, pieces = harness.node.engine.begin_backup(), []
         while not pieces or pieces[-1]:
             source.next(pieces.append)
@@ -146,7 +150,7 @@ class FolderTests(RestoreTestCase):
         good = self.backup("good.backup", 2)
         damaged = self.backup("damaged.backup", 3)
         damaged.write_bytes(damaged.read_bytes()[:-1])
-        self.backup("of-a-lagging-member.backup", 0)
+        self.backup("of-a-lagging-member.backup", 0, instance=b"b" * 16)
         result = self.restore(self.folder, "--json", *self.place())
         self.assertEqual(json.loads(result.stdout)["file"], str(good))
         self.assertIn(f"skipped {damaged}", result.stderr)
@@ -158,6 +162,25 @@ class FolderTests(RestoreTestCase):
             self.assertIn(f"{file}: ", self.refused(self.folder, *self.place()))
         files[0].write_bytes(files[0].read_bytes()[:-1])
         self.assertIn("2 clusters", self.refused(self.folder, *self.place()))
+
+    @slow
+    def test_backups_of_two_histories_are_listed_instead(self):
+        self.backup("oldest.backup", 0)
+        files = [self.backup("original.backup", 2), self.backup("clone.backup", 1)]
+        files.append(self.backup("newest.backup", 3))
+        message = self.refused(self.folder, *self.place())
+        self.assertIn("two histories", message)
+        for file in files:
+            self.assertIn(f"{file}: ", message)
+        files[1].write_bytes(files[1].read_bytes()[:-1])
+        self.assertIn(str(files[2]), self.restore(self.folder).stdout)
+
+    @slow
+    def test_members_that_differ_at_the_same_index_are_two_histories(self):
+        self.backup("original.backup", 2)
+        with mock.patch.object(StateMachine, "revision", lambda *arguments: 1000):
+            self.backup("clone.backup", 2, instance=b"b" * 16)
+        self.assertIn("two histories", self.refused(self.folder, "--check"))
 
     def test_an_empty_folder_is_refused(self):
         self.assertIn("no intact backup", self.refused(self.folder, "--check"))

@@ -9,15 +9,22 @@ from pathlib import Path
 import click
 
 from uring.cli.commands.backup import file_errors
-from uring.cli.output import fields, local_time, show, show_text
+from uring.cli.output import fields, show, show_text
 from uring.cli.parameter_types import UserPath
 from uring.cli.progress import progress_bar, warn
 from uring.cli.restore_target import NodeTarget, data_nearby, find_target
 from uring.cli.settings import Settings
-from uring.raft_node.backup.contents import Contents, find_fuller, newest_by_cluster, read_contents
+from uring.raft_node.backup.contents import (
+    Contents,
+    find_contradiction,
+    find_fuller,
+    newest_by_cluster,
+    read_contents,
+)
 from uring.raft_node.store.directory import has_data
 from uring.utils.inputs.escaping import one_line
 from uring.utils.inputs.files import exists
+from uring.utils.inputs.local_time import local_time
 
 CLOCK_SECONDS = 5.0
 """How many seconds a backup's timestamp may be in the future before WRONG_CLOCK is shown."""
@@ -129,13 +136,21 @@ def _choose(folder: Path) -> Contents:
     if not intact:
         raise ValueError("there is no intact backup in this folder; check that its disk is mounted")
     if len(newest) > 1:
-        for each in intact:
-            click.echo(one_line(_describe(each)), err=True)
-        raise ValueError(
-            f"this folder has backups of {len(newest)} clusters, and the newest may lack your "
-            "data; run this command again with one of the files above"
+        doubt = f"this folder has backups of {len(newest)} clusters"
+    elif rivals := find_contradiction(folder, intact[0].manifest.cluster):
+        intact = list({each.path: each for each in (*intact, *rivals)}.values())
+        doubt = (
+            "this folder has backups of two histories, as from a clone or a snapshot of a node "
+            "(unless its clock was set back)"
         )
-    return intact[0]
+    else:
+        return intact[0]
+    for each in intact:
+        click.echo(one_line(_describe(each)), err=True)
+    raise ValueError(
+        f"{doubt}, and the newest may lack your data; run this command again with one of the files "
+        "above"
+    )
 
 
 def _preview(settings: Settings, file: Path) -> Contents:
