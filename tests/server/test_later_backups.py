@@ -17,6 +17,7 @@ from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.backup_file import read_manifest
 from uring.raft_node.members.member import MemberRecord
 from uring.raft_node.store.directory import open_directory
+from uring.raft_node.store.failures import DirectoryOutdated
 from uring.server import later_backups
 from uring.server.data_replacement import BEHIND
 
@@ -130,15 +131,30 @@ class SnapshotTests(OnlyNodeTestCase):
     async def test_a_node_whose_log_has_all_entries_starts(self):
         await (await self.start(self.top / "original")).stopService()
 
-    def test_a_member_that_is_not_alone_may_lag_behind(self):
-        settings = self.create().settings
+    def start_as_one_of_two(self, **identity):
         with closing(open_directory(self.data, 1)) as directory:
-            lines = directory.state.member_addresses
-            directory.state.member_addresses = lines | {2: MemberRecord("b:1").line()}
-            later_backups.require_no_later_backup(settings, directory)
-            directory.state.member_addresses = lines
+            directory.state.member_addresses |= {2: MemberRecord("b:1").line()}
+            directory.identity = evolve(directory.identity, **identity)
+            later_backups.require_no_later_backup(self.create().settings, directory)
+
+    def test_a_member_may_lag_behind_other_members_and_its_own_lost_disk(self):
+        self.start_as_one_of_two(instance_id=b"a new disk's own")
+        with closing(open_directory(self.data, 1)) as directory:  # a founder, replaying its log
             directory.identity = evolve(directory.identity, instance_id=b"a new disk's own")
-            later_backups.require_no_later_backup(settings, directory)
+            later_backups.require_no_later_backup(self.create().settings, directory)
+        for each in list(self.backups.glob("*.backup")):
+            each.rename(each.with_name(each.name.replace("node1", "node2")))
+        self.start_as_one_of_two()
+
+    async def test_one_of_several_members_is_refused_behind_its_own_backup(self):
+        message = str(self.assertRaises(DirectoryOutdated, self.start_as_one_of_two))
+        self.assertRegex(message, "put it back.*uring members remove 1.*uring recover")
+        self.run_printed(message, "uring restore")
+        await self.assert_healthy_with_higher_tokens()
+
+    def test_one_of_several_members_can_set_its_old_files_aside(self):
+        self.run_printed(str(self.assertRaises(DirectoryOutdated, self.start_as_one_of_two)), "cd")
+        self.assertEqual({each.name[:4] for each in self.data.iterdir()}, {"LOCK", "repl"})
 
     async def test_a_folder_that_hangs_is_reported_and_does_not_prevent_the_start(self):
         node = self.create()

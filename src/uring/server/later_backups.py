@@ -1,13 +1,13 @@
-"""Keeps a cluster's only member from starting on a disk that is older than its backups.
+"""Keeps a member from starting on a disk that is older than its backups.
 
-Other members would notice such a disk (``raft_node/members/rollback_detection.py``).  Without them,
-only the backups show that the cluster has gone further.
+Other members notice such a disk only if they have kept running
+(``raft_node/members/rollback_detection.py``).  Otherwise, only the backups show that the cluster
+has gone further.
 """
 
 from __future__ import annotations
 
 import os
-import shlex
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,38 +16,54 @@ from twisted.logger import Logger
 
 from uring.core.diagnosis.backups import set_aside_command
 from uring.raft_node.backup import hung_disk
-from uring.raft_node.backup.contents import Series, successors, survey
-from uring.raft_node.backup.names import name_prefix, parse_name
+from uring.raft_node.backup.backup_file import BackupDamaged, read_manifest
+from uring.raft_node.backup.contents import OPENED_MAX, Series, successors, survey
+from uring.raft_node.backup.names import name_prefix, shell_patterns
 from uring.raft_node.backup.replacement import has_replaced
 from uring.raft_node.store.directory import JOURNAL, DataDirectory
 from uring.raft_node.store.failures import DirectoryOutdated, StoreDamaged
+from uring.raft_node.store.identity import Identity
 from uring.raft_node.store.journal import peek
 from uring.server.data_replacement import BEHIND
 from uring.server.options import Settings
 from uring.server.recover import members_of
-from uring.server.repair_commands import STOP_SUPERVISOR, recover_command, restore_command
+from uring.server.repair_commands import (
+    STOP_SUPERVISOR,
+    add_again,
+    recover_command,
+    restore_command,
+)
 from uring.utils.system.durable_files import replace_file
 
 _log = Logger(namespace="uring.store")
 
 
 def require_no_later_backup(settings: Settings, directory: DataDirectory) -> None:
-    """Raise DirectoryOutdated if the node is alone, and a backup has writes that its log lacks."""
-    if settings.backup_dir is None or not _is_only_member(directory):
+    """Raise DirectoryOutdated if a backup proves that the node's log has lost writes."""
+    identity = directory.identity
+    if settings.backup_dir is None or not identity.cluster_id:
         return
     folder = Path(settings.backup_dir).absolute()
-    cluster = directory.identity.cluster_id.hex()
-    last = directory.log.last_index()
     path = Path(settings.data_dir).absolute()
+    last = directory.log.last_index()
+    is_alone = _is_only_member(directory)
+
+    def search() -> tuple[_Later | None, int]:
+        found = survey(hung_disk.responsive(folder))
+        if is_alone:
+            return _find_later(found, identity.cluster_id.hex(), last), len(found)
+        return _find_own_later(found, identity, last), len(found)
+
     try:
-        found = hung_disk.briefly(lambda: survey(hung_disk.responsive(folder)))
+        later, clusters = hung_disk.briefly(search)
     except OSError as problem:
         # A supervisor keeps restarting the node, and one slow answer must not undo a refusal.
         if was_refused(directory):
+            ways = _keep_disk(settings) if is_alone else _ways_of_member(settings, "BACKUP")
             raise DirectoryOutdated(
                 f"{path}: an earlier start has found a backup that is newer than this "
                 f"data, and {folder} cannot be read now ({problem.strerror}); repair that, and "
-                f"start again.  {_keep_disk(settings)}.  {STOP_SUPERVISOR}"
+                f"start again.  {ways}.  {STOP_SUPERVISOR}"
             ) from None
         _log.warn(
             "cannot check whether {folder} has newer backups than this node's data: {reason}",
@@ -55,16 +71,21 @@ def require_no_later_backup(settings: Settings, directory: DataDirectory) -> Non
             reason=problem.strerror,
         )
         return
-    later = _find_later(found, cluster, last)
     if later is None:
         with suppress(OSError):
             (directory.path / BEHIND).unlink()
         return
     with suppress(OSError):
         replace_file(directory.path / BEHIND, _position(directory) + os.fsencode(folder))
+    if not is_alone:
+        raise DirectoryOutdated(
+            f"{path}: {later.evidence}, so this disk is an old copy, and lacks writes that the "
+            "member has acknowledged.  If you still have the original directory, put it back, or "
+            f"mount its disk.  {_ways_of_member(settings, later.backup)}.  {STOP_SUPERVISOR}"
+        )
     # "uring restore" may refuse to choose among several clusters.
-    restore = restore_command(settings, folder if len(found) == 1 else later.backup)
-    set_aside = set_aside_command(str(folder), sorted(set(map(_pattern, later.files))))
+    restore = restore_command(settings, folder if clusters == 1 else later.backup)
+    set_aside = set_aside_command(str(folder), shell_patterns(later.files))
     raise DirectoryOutdated(
         f"{path}: {later.evidence}, so the node would lose writes and repeat fencing "
         "tokens.  Either this disk is an old copy, or a clone uses the same --backup-dir; first "
@@ -150,12 +171,39 @@ def _find_later(found: dict[str, Series], cluster: str, last: int) -> _Later | N
     return _Later(own.newest, evidence, files + others, doubt)
 
 
-def _pattern(backup: Path) -> str:
-    """Return a pattern for all backups under that name, because a clone may have earlier ones."""
-    if parsed := parse_name(backup.name):
-        cluster, node, _ = parsed
-        return f"{name_prefix(cluster, node)}*.backup"
-    return shlex.quote(backup.name)
+def _find_own_later(found: dict[str, Series], identity: Identity, last: int) -> _Later | None:
+    """Look only at backups of this very data directory, because a member may lag behind others.
+
+    A backup has only applied entries, and those are durable, so no crash takes them from the log.
+    """
+    cluster = identity.cluster_id.hex()
+    series = found.get(cluster[:8])
+    own = [
+        path
+        for index, path in (series.files if series else ())
+        if index > last and path.name.startswith(name_prefix(cluster, identity.node_id))
+    ]
+    for path in own[:OPENED_MAX]:
+        with suppress(BackupDamaged, OSError):
+            manifest = read_manifest(path)
+            if series and manifest.instance == identity.instance_id.hex():
+                evidence = (
+                    f"the log ends at entry {last}, but this member's own backup {path} has entry "
+                    f"{manifest.index}"
+                )
+                return _Later(series.newest, evidence, own)
+    return None
+
+
+def _ways_of_member(settings: Settings, backup: str | Path) -> str:
+    return (
+        "Otherwise, if a majority of the members work on their original disks, "
+        f"{add_again(settings)}.  If the disks of a majority went back in time, stop all members, "
+        "and continue on one only, as docs/operations/lost-quorum.md describes: if a member still "
+        "has its original disk, recover from that one.  If none has, restore the newest backup of "
+        f'any member, which here is: "{restore_command(settings, backup)}".  {_keep_disk(settings)}'
+        ".  After a restore or a recovery, move the other members' data away, and add them again"
+    )
 
 
 def _keep_disk(settings: Settings) -> str:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import shlex
+import time
 from pathlib import Path
 
 from uring.raft_node.peers.address import advertised
+from uring.server.data_replacement import REPLACED, node_files
 from uring.server.options import Settings
 
 STOP_SUPERVISOR = "Before you run any of these commands, stop the supervisor that restarts the node"
@@ -24,6 +26,17 @@ def restore_command(settings: Settings, backup: str | Path | None = None) -> str
 def recover_command(settings: Settings) -> str:
     """Return the command that makes the node's data a new cluster, with higher fencing tokens."""
     return f"uring recover --id {settings.node_id} --data-dir {_quoted(settings.data_dir)} --yes"
+
+
+def add_again(settings: Settings) -> str:
+    """Return the steps that set a member's data aside, and add the member again."""
+    aside = REPLACED + time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    files = " ".join(node_files(Path(settings.data_dir)))
+    return (
+        f'run "cd {_quoted(settings.data_dir)} && mkdir {aside} && mv {files} {aside}", start the '
+        f'node with --peer and without --bootstrap, and run "uring members remove '
+        f'{settings.node_id} && uring members add {settings.node_id}"'
+    )
 
 
 def _quoted(path: str | Path) -> str:

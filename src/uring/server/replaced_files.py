@@ -9,7 +9,6 @@ from __future__ import annotations
 import errno
 import os
 import shlex
-import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,10 +17,15 @@ from attrs import define, field
 from uring.raft_node.store.directory import JOURNAL, DataDirectory, has_data
 from uring.raft_node.store.failures import DirectoryOutdated, StoreFailed
 from uring.raft_node.store.journal import PAGE
-from uring.server.data_replacement import MARKER, REPLACED, node_files
+from uring.server.data_replacement import MARKER
 from uring.server.later_backups import backup_beyond
 from uring.server.options import Settings
-from uring.server.repair_commands import STOP_SUPERVISOR, recover_command, restore_command
+from uring.server.repair_commands import (
+    STOP_SUPERVISOR,
+    add_again,
+    recover_command,
+    restore_command,
+)
 from uring.utils.system.durable_files import sync_directory, write_new_file
 
 CHECK_SECONDS = 1.0
@@ -127,14 +131,9 @@ def _ways_out(settings: Settings, path: Path) -> str:
     alone = _ways_out_alone(settings, path)
     if is_alone:
         return f"Otherwise, {alone}"
-    aside = REPLACED + time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    node_id = settings.node_id
     return (
-        f'Otherwise, if a majority of the members work, run "cd {shlex.quote(str(path))} && mkdir '
-        f'{aside} && mv {" ".join(node_files(path))} {aside}", start the node with --peer and '
-        f'without --bootstrap, and run "uring members remove {node_id} && uring members add '
-        f'{node_id}".  If the majority is lost, read docs/operations/lost-quorum.md, and on one '
-        f"node only, {alone}"
+        f"Otherwise, if a majority of the members work, {add_again(settings)}.  If the majority is "
+        f"lost, read docs/operations/lost-quorum.md, and on one node only, {alone}"
     )
 
 

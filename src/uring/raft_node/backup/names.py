@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import calendar
 import re
+import shlex
 import time
+from collections.abc import Iterable
+from pathlib import Path
 
 from attrs import field, frozen
 
@@ -30,6 +33,15 @@ def name_prefix(cluster: str, node: int) -> str:
 def format_name(cluster: str, node: int, taken: float, index: int) -> str:
     stamp = time.strftime(_STAMP, time.gmtime(taken))
     return f"{name_prefix(cluster, node)}{stamp}-{index}.backup"
+
+
+def shell_patterns(backups: Iterable[Path]) -> list[str]:
+    """Return patterns for ``backups``, and for all others that their nodes write."""
+    patterns = set()
+    for each in backups:
+        parsed = parse_name(each.name)
+        patterns.add(f"{name_prefix(*parsed[:2])}*.backup" if parsed else shlex.quote(each.name))
+    return sorted(patterns)
 
 
 def parse_name(name: str) -> tuple[str, int, Kept] | None:
