@@ -246,6 +246,15 @@ class StrangerTests(SynchronousTestCase):
         (found,) = findings([answer(1, peer_problems=[told])])
         self.assertEqual((found.kind, found.subject), (Kind.ID_TAKEN, "the node at 10.0.0.9:8080"))
 
+    def test_a_refusal_from_before_a_member_was_added_again_is_no_taken_id(self) -> None:
+        told = [problem("instance", 3)]
+        self.assertEqual(kinds(answer(1, peer_problems=told, connected=[2]), answer(3)), [])
+        twin = answer(1, peer_problems=told, connected=[2, 3])
+        self.assertEqual(kinds(twin, answer(3)), [Kind.ID_TAKEN])
+        told = [problem("instance", 1, by="there")]
+        joining = answer(3, line(3), cluster=None, peer_problems=told)
+        self.assertNotIn(Kind.ID_TAKEN, kinds(answer(1), joining))
+
     def test_two_clusters(self) -> None:
         """Endpoints of two clusters are a finding."""
         other = answer(9, line(9, age=0.0), cluster=TWO, leader=9)

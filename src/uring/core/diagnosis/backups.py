@@ -24,15 +24,16 @@ def check_backups(view: ClusterView) -> Iterator[Finding]:
                 yield _other_copy(member, copy, is_alone=len(cluster.members) == 1)
             if problem := backup.get("note_problem"):
                 yield _unusable_note(member, problem)
-            if backup["problem"]:
+            # A node that has stopped serving has a finding of its own.
+            if backup["problem"] and "diverged" not in (member.latest.get("fault_codes") or ()):
                 yield _failing(member, backup, cluster.command)
 
 
-def set_aside_command(directory: str, patterns: Iterable[str]) -> str:
+def set_aside_command(directory: str, patterns: Iterable[str], name: str = "set-aside") -> str:
     """Return the command that hides the backups that match the shell's ``patterns``."""
     folder = shlex.quote(directory)
     files = " ".join(f"{folder}/{each}" for each in patterns)
-    return f"mkdir -p {folder}/set-aside && mv {files} {folder}/set-aside"
+    return f"mkdir -p {folder}/{name} && mv {files} {folder}/{name}"
 
 
 def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
@@ -99,7 +100,7 @@ def _unusable_note(member: MemberView, problem: str) -> Finding:
 
 
 def _failing(member: MemberView, backup: Mapping[str, Any], command: str) -> Finding:
-    last = "it has no backups"
+    last = "since its start, it has neither made a backup nor been able to find an earlier one"
     if backup["last"]:
         taken = datetime.fromtimestamp(backup["last_taken"], UTC)
         last = f"its last backup is from {taken:%F %T} UTC: {backup['last']}"

@@ -10,6 +10,7 @@ from uring.core.diagnosis.cluster_view import (
 from uring.core.diagnosis.findings import (
     Finding,
     Kind,
+    replace_member,
 )
 
 _TEXT = "it has stopped serving: this member or others run on an old or copied disk"
@@ -27,6 +28,7 @@ def _diverged(cluster: Cluster, result: ProbeResult) -> Finding:
         "compare the members above: whose disk was restored, cloned or remounted? This node may "
         "have the only copy of acknowledged writes, so keep its data directory",
         "if the right disk of a member still exists: stop that member, and start it with that disk",
+        *_add_again(cluster, result),
         f"otherwise decide which member's data to keep: see {_MANUAL}",
     )
     # Name the node by the address that we probed.  If it runs on a cloned disk, the address that it
@@ -34,6 +36,19 @@ def _diverged(cluster: Cluster, result: ProbeResult) -> Finding:
     subject = f"node {result.id} ({plain(result.address)})"
     reason = str(result.status.get("unavailable"))
     return Finding(Kind.WRONG_DISK, subject, _TEXT, [reason, *logs], advice)
+
+
+def _add_again(cluster: Cluster, result: ProbeResult) -> list[str]:
+    member = cluster.members.get(result.id)
+    # A clone runs beside the member, which must stay.
+    if member is None or member.answer is not result or not cluster.serves:
+        return []
+    return [
+        "only if this node's disk is the old one, and the others have their original disks: stop "
+        f"it, move its data directory away, start it with {cluster.peer_option} and without "
+        "--bootstrap, and run:",
+        *replace_member(cluster, member),
+    ]
 
 
 def _log_of(result: ProbeResult) -> str:

@@ -108,6 +108,10 @@ class RefusedNodes:
         """Report a connection between a member and another node that either side rejected."""
         member = cluster.members.get(problem.node or 0)
         if problem.code == "instance" and problem.by == "here" and member is not None:
+            # Once a member is added again, its refusal stays on record until it has reconnected.
+            is_connected = member.id in (result.status.get("connected") or ())
+            if member.is_alive and problem.address == member.address and not is_connected:
+                return
             why = f"node {result.id} refuses it: {problem.reason}"
             self._other_directory(cluster, member, problem.address, problem.reason, why)
         elif problem.code == "cluster":
@@ -212,8 +216,10 @@ class RefusedNodes:
             )
             return
         cluster = self.view.cluster(met[0]) if met else None
+        member = cluster.members.get(result.id) if cluster is not None else None
+        was_added = member is not None and member.instance in ("", result.status.get("instance"))
         for problem in result.problems:
-            if problem.code == "instance":
+            if problem.code == "instance" and not was_added:
                 self._refused_for_directory(result, name, problem, cluster)
                 return
             if self._id_or_trust(result, problem):
