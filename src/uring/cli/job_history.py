@@ -8,10 +8,11 @@ from textwrap import indent
 import click
 from attrs import asdict
 
-from uring.cli.output import local_time, show_list, show_text
+from uring.cli.output import show_list, show_text
 from uring.cli.settings import Settings
 from uring.client import PastRun
 from uring.utils.inputs.escaping import printable
+from uring.utils.inputs.local_time import local_time
 
 ALL_TRACEBACKS = click.option(
     "--all-tracebacks", is_flag=True, help="Show all stored tracebacks, not only the newest."

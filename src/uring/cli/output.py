@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterable, Sequence
-from datetime import datetime
 from typing import Any
 
 import click
@@ -71,13 +70,6 @@ def show_list(settings: Settings, value: Any, rows: Iterable[Sequence[Any]], *he
         show_json(value)
     else:
         show_table(rows, *heads)
-
-
-def local_time(seconds: float | None) -> str | None:
-    """Format a Unix timestamp as ISO 8601 in the local time zone."""
-    if seconds is None:
-        return None
-    return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
 
 
 def timetable_text(cron: str | None, every: float | None, zone: str) -> str:

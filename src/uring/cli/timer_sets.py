@@ -12,7 +12,7 @@ from attrs import frozen
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.job_history import traceback_text
-from uring.cli.output import local_time, one_line
+from uring.cli.output import one_line
 from uring.cli.progress import warn
 from uring.client import Timer
 from uring.client.internal import requester_of
@@ -23,6 +23,7 @@ from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys, WorkerInfo
 from uring.errors import Forbidden, NotFound, UringError
+from uring.utils.inputs.local_time import local_time
 from uring.utils.inputs.misspellings import suggestion
 from uring.utils.runtime import threaded
 

@@ -11,7 +11,7 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.output import local_time, one_line, show, show_json, show_list, show_table
+from uring.cli.output import one_line, show, show_json, show_list, show_table
 from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import group_with_default, with_client
@@ -20,6 +20,7 @@ from uring.client.sync import Client
 from uring.client.wrappers import core_of
 from uring.core.diagnosis.partitions_and_rings import as_text, describe_aside, describe_heavy
 from uring.core.recipes.partitions import COUNT_MAX, count_in
+from uring.utils.inputs.local_time import local_time
 from uring.utils.runtime import threaded
 
 POLL_SECONDS = 0.25

@@ -7,10 +7,11 @@ from typing import Any
 import click
 
 from uring.cli.job_history import ALL_TRACEBACKS, show_history
-from uring.cli.output import local_time, show, show_list, timetable_text
+from uring.cli.output import show, show_list, timetable_text
 from uring.cli.settings import Settings
 from uring.cli.with_client import group_with_default, with_client
 from uring.client.sync import Client
+from uring.utils.inputs.local_time import local_time
 
 _name = click.argument("name")
 

@@ -25,7 +25,6 @@ from uring.cli.exit_codes import Stop
 from uring.cli.job_history import ALL_TRACEBACKS, show_history, traceback_text
 from uring.cli.json_input import read_document
 from uring.cli.output import (
-    local_time,
     one_line,
     show,
     show_json,
@@ -69,6 +68,7 @@ from uring.core.recipes.timer_filters import TimerState
 from uring.core.recipes.timer_history import SetOptions, keep_of
 from uring.core.recipes.timers import Record, TimerKeys
 from uring.utils.inputs.files import InputError
+from uring.utils.inputs.local_time import local_time
 from uring.utils.inputs.units import format_duration, parse_duration
 from uring.utils.runtime import threaded
 

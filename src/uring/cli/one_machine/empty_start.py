@@ -8,7 +8,6 @@ those releases did not have are only reported: in the log, and through a file fo
 from __future__ import annotations
 
 import os
-import re
 import shlex
 import time
 from collections.abc import Iterator, Sequence
@@ -40,7 +39,6 @@ from uring.client.local_cluster import (
 from uring.raft_node.backup import hung_disk
 
 ALLOW_EMPTY = "--allow-empty"
-_PERIODIC = re.compile(r"uring-[0-9a-f]{8}-node")
 
 
 @frozen
@@ -207,16 +205,20 @@ class EmptyStart:
             yield found
 
     def _judge(self, path: Path, backups: list[Path]) -> Objection | None:
+        from uring.core.diagnosis.backups import set_aside_command
+        from uring.raft_node.backup.names import shell_patterns
+
         no_data = f"{self.folder.path} has no data"
         check = ("check the node folder's name, and that all disks are mounted", "")
         if backups:
             # Once an empty cluster has added its own backups, the folder's name is ambiguous.
             source = path if _is_strict() else max(backups, key=_taken)
             restore = ("if the data is lost, restore it", self._restore(source))
+            aside = time.strftime("earlier-%Y%m%dT%H%M%SZ", time.gmtime())
             return Objection(
                 f"{no_data}, but {path} has backups",
                 [check, restore],
-                _move_aside(path, backups),
+                set_aside_command(str(path), shell_patterns(backups), aside),
                 ways_back=[*self._ways_back_to_disk(), restore],
             )
         if backup_folder.is_missing(path, self.folder.path):
@@ -235,18 +237,6 @@ class EmptyStart:
 
 def _is_strict() -> bool:
     return named_folder() is not None
-
-
-def _move_aside(folder: Path, backups: list[Path]) -> str:
-    """Return a command that moves those backups, but not the ones that a new cluster adds."""
-    patterns = {
-        f"{periodic[0]}*" if (periodic := _PERIODIC.match(each.name)) else shlex.quote(each.name)
-        for each in backups
-    }
-    quoted = shlex.quote(str(folder))
-    aside = f"{quoted}/{time.strftime('earlier-%Y%m%dT%H%M%SZ', time.gmtime())}"
-    files = " ".join(f"{quoted}/{each}" for each in sorted(patterns))
-    return f"mkdir -p {aside} && mv {files} {aside}"
 
 
 def _without_empty_backups(command: str) -> str:

@@ -10,7 +10,7 @@ import click
 from uring.cli import exit_codes
 from uring.cli.confirmation import confirm
 from uring.cli.exit_codes import Stop
-from uring.cli.output import local_time, show
+from uring.cli.output import show
 from uring.cli.progress import warn
 from uring.cli.ring_orders import ordering
 from uring.cli.ring_orders.old_releases import check_old_owner
@@ -33,6 +33,7 @@ from uring.core.recipes.rings import ORDER_STEP, REPLACED_NAME, Order, RingState
 from uring.core.recipes.worker_reports import RollbackOutcome
 from uring.errors import BadRequest, NotFound
 from uring.utils.inputs.escaping import one_line
+from uring.utils.inputs.local_time import local_time
 
 LISTED_MAX = 50
 

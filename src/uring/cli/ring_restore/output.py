@@ -12,7 +12,7 @@ from typing import NamedTuple, NoReturn
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.output import local_time, show, show_list
+from uring.cli.output import show, show_list
 from uring.cli.progress import warn
 from uring.cli.ring_output import describe_vnodes
 from uring.cli.settings import Settings
@@ -25,6 +25,7 @@ from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.diagnosis.ring_backups import TROUBLESHOOTING
 from uring.core.recipes.partitions import ranges
 from uring.core.recipes.rings import ring_command
+from uring.utils.inputs.local_time import local_time
 
 LINES_MAX = 30
 

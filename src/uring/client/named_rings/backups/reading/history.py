@@ -13,6 +13,7 @@ from uring.client.named_rings.backups.records import TENURE_GAP_SECONDS, Damage,
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.tree import shown
 from uring.core.recipes.rings import ring_command
+from uring.utils.inputs.local_time import local_time as local_time
 
 ATTEMPTS = 20
 """How often a restore starts a vnode again, because pruning has overtaken it."""
@@ -168,10 +169,6 @@ def choose(
     if before is None:
         _check_newest(folder, chosen, passes)
     return chosen, _describe(chosen, passes, _find_losses(earlier[::-1]), damage)
-
-
-def local_time(seconds: float) -> str:
-    return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
 
 
 def _no_manifest(folder: VnodeFolder) -> DamagedBackup:
