@@ -20,6 +20,8 @@ from uring.utils.system.volumes import VOLUME_ENTRIES
 
 PARENT_LOCK = "up.lock"
 NODE_LOCK = "node.lock"
+REFUSED = 78
+"""The node's exit code if it refuses the folder's data, and no restart can help."""
 _OLD_NODE_SECONDS = 15.0
 """How long a start waits for the node of a killed parent to exit."""
 _POLL_SECONDS = 0.02

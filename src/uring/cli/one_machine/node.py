@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from uring.cli.one_machine import signals
-from uring.cli.one_machine.folder import NODE_LOCK, NodeFolder
+from uring.cli.one_machine.folder import NODE_LOCK, REFUSED, NodeFolder
 from uring.cli.progress import warn
 from uring.utils.backoff import backoff_delay
 
@@ -20,8 +20,6 @@ HOST = "127.0.0.1"
 PORTS = range(7481, 7981)
 """Apart from the ports of a three-node cluster, and from those that web servers prefer."""
 FAILED_STARTS_MAX = 5
-REFUSED = 78
-"""The node's exit code if no restart can help."""
 STOP_SECONDS = 10.0
 SILENT_SECONDS = 10.0
 """How long the node may take to start, or to answer a ping, before that is reported."""

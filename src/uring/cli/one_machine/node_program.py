@@ -26,8 +26,7 @@ from twisted.logger import ILogObserver, LogEvent, LogLevel, globalLogBeginner
 from twisted.python.usage import UsageError
 
 from uring.cli.one_machine import backup_folder
-from uring.cli.one_machine.folder import NodeFolder
-from uring.cli.one_machine.node import REFUSED
+from uring.cli.one_machine.folder import REFUSED, NodeFolder
 from uring.cli.one_machine.objections import assign_to_cluster
 from uring.client.local_choice import assignment
 from uring.core.auth.tokens import digest, is_id
