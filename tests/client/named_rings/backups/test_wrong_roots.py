@@ -71,6 +71,12 @@ class PairTests(RootTestCase):
         (self.base / "original").rename(self.directory)
         self.check_serves("production", backup=None)
 
+    def test_a_root_that_only_an_earlier_release_has_used_is_refused(self):
+        self.attach(self.root)
+        record = {"ring": RING, "worker": "a", "size": SIZE}
+        (self.root / "worker.json").write_text(json.dumps(record))
+        self.assertIn("put it back", self.refusal())
+
     def test_a_new_ring_adopts_the_root_with_a_new_directory(self):
         self.ring.delete()
         self.ring.create(SIZE)

@@ -155,7 +155,8 @@ class Root:
                 f"the storage's root {root} belongs to {owner}; give each worker its own root.  To "
                 f"pass this one on, delete {path}"
             )
-        if binding.instance and found.instance not in ("", binding.instance):
+        # A size without an instance is from an earlier release, and so from before the pairing.
+        if binding.instance not in ("", found.instance) and (found.instance or found.size):
             raise self._wrong_pair(binding)
         self._link = binding.link
         binding.link.check = self.check
