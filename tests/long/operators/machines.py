@@ -114,8 +114,6 @@ class Node(Machine):
         super().__init__(site, f"node-{number}")
         self.number = number
         self.stores = {DATA: self.own_folder(DATA), NODE_BACKUP: site.new_node_backup()}
-        self.may_found = True
-        """False once an operator has been told to start it without the options that create one."""
 
     @property
     def address(self):
@@ -124,11 +122,10 @@ class Node(Machine):
     def command(self):
         """These are the options that ``uring init`` writes, without TLS and tokens."""
         members = ",".join(f"{each.number}={each.address}" for each in self.site.nodes)
-        founding = f"--initial-cluster={members}", "--initial-wait-for-all", "--initial-from-clock"
-        peers = (f"--peer={it.address}" for it in self.site.nodes if it.number != self.number)
         return python(
             *("-m", "twisted", "uring", f"--id={self.number}", f"--endpoint={self.address}"),
-            *((*founding, "--initial-check-backups") if self.may_found else peers),
+            f"--initial-cluster={members}",
+            *("--initial-wait-for-all", "--initial-from-clock", "--initial-check-backups"),
             f"--data-dir={self.stores[DATA]}",
             f"--backup-dir={self.stores[NODE_BACKUP]}",
             *("--backup-interval-s=1", "--backup-keep=8", "--journal-mb=16"),

@@ -241,14 +241,16 @@ def _use_copy_of_backup(strike):
 def _start_clone(strike):
     site, machine = strike.site, strike.machine
     if site.shape == ONE:  # the parts of one machine cannot run without each other
-        strike.stores = machine.disks if strike.store == DATA else strike.stores
+        strike.stores = machine.disks
     if (snapshot := _choose_snapshot(strike)) is None:
         return
     clone = machine.twin(f"the clone of {machine}")
     site.clones.append(clone)
     for kind in strike.stores:
         copy_tree(snapshot.copies[machine.name, kind], clone.stores[kind].path)
-    if DATA in strike.stores and site.shape == ONE:
+    if site.shape == ONE:
+        if strike.store != DATA:  # or the node's refusal would keep the worker from starting
+            clone.stores[NODE_BACKUP] = site.new_node_backup()
         token = machine.stores[DATA].path.with_name("token")
         copy_tree(token, clone.stores[DATA].path.with_name("token"))
     is_first = strike.sometimes(0.4)

@@ -1,9 +1,9 @@
 """The ways out that concern a node's data and its backups."""
 
+import json
 import math
 import re
 import time
-from pathlib import Path
 
 from tests.long.operators import KEYS
 from tests.long.operators.mishaps import (
@@ -20,6 +20,8 @@ from tests.long.operators.stores import DATA, NODE_BACKUP
 from tests.long.operators.ways import way
 
 WAYS = []
+TAKING_SECONDS = 0.3
+"""A follower can back up a state that is slightly behind the leader's."""
 DISPLACED = (MISSING, OLDER, REPLACED, FOREIGN)
 
 
@@ -43,6 +45,22 @@ def stop_the_cloned_node(case):
     return (
         case.undoing([CLONED], [DATA]) if any(it.clone for it in case.mishaps([CLONED])) else None
     )
+
+
+@way(WAYS, r"To start an empty node:\n +(?P<command>.*?) && URING_NODE_DIR")
+def start_an_empty_node(case):
+    """Only if the backups are lost, too."""
+    lost = [each for each in case.mishaps([MISSING], [DATA, NODE_BACKUP]) if not each.undo]
+    if not {DATA, NODE_BACKUP} <= {store for each in lost for store in each.stores}:
+        return None
+
+    def take():
+        case.operator.run(case.command)
+        case.site.ledger.waive("an empty start", [KEYS])
+        case.operator.run("uring up --allow-empty -- true")
+        case.machine.start()
+
+    return take
 
 
 @way(WAYS, r"make it, or mount it")
@@ -70,15 +88,18 @@ def _begin_new_cluster(case, survivor, command):
     if not done.code:
         for mishap in case.mishaps(DISPLACED, [DATA], machine=None):
             mishap.undo = None  # the manual forbids the return of a replaced cluster
-        for node in site.nodes if site.shape != ONE else ():
-            node.may_found = False
+        for node in site.nodes:
             if node is not survivor:
                 node.stores[DATA].move_to(site.new_path("attic"))
     start(site.nodes)
-    for node in site.nodes if not done.code else ():
-        if node is not survivor:
-            case.operator.run(f"uring members add {node.number} {node.address}")
     return done
+
+
+@way(WAYS, r"(?m)^(?P<command>uring (-e \S+ )?members add \d+ \S+)$")
+def add_the_new_member(case):
+    if "belongs to no cluster" not in case.alarm.text or not case.site.has_had_mishap:
+        return None
+    return lambda: case.operator.run(case.command)
 
 
 @way(WAYS, r"(?P<command>(URING_NODE_DIR=\S+ )?uring restore /[^\"\n]*?--replace[^\"\n#]*)")
@@ -91,9 +112,8 @@ def restore_the_printed_backup(case):
 def _restore(case, node, command):
     done = _begin_new_cluster(case, node, command)
     if not done.code:
-        # A backup has every write from before it was begun, which takes less than its interval.
-        (path,) = re.findall(r"/\S+\.backup", done.text)[:1]
-        case.site.ledger.waive("a restore", [KEYS], Path(path).stat().st_mtime - 1)
+        taken = json.loads(done.stdout)["taken"]
+        case.site.ledger.waive("a restore has printed its time", [KEYS], taken - TAKING_SECONDS)
 
 
 @way(WAYS, r"restore (that|a) backup|uring restore")
@@ -132,7 +152,6 @@ def add_the_member_again(case):
     def take():
         node.stop()
         node.stores[DATA].move_to(case.site.new_path("attic"))
-        node.may_found = False
         node.start()
         time.sleep(1)
         case.operator.run(f"uring members remove {node.number}")

@@ -12,7 +12,6 @@ from tests.long.operators import (
     BACKUP_SECONDS,
     LATER_SECONDS,
     RING,
-    TENANTS,
     alarms,
     node_ways,
     ring_ways,
@@ -32,7 +31,7 @@ DOCTOR_SECONDS = 1.5
 RESTART_SECONDS = 5
 ATTEMPTS = 3
 MAX_AGE_SECONDS = 8
-_PROMISE = re.compile(r"every write from before (\S+)")
+_PROMISE = re.compile(r"about to .*?vnodes? (?P<vnodes>[\d, -]+).*write from before (?P<time>\S+)")
 
 
 class Fault(AssertionError):
@@ -60,11 +59,11 @@ class Operator:
         command = re.sub(r"(uring ring (recover|rollback|discard|abandon)\b)", r"\1 --yes", command)
         done = site.run(command, machine, as_text=True)
         site.tell(f"$ {command}  -> {done.code}: {alarms.summary(done.text, 300)}")
-        if "ring recover" in command and "--from" not in command:
-            return done
         if promise := _PROMISE.search(done.text):
-            moment = datetime.fromisoformat(promise[1]).timestamp()
-            site.ledger.waive("a command has printed its time", tenants or TENANTS, moment, 1e12)
+            moment = datetime.fromisoformat(promise["time"]).timestamp()
+            names = tenants or site.tenants_in(promise["vnodes"])
+            site.ledger.waive("a command has printed its time", names, moment)
+            site.has_moved_vnodes |= not tenants
         return done
 
     def has_tried(self, way):
@@ -137,8 +136,8 @@ class Operator:
         return False
 
     def _ways_out(self, alarm):
-        if alarm.kind == alarms.REFUSED and alarm.machine in self.site.clones:
-            # Whatever it lacks, it should not run.
+        if alarm.machine in self.site.clones:
+            # Whatever is wrong with it, it should not run.
             return [(node_ways.stop_the_cloned_node, Case(self, alarm, "").undoing([CLONED]))]
         ways = []
         for printed, prepare in WAYS:

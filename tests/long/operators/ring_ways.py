@@ -3,7 +3,7 @@
 import re
 import time
 
-from tests.long.operators import TENANTS
+from tests.long.operators import RING
 from tests.long.operators.mishaps import (
     CLONED,
     FOREIGN,
@@ -30,7 +30,7 @@ def put_the_workers_disk_back(case):
     return case.undoing(DISPLACED, WORKER_STORES)
 
 
-@way(WAYS, r"mounted|[Mm]ount it|check the bucket|same backup=|another ring|earlier ring")
+@way(WAYS, r"mounted|[Mm]ount it|check the URL|same backup=|another ring|earlier ring")
 def put_the_backup_back(case):
     return case.undoing(DISPLACED, [RING_BACKUP], machine=None)
 
@@ -57,6 +57,19 @@ def stop_the_cloned_worker(case):
 
 def _displaced(case, machine=...):
     return case.mishaps(DISPLACED, WORKER_STORES, machine=machine)
+
+
+def _waive_other_roots(case, reason, machines):
+    """Such a command gives up only what another root had.  A clone may have joined and served."""
+    site = case.site
+    for machine in machines:
+        for mishap in site.past_mishaps:
+            if mishap.action != UNWRITABLE and mishap.concerns(machine, ROOT):
+                site.ledger.waive(reason, site.tenants_of([machine]), mishap.since)
+
+
+def _has_no_backup(case):
+    return any(not each.undo for each in case.mishaps([MISSING], [RING_BACKUP], machine=None))
 
 
 def _is_original(case):
@@ -91,7 +104,7 @@ def load_the_lost_workers_files(case):
     site = case.site
     name = case.command.split()[-1]
     machine = next((each for each in site.workers if each.name == name), None)
-    if machine is not None and not _displaced(case, machine):
+    if _has_no_backup(case) or (machine is not None and not _displaced(case, machine)):
         return None
 
     def take():
@@ -130,7 +143,8 @@ def keep_this_disk(case):
     def take():
         case.operator.run(case.command)
         for mishap in _displaced(case):
-            case.site.ledger.waive("the operator keeps an older disk", TENANTS, mishap.since)
+            tenants = case.site.tenants_of([case.machine])
+            case.site.ledger.waive("the operator keeps an older disk", tenants, mishap.since)
         _give_up_disk(case, case.machine)
 
     return take
@@ -144,9 +158,8 @@ def accept_this_directory(case):
 
     def take():
         case.operator.run(case.command)
-        # The clone's time counts too, because it may have joined and served.
-        since = min(each.since for each in case.site.past_mishaps if each.concerns(case.machine))
-        case.site.ledger.waive("an accepted directory", TENANTS, since, 1e12)
+        if "gives up the other copy's writes" in case.alarm.text:
+            _waive_other_roots(case, "an accepted directory", [case.machine])
         case.machine.start()
 
     return take
@@ -182,7 +195,7 @@ def force_a_recovery(case):
 
     def take():
         if not case.operator.run(case.command).code:
-            case.site.ledger.waive("a forced recovery", TENANTS)
+            _waive_other_roots(case, "a forced recovery", case.site.workers)
 
     return take
 
@@ -190,7 +203,7 @@ def force_a_recovery(case):
 @way(WAYS, _uring(r"recover --ring \w+ --from BACKUP --everything"))
 def load_everything(case):
     site = case.site
-    if not all(_displaced(case, each) for each in site.workers):
+    if _has_no_backup(case) or not all(_displaced(case, each) for each in site.workers):
         return None
 
     def take():
@@ -203,9 +216,28 @@ def load_everything(case):
     return take
 
 
+@way(WAYS, r"abandon (the worker|--ring)")
+def abandon_the_worker(case):
+    site = case.site
+    lost = [it for it in site.workers if _displaced(case, it) and case.machine in (None, it)]
+    is_final = all(not each.undo for machine in lost for each in _displaced(case, machine))
+    if not (lost and is_final and _has_no_backup(case)):
+        return None
+
+    def take():
+        lost[0].stop()
+        if not _run_when_expired(case, f"uring ring abandon --ring {RING} {lost[0]}").code:
+            site.ledger.waive("an abandoned worker", site.tenants_of(lost[:1]))
+            site.has_moved_vnodes = True
+        _start_afresh(case, lost[0])
+
+    return take
+
+
 @way(WAYS, _uring(r"discard --ring \w+ \w+"))
 def discard_the_copies(case):
-    if not (case.site.has_had_mishap or case.mishaps([ROLLED_BACK])):
+    is_due = "recover the ring first" not in case.alarm.text and case.machine is not None
+    if not (is_due and (case.site.has_had_mishap or case.mishaps([ROLLED_BACK]))):
         return None
 
     def take():
@@ -218,8 +250,7 @@ def discard_the_copies(case):
 @way(WAYS, r"To begin a new backup there|does not exist")
 def begin_a_new_backup(case):
     site = case.site
-    mishaps = case.mishaps([MISSING], [RING_BACKUP], machine=None)
-    if not mishaps or any(each.undo for each in mishaps):
+    if not _has_no_backup(case):
         return None
 
     def take():

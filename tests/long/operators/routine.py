@@ -44,6 +44,7 @@ def _add_worker(site, image=None):
     name = next(it for it in NAMES if not list(site.directory.glob(f"machines/{it}.*")))
     worker = Worker(site, name)
     site.workers.append(worker)
+    site.has_moved_vnodes = True
     _boot_from(site, worker, image)
     return worker
 
@@ -72,6 +73,7 @@ def join(site, chance, operator):
     else:
         worker = chance.choice(site.workers)
         site.tell(f"the worker {worker} is removed")
+        site.has_moved_vnodes = True
         operator.run(f"uring ring remove --ring {RING} {worker}")
         if not operator.run(f"uring ring wait --ring {RING} --timeout 15").code:
             worker.stop()

@@ -12,16 +12,20 @@ def _run(report, name, plan, asked):
     obey_permissions()
     with report.scenario(re.sub(r"\W+", "-", name)) as directory:
         drill = Drill(directory, plan, asked.release)
+        is_over = False
         try:
             drill.run()
+            is_over = True
             report.check([(f"{name}: {len(drill.faults) or 'no'} faults", not drill.faults)])
             if plan.is_plain and not drill.faults:
                 report.check(check_outcome(drill))
         finally:
-            if drill.faults or asked.story:
+            if drill.faults or asked.story or not is_over:
                 print(*drill.site.story, sep="\n")
-        for log in directory.glob("*.log"):  # the story is shorter, and says more
-            log.rename(log.with_suffix(".txt"))
+            for log in directory.glob(
+                "*.log"
+            ):  # the report would print them, but the story is enough
+                log.rename(log.with_suffix(".txt"))
         return drill
     return None
 

@@ -10,10 +10,10 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.long.operators import RING, VNODES
+from tests.long.operators import RING, TENANTS, VNODES
 from tests.long.operators.ledger import Ledger
 from tests.long.operators.machines import Node, Service, Worker
-from tests.long.operators.stores import RING_BACKUP, Bucket, Folder
+from tests.long.operators.stores import RING_BACKUP, ROOT, Bucket, Folder
 from tests.support.buckets.endpoints import without_aws
 from tests.support.buckets.servers import running_moto
 from tests.support.programs import environment, python
@@ -55,6 +55,8 @@ class Site(ExitStack):
         self.past_mishaps = []
         """All mishaps of the current step."""
         self.exits = []
+        self.has_moved_vnodes = False
+        """Whether any may have got another owner in the current step."""
         self.snapshots = []
         self.clones = []
         self.backups_begun = 1
@@ -85,6 +87,7 @@ class Site(ExitStack):
     def begin_step(self):
         self.mishaps.clear()
         self.exits.clear()
+        self.has_moved_vnodes = False
         self.ledger.begin_step()
 
     def tell(self, text):
@@ -149,6 +152,24 @@ class Site(ExitStack):
         is_previous = any(each.product.release for each in self.machines)
         return Snapshot(moment, copies, self.ring_backup, is_previous, self.backups_begun)
 
+    def tenants_in(self, vnodes):
+        """Return the tenants of the vnodes that a command has named, as in "0-1,4"."""
+        ranges = [[int(it) for it in each.split("-")] for each in re.findall(r"[\d-]+", vnodes)]
+        folders = self._tenant_folders(*(name for name, _ in self.snapshots[0].copies), age=0)
+        return {
+            it.name for it in folders if any(a[0] <= int(it.parent.name) <= a[-1] for a in ranges)
+        }
+
+    def tenants_of(self, machines):
+        """Return the tenants that these machines had before this step, and may have got in it."""
+        if self.has_moved_vnodes:
+            return set(TENANTS)
+        return {it.name for it in self._tenant_folders(*(each.name for each in machines), age=-1)}
+
+    def _tenant_folders(self, *names, age):
+        roots = filter(None, (self.snapshots[age].copies.get((it, ROOT)) for it in set(names)))
+        return [folder for root in roots for folder in root.glob("[0-9]*/t*")]
+
     @contextmanager
     def _frozen(self):
         try:
@@ -177,9 +198,7 @@ class Site(ExitStack):
             machine = machine or self.nodes[0]
             variables |= machine.node_variables()
             home = machine.folder
-        command = (
-            re.sub(r"\buring (?=ring|members)", "uring --text ", command) if as_text else command
-        )
+        command = re.sub(r"\buring (?=ring )", "uring --text ", command) if as_text else command
         words = ["sh", "-c", command]
         if not _NEEDS_SHELL.search(command):  # a fork is much quicker
             words = python("-m", *shlex.split(command, comments=True))
