@@ -15,7 +15,6 @@ WAITS = {
     "client/named_rings/backups/reading/silence.py": {"SILENT_SECONDS": 3},
     "client/named_rings/backups/records.py": {"PROGRESS_SECONDS": 1},
     "client/named_rings/backups/worker/peer_check.py": {"BEHIND_SECONDS": 4},
-    "client/named_rings/storage_watch.py": {"CHECK_SECONDS": 0.5},
     "client/problems.py": {"LINGER_SECONDS": 1},
     "cli/ring_orders/waiting.py": {"RETRY_SECONDS": 3},
     "core/recipes/worker_reports.py": {"REPORT_SECONDS": 1, "OVERDUE_SECONDS_MIN": 6},

@@ -1,5 +1,6 @@
 """The ways out that concern a worker's disk and the ring's backup."""
 
+import math
 import re
 import time
 
@@ -146,6 +147,21 @@ def keep_this_disk(case):
             tenants = case.site.tenants_of([case.machine])
             case.site.ledger.waive("the operator keeps an older disk", tenants, mishap.since)
         _give_up_disk(case, case.machine)
+
+    return take
+
+
+@way(WAYS, r"(keep these files|keep this pair), run:\s+(?P<command>rm \S+)")
+def keep_these_files(case):
+    if not _displaced(case) or any(each.since == -math.inf for each in _displaced(case)):
+        return None
+
+    def take():
+        case.machine.stop()
+        case.operator.run(case.command)
+        _waive_other_roots(case, "the operator keeps a replaced root", [case.machine])
+        _give_up_disk(case, case.machine)
+        case.machine.start()
 
     return take
 

@@ -1,0 +1,37 @@
+"""Two short seeds, one for each kind of site."""
+
+import subprocess
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from contrib import ROOT
+from tests.long.operators.drill import Plan
+from tests.long.operators.site import ONE, THREE
+from tests.selection import slow
+from tests.support.programs import python
+from tests.support.waiting import TEST_SECONDS
+
+EVENTS = 3
+
+
+@slow
+class SeedTests(SynchronousTestCase):
+    def assert_passes(self, seed, shape):
+        """The drill has a process of its own, because it gives up some of root's privileges."""
+        self.assertEqual(Plan.of_seed(seed, EVENTS).shape, shape)
+        options = "--first-seed", seed, "--seeds", 1, "--events", EVENTS
+        done = subprocess.run(
+            python("-m", "tests.long.operators", "drill", *options),
+            cwd=ROOT,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=TEST_SECONDS,
+        )
+        self.assertEqual(done.returncode, 0, done.stdout)
+
+    def test_one_machine_accounts_for_every_write(self):
+        self.assert_passes(16, ONE)
+
+    def test_three_nodes_and_three_workers_account_for_every_write(self):
+        self.assert_passes(12, THREE)
