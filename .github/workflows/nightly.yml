@@ -30,6 +30,7 @@ jobs:
           - items
           - limits
           - mixed-workers
+          - operators
           - outbox
           - partitions
           - protections
@@ -64,6 +65,8 @@ jobs:
             arguments: --seeds 2000 --start ${{ github.run_number }}0000
           - run: sim-sessions
             arguments: --seeds 2000 --start ${{ github.run_number }}0000
+          - run: operators
+            arguments: --seeds 40 --first-seed ${{ github.run_number }}00
           - run: backups
             arguments: --first-seed ${{ github.run_number }}00
             root: true

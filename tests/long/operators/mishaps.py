@@ -121,6 +121,7 @@ class Strike:
 def halt(machines, chance):
     is_killed = chance.random() < 0.5
     for machine in machines:
+        machine.site.killed |= {machine} if is_killed else set()
         machine.kill() if is_killed else machine.stop()
 
 

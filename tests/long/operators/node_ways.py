@@ -2,6 +2,7 @@
 
 import json
 import math
+import os
 import re
 import time
 
@@ -85,6 +86,11 @@ def _begin_new_cluster(case, survivor, command):
     for node in site.nodes:
         node.stop()
     done = case.operator.run(command, machine=survivor)
+    if "one of the files" in done.text:
+        newest = max(re.findall(r"/\S+\.backup\b", done.text), key=os.path.getmtime)
+        done = case.operator.run(
+            re.sub(r"(?<=uring restore )\S+", newest, command), machine=survivor
+        )
     if not done.code:
         for mishap in case.mishaps(DISPLACED, [DATA], machine=None):
             mishap.undo = None  # the manual forbids the return of a replaced cluster

@@ -55,6 +55,8 @@ class Site(ExitStack):
         self.past_mishaps = []
         """All mishaps of the current step."""
         self.exits = []
+        self.killed = set()
+        """The machines that a mishap of the current step has killed."""
         self.has_moved_vnodes = False
         """Whether any may have got another owner in the current step."""
         self.snapshots = []
@@ -87,6 +89,7 @@ class Site(ExitStack):
     def begin_step(self):
         self.mishaps.clear()
         self.exits.clear()
+        self.killed.clear()
         self.has_moved_vnodes = False
         self.ledger.begin_step()
 

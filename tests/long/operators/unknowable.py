@@ -5,6 +5,7 @@ from tests.long.operators.mishaps import OLDER, REPLACED
 from tests.long.operators.stores import DATA, NODE_BACKUP, RING_BACKUP, ROOT
 
 WITH_ITS_BACKUP = "cannot be known: a disk goes back in time, and its backup has nothing newer"
+BEFORE_A_KILL = "cannot be known: a disk is replaced in the second before a kill"
 BEFORE_NUMBERS = (
     "cannot be known: a root goes back to a time before it had a number for this backup"
 )
@@ -16,5 +17,8 @@ def excuse_unknowable(site):
         for disk, backup, names in (DATA, NODE_BACKUP, [KEYS]), (ROOT, RING_BACKUP, TENANTS):
             if disk in mishap.stores and any(it.concerns(None, backup) for it in site.mishaps):
                 site.ledger.waive(WITH_ITS_BACKUP, names, mishap.since)
+            is_unnoticed = mishap.action == REPLACED and site.killed.intersection(mishap.machines)
+            if disk in mishap.stores and is_unnoticed:
+                site.ledger.waive(BEFORE_A_KILL, names, mishap.since)
         if ROOT in mishap.stores and mishap.predates_numbers:
             site.ledger.waive(BEFORE_NUMBERS, TENANTS, mishap.since)
