@@ -223,9 +223,12 @@ def _use_copy_of_backup(strike):
     site, machine, kind = strike.site, strike.machine, strike.store
     original = machine.stores[kind]
     copy = site.new_node_backup() if kind == NODE_BACKUP else site.new_ring_backup()
-    strike.tell(f"copied to {copy}, which only this machine uses")
+    snapshot = _choose_snapshot(strike) if strike.sometimes(0.6) else None
+    age = f" as of {time.time() - snapshot.time:.0f} s ago" if snapshot else ""
+    strike.tell(f"copied to {copy}{age}, which only this machine uses")
     halt([machine], strike.chance)
-    original.copy_to(staged := site.new_path("staged"))
+    source = Folder(snapshot.copies[machine.name, kind]) if snapshot else original
+    source.copy_to(staged := site.new_path("staged"))
     copy.move_to(site.new_path("attic"))
     copy.move_from(staged)
     machine.stores[kind] = copy

@@ -123,7 +123,7 @@ def _final_refusals() -> Iterator[None]:
     except (DirectoryDamaged, DirectoryOutdated) as refusal:
         with suppress(OSError):  # the terminal may be gone
             print(f"uring: {refusal}", file=sys.stderr)
-        raise SystemExit(REFUSED) from None
+        sys.exit(REFUSED)  # only its parent sees this code, which is not one of the command's
 
 
 def _answer_parent() -> None:
