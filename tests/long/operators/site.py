@@ -143,6 +143,8 @@ class Site(ExitStack):
     def take_snapshot(self):
         """Copy all stores at one moment, as a provider does."""
         copies = {}
+        if self._bucket:
+            self.ring_backup.read()  # or the machines would be paused for longer than their leases
         with self._frozen():
             moment = time.time()
             self.ring_backup.copy_to(shared := self.new_path("snapshots"))

@@ -8,6 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from attrs import field, frozen
+
 DATA = "node's data"
 NODE_BACKUP = "node's backup folder"
 ROOT = "worker's root"
@@ -74,11 +76,14 @@ class Folder(NamedTuple):
             yield from (Path(folder, name) for name in ("", *names))
 
 
-class Bucket(NamedTuple):
+@frozen
+class Bucket:
     """A prefix in a bucket.  It has the methods of a folder, except for ``lock``."""
 
     url: str
     endpoint: object
+    contents: dict = field(factory=dict, eq=False)
+    """What was read before, by its tag, because the server takes seconds for a whole backup."""
 
     def __str__(self):
         return self.url
@@ -91,16 +96,23 @@ class Bucket(NamedTuple):
 
     def copy_to(self, target):
         target.mkdir(parents=True, exist_ok=True)
+        for key, content in self.read().items():
+            (target / key).parent.mkdir(exist_ok=True)
+            (target / key).write_bytes(content)
+
+    def read(self):
         objects = self.endpoint.objects(self.url)
-        for key in self._keys():
+        found = {}
+        for each in objects.list().collect():
             with suppress(FileNotFoundError):
-                content = objects.get(key).bytes()
-                (target / key).parent.mkdir(exist_ok=True)
-                (target / key).write_bytes(content)
+                if each["e_tag"] not in self.contents:
+                    self.contents[each["e_tag"]] = bytes(objects.get(each["path"]).bytes())
+                found[each["path"]] = self.contents[each["e_tag"]]
+        return found
 
     def move_to(self, target):
         self.copy_to(target)
-        if keys := self._keys():
+        if keys := list(self.read()):
             self.endpoint.objects(self.url).delete(keys)
 
     def move_from(self, source):
@@ -108,6 +120,3 @@ class Bucket(NamedTuple):
         for path in filter(Path.is_file, sorted(source.rglob("*"))):
             objects.put(str(path.relative_to(source)), path.read_bytes())
         shutil.rmtree(source, ignore_errors=True)
-
-    def _keys(self):
-        return [each["path"] for each in self.endpoint.objects(self.url).list().collect()]
