@@ -19,7 +19,6 @@ git's history.
 
 RING = "tenants"
 VNODES = 6
-BACKUP_SECONDS = 1
 LATER_SECONDS = 0.5
 """The backups are current once they are this much later than a step's snapshot."""
 TENANTS = tuple(f"t{number}" for number in range(8))

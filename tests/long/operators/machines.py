@@ -147,7 +147,8 @@ class Worker(Machine):
     def variables(self):
         places = {"root": ROOT, "directory": DIRECTORY, "backup": RING_BACKUP}
         settings = {name: str(self.stores[store]) for name, store in places.items()}
-        return super().variables() | {"SERVICE": json.dumps({"worker": self.name, **settings})}
+        settings |= {"worker": self.name, "interval": self.site.backup_interval}
+        return super().variables() | {"SERVICE": json.dumps(settings)}
 
     def command(self):
         options = "--no-access-log", "--log-level=warning", "--timeout-graceful-shutdown=3"

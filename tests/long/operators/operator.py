@@ -9,7 +9,6 @@ from collections import Counter
 from datetime import datetime
 
 from tests.long.operators import (
-    BACKUP_SECONDS,
     LATER_SECONDS,
     RING,
     alarms,
@@ -25,12 +24,12 @@ WAYS = (*node_ways.WAYS, *ring_ways.WAYS)
 PATIENCE_SECONDS = 1.2
 """How long a finding must last.  Restarts cause some that end by themselves."""
 REPEAT_SECONDS = 6
-STUCK_SECONDS = 25
+STUCK_SECONDS = 45
 """How long the site may be unhealthy while the operator finds nothing to do."""
 DOCTOR_SECONDS = 1.5
 RESTART_SECONDS = 5
 ATTEMPTS = 3
-MAX_AGE_SECONDS = 8
+MAX_AGE_INTERVALS = 8
 _PROMISE = re.compile(r"about to .*?vnodes? (?P<vnodes>[\d, -]+).*write from before (?P<time>\S+)")
 
 
@@ -114,8 +113,9 @@ class Operator:
         found = alarms.ask_doctor(site)
         for clone in site.clones if site.shape == ONE else ():
             found += alarms.ask_doctor(site, clone) if clone.is_running else ()
-        is_due = quiet_seconds > MAX_AGE_SECONDS or "the backup's check fails" in self._first_seen
-        return found + (alarms.check_backup(site, MAX_AGE_SECONDS) if is_due else [])
+        max_age = MAX_AGE_INTERVALS * site.backup_interval
+        is_due = quiet_seconds > max_age or "the backup's check fails" in self._first_seen
+        return found + (alarms.check_backup(site, max_age) if is_due else [])
 
     def _answer(self, found):
         """Take one way out, if any is due.  Refusals come first, as they cause the findings."""
@@ -175,7 +175,7 @@ class Operator:
     def _has_later_node_backups(self, snapshot):
         moment = snapshot.time + LATER_SECONDS
         folders = (each.stores[NODE_BACKUP].path for each in self.site.nodes)
-        is_due = time.time() > moment + BACKUP_SECONDS
+        is_due = time.time() > moment + self.site.backup_interval
         return is_due and all(
             any(_modified(it) > moment for it in each.glob("*p")) for each in folders
         )

@@ -4,7 +4,7 @@ import math
 import shutil
 import time
 
-from tests.long.operators import BACKUP_SECONDS, LATER_SECONDS, RING, TENANTS
+from tests.long.operators import LATER_SECONDS, RING, TENANTS
 from tests.long.operators.machines import Worker
 from tests.long.operators.mishaps import CLONED, MISSING, Mishap, halt, start
 from tests.long.operators.site import ONE
@@ -101,7 +101,7 @@ def move_backup(site, chance, operator):
 
 def rollback(site, chance, operator):
     tenant = chance.choice(TENANTS)
-    before = chance.choice(site.snapshots[-2:]).time + LATER_SECONDS + BACKUP_SECONDS
+    before = chance.choice(site.snapshots[-2:]).time + LATER_SECONDS + site.backup_interval
     site.tell(f"the tenant {tenant} is rolled back by {time.time() - before:.0f} s")
     state = f"--from {site.ring_backup} --before {before:.3f}"
     operator.run(

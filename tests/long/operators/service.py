@@ -9,13 +9,15 @@ import os
 import sqlite3
 from contextlib import asynccontextmanager, closing
 
-from tests.long.operators import BACKUP_SECONDS, KEYS, RING
+from tests.long.operators import KEYS, RING
 from uring.client.asyncio import Client, UringError
 from uring.integrations.asgi import FolderStorage, RingRouter
 
 SETTINGS = json.loads(os.environ["SERVICE"])
 logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(message)s")
-storage = FolderStorage(SETTINGS["root"], backup=SETTINGS["backup"], backup_interval=BACKUP_SECONDS)
+storage = FolderStorage(
+    SETTINGS["root"], backup=SETTINGS["backup"], backup_interval=SETTINGS["interval"]
+)
 client = Client(timeout=2)
 
 

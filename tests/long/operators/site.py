@@ -68,6 +68,7 @@ class Site(ExitStack):
         self._began = time.monotonic()
         self._endpoint = self.enter_context(running_moto(directory)) if has_bucket else None
         self._bucket = self._endpoint.create_bucket() if has_bucket else None
+        self.backup_interval = 2 if has_bucket else 1  # its server is slow
         self.ring_backup = self.new_ring_backup()
         """Where the operator believes the backup to be."""
         if shape == ONE:
