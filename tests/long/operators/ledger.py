@@ -59,8 +59,14 @@ class Ledger:
                 self._writes.append(Write(name, write_id, sent, time.time()))
             return PAUSE_SECONDS
 
+        def use_clones():
+            """Staging has users of its own.  In a shared cluster, they would be production's."""
+            for clone in list(self._site.clones) if len(self._site.machines) == 1 else ():
+                request("POST", f"{clone.url}/t/{random.choice(TENANTS)}/staging", seconds=1)
+            return PAUSE_SECONDS
+
         groups = [KEYS], TENANTS[::2], TENANTS[1::2]
-        return repeating(*(partial(write, cycle(each)) for each in groups))
+        return repeating(use_clones, *(partial(write, cycle(each)) for each in groups))
 
     def _request(self, method, name, write_id=""):
         """Return None unless a worker answers.  A load balancer skips those that are down."""

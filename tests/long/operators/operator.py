@@ -29,6 +29,8 @@ STUCK_SECONDS = 45
 DOCTOR_SECONDS = 1.5
 RESTART_SECONDS = 5
 ATTEMPTS = 3
+CHECKS_BESIDE_A_CLONE = 6
+"""A clone and its original would take turns at overwriting the backup."""
 MAX_AGE_INTERVALS = 8
 _PROMISE = re.compile(r"about to .*?vnodes? (?P<vnodes>[\d, -]+).*write from before (?P<time>\S+)")
 
@@ -86,6 +88,8 @@ class Operator:
         quiet_since = acted_at = asked_at = time.time()
         findings = []
         snapshot = None
+        faults = []
+        checks_left = CHECKS_BESIDE_A_CLONE if site.clones else 1
         while True:
             time.sleep(0.2)
             refusals = alarms.supervise(site)
@@ -102,9 +106,12 @@ class Operator:
                 snapshot = None
             elif snapshot is None and not site.ledger.unwritten_since(quiet_since):
                 snapshot = site.take_snapshot()
-            elif is_current and (faults := self._check(snapshot)) is not None:
-                site.snapshots.append(snapshot)
-                return faults
+            elif is_current and (found_faults := self._check(snapshot)) is not None:
+                faults += found_faults
+                checks_left -= 1
+                if not (checks_left and site.clones):
+                    site.snapshots.append(snapshot)
+                    return faults
             if time.time() > acted_at + STUCK_SECONDS:
                 raise Fault(self._describe(found, quiet_since))
 
