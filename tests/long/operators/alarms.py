@@ -24,6 +24,11 @@ class Alarm(NamedTuple):
     text: str
     machine: object = None
 
+    @property
+    def outcome(self):
+        """The doctor can repeat a service's refusal before ``uring up`` has exited."""
+        return REFUSED if "the service's node in" in self.title else self.kind
+
 
 def supervise(site):
     """Restart each machine once, as systemd would.  Return a refusal if it exits again."""

@@ -106,7 +106,7 @@ class Drill:
             answered = operator.answered
             faults += operator.restore_health()
             operator.answered = answered
-        self.outcomes[number] = next((each.kind for each in operator.answered), None)
+        self.outcomes[number] = next((each.outcome for each in operator.answered), None)
         if site.exits and not site.has_had_mishap:
             faults.append(f"{site.exits[0]} has exited without a cause")
         for fault in faults:

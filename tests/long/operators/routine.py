@@ -123,7 +123,7 @@ def lose_site(site, chance, operator):
 
 
 def _lose(site, machines, chance):
-    image = chance.choice(site.snapshots)
+    image = chance.choice([site.snapshots[0], chance.choice(site.snapshots)])
     halt(machines, chance)
     for machine in machines:
         shutil.rmtree(machine.folder)
