@@ -80,6 +80,12 @@ def _lost_since(case):
     return min(each.since for each in mishaps)
 
 
+def _settle(mishap):
+    """The manual forbids the return of a replaced member.  A worker's disks still need a way."""
+    mishap.undo = None
+    mishap.stores = tuple(each for each in mishap.stores if each != DATA)
+
+
 def _begin_new_cluster(case, survivor, command):
     """Follow "Restoring a backup" and "Recover from a lost quorum" in the manual."""
     site = case.site
@@ -93,7 +99,7 @@ def _begin_new_cluster(case, survivor, command):
         )
     if not done.code:
         for mishap in case.mishaps(DISPLACED, [DATA], machine=None):
-            mishap.undo = None  # the manual forbids the return of a replaced cluster
+            _settle(mishap)
         for node in site.nodes:
             if node is not survivor:
                 node.stores[DATA].move_to(site.new_path("attic"))
@@ -163,7 +169,7 @@ def add_the_member_again(case):
         case.operator.run(f"uring members remove {node.number}")
         case.operator.run(f"uring members add {node.number} {node.address}")
         for mishap in case.mishaps(DISPLACED, [DATA]):
-            mishap.undo = None
+            _settle(mishap)
 
     return take
 

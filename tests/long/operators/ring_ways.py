@@ -14,7 +14,7 @@ from tests.long.operators.mishaps import (
     UNWRITABLE,
     WORKER_STORES,
 )
-from tests.long.operators.routine import ROLLED_BACK
+from tests.long.operators.site import ROLLED_BACK
 from tests.long.operators.stores import DIRECTORY, RING_BACKUP, ROOT
 from tests.long.operators.ways import way
 

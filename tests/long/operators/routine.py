@@ -7,10 +7,9 @@ import time
 from tests.long.operators import LATER_SECONDS, RING, TENANTS
 from tests.long.operators.machines import Worker
 from tests.long.operators.mishaps import CLONED, MISSING, Mishap, halt, start
-from tests.long.operators.site import ONE
+from tests.long.operators.site import ONE, ROLLED_BACK
 from tests.long.operators.stores import DATA, RING_BACKUP
 
-ROLLED_BACK = "rolled back"
 NAMES = "abcdefghijklmnopqrstuvwxyz"
 
 

@@ -22,6 +22,8 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 ONE = "one"
 THREE = "three"
 SHAPES = (ONE, THREE)
+ROLLED_BACK = "rolled back"
+"""Not a mishap, but it explains the files that are set aside."""
 _NEEDS_SHELL = re.compile(r"[&;|*$]|^(?!uring )")
 
 
@@ -85,7 +87,7 @@ class Site(ExitStack):
 
     @property
     def has_had_mishap(self):
-        return any(each.stores for each in self.past_mishaps)
+        return any(each.action != ROLLED_BACK for each in self.past_mishaps)
 
     def begin_step(self):
         self.mishaps.clear()
