@@ -10,6 +10,8 @@ from tests.long.operators.mishaps import CLONED, MISSING, Mishap, halt, start
 from tests.long.operators.site import ONE, ROLLED_BACK
 from tests.long.operators.stores import DATA, RING_BACKUP
 
+JOIN_SECONDS = 4
+"""Lets a new worker take part in the recovery."""
 NAMES = "abcdefghijklmnopqrstuvwxyz"
 
 
@@ -140,6 +142,7 @@ def _lose(site, machines, chance):
         and chance.random() < 0.5
     ):
         site.tell(f"the worker {_add_worker(site, image)} joins")
+        time.sleep(JOIN_SECONDS)
 
 
 EVENTS = {
