@@ -46,6 +46,7 @@ class Ledger:
         self._writes = []
         self._settled = set()
         self._waivers = []
+        self._promised = set()
         self.excuses = Counter()
         self.has_error = False
         """Whether uring has reported an error in this step."""
@@ -80,12 +81,18 @@ class Ledger:
     def unwritten_since(self, moment):
         return {KEYS, *TENANTS} - {each.name for each in self._writes if each.sent > moment}
 
-    def waive(self, reason, names, after=-math.inf, until=None):
+    def waive(self, reason, names, after=-math.inf):
         """Note what a command has said that it gives up, or what cannot be known."""
-        self._waivers.append(Waiver(reason, frozenset(names), after, until or time.time()))
+        self._waivers.append(Waiver(reason, frozenset(names), after, time.time()))
+
+    def promise(self, names, moment):
+        """Note that a command loads every write from before a time, and gives up the later ones."""
+        self.waive("a command has printed its time", names, moment)
+        self._promised.update(names)
 
     def begin_step(self):
         self._waivers.clear()
+        self._promised.clear()
         self.has_error = False
 
     def check_served(self):
@@ -128,6 +135,8 @@ class Ledger:
         for waiver in self._waivers:
             if waiver.covers(write):
                 return waiver.reason
-        if self.has_error and self._site.places_with(write.id):
+        # An earlier error is no excuse for a command that has answered it with a promise.
+        is_reported = self.has_error and write.name not in self._promised
+        if is_reported and self._site.places_with(write.id):
             return "uring has reported an error, and the write still exists"
         return ""

@@ -125,7 +125,7 @@ def _restore(case, node, command):
     done = _begin_new_cluster(case, node, command)
     if not done.code:
         taken = json.loads(done.stdout)["taken"]
-        case.site.ledger.waive("a restore has printed its time", [KEYS], taken - TAKING_SECONDS)
+        case.site.ledger.promise([KEYS], taken - TAKING_SECONDS)
 
 
 @way(WAYS, r"restore (that|a) backup|uring restore")

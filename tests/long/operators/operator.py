@@ -63,7 +63,7 @@ class Operator:
         if promise := _PROMISE.search(done.text):
             moment = datetime.fromisoformat(promise["time"]).timestamp()
             names = tenants or site.tenants_in(promise["vnodes"])
-            site.ledger.waive("a command has printed its time", names, moment)
+            site.ledger.promise(names, moment)
             site.has_moved_vnodes |= not tenants
         return done
 

@@ -153,7 +153,8 @@ def keep_this_disk(case):
 
 @way(WAYS, r"(keep these files|keep this pair), run:\s+(?P<command>rm \S+)")
 def keep_these_files(case):
-    if not _displaced(case) or any(each.since == -math.inf for each in _displaced(case)):
+    is_useless = any(each.since == -math.inf for each in _displaced(case))
+    if is_useless or not any(each.concerns(case.machine) for each in case.site.past_mishaps):
         return None
 
     def take():
