@@ -80,6 +80,12 @@ def _lost_since(case):
     return min(each.since for each in mishaps)
 
 
+def _is_lost(case):
+    """The messages offer a restore only if the right disk cannot simply be mounted."""
+    can_mount = any(each.undo for each in case.mishaps([MISSING, FOREIGN], [DATA], machine=None))
+    return _lost_since(case) is not None and not can_mount
+
+
 def _settle(mishap):
     """The manual forbids the return of a replaced member.  A worker's disks still need a way."""
     mishap.undo = None
@@ -116,7 +122,7 @@ def add_the_new_member(case):
 
 @way(WAYS, r"(?P<command>(URING_NODE_DIR=\S+ )?uring restore /[^\"\n]*?--replace[^\"\n#]*)")
 def restore_the_printed_backup(case):
-    if _lost_since(case) is None:
+    if not _is_lost(case):
         return None
     return lambda: _restore(case, case.machine or case.site.nodes[0], case.command)
 
@@ -133,7 +139,7 @@ def restore_as_the_manual_says(case):
     site = case.site
     backups = [(it, node) for node in site.nodes for it in node.stores[NODE_BACKUP].path.glob("*p")]
     is_printed = re.search(r"uring restore /.*--replace", case.alarm.text)
-    if _lost_since(case) is None or is_printed or not backups:
+    if not _is_lost(case) or is_printed or not backups:
         return None
     node = case.machine if case.machine in site.nodes else site.nodes[0]
     command = f"uring restore {node.stores[NODE_BACKUP]} --replace"

@@ -113,7 +113,8 @@ class Operator:
                     site.snapshots.append(snapshot)
                     return faults
             if time.time() > acted_at + STUCK_SECONDS:
-                raise Fault(self._describe(found, quiet_since))
+                lost = site.ledger.check_served() or []
+                raise Fault("\n".join([*faults, *lost, self._describe(found, quiet_since)]))
 
     def _ask(self, quiet_seconds):
         site = self.site

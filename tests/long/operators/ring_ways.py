@@ -38,7 +38,8 @@ def put_the_backup_back(case):
 
 @way(
     WAYS,
-    r"choose one copy|same (folder|bucket|backup=)|[Cc]orrect (\S+ )*backup=|use this backup",
+    r"choose one copy|same (folder|bucket|backup=)|use this backup"
+    r"|[Cc]orrect ((\S+ )*backup=|the path)",
 )
 def correct_the_workers_backup(case):
     return case.undoing([CLONED], [RING_BACKUP], machine=None)
