@@ -1,4 +1,4 @@
-"""What uring tells an operator: refusals, the doctor's findings, and the backup's check."""
+"""Collects the alarms: refusals, the doctor's findings, and the backup's check."""
 
 import json
 import re
@@ -20,7 +20,7 @@ _FRAME = re.compile(r"(?m)^(  File |    \S|Traceback|[ |]*\^+$).*\n")
 class Alarm(NamedTuple):
     kind: str
     title: str
-    """It stays the same for as long as the alarm does."""
+    """The title stays the same for as long as the alarm lasts."""
     text: str
     machine: object = None
 

@@ -54,7 +54,7 @@ class Machine:
 
     @property
     def output(self):
-        """What it has printed since its last start."""
+        """The program's output since its last start."""
         return self.program.log.read_bytes()[self._output_from :].decode(errors="replace")
 
     def variables(self):

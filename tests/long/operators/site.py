@@ -53,7 +53,7 @@ class Site(ExitStack):
         """The one that the operator's commands and new machines have."""
         self.story = []
         self.mishaps = []
-        """Those that the operator has not dealt with yet."""
+        """The mishaps that the operator has not dealt with yet."""
         self.past_mishaps = []
         """All mishaps of the current step."""
         self.exits = []

@@ -83,7 +83,7 @@ class Bucket:
     url: str
     endpoint: object
     contents: dict = field(factory=dict, eq=False)
-    """What was read before, by its tag, because the server takes seconds for a whole backup."""
+    """The objects already read, by tag, because the server takes seconds for a whole backup."""
 
     def __str__(self):
         return self.url

@@ -1,4 +1,4 @@
-"""What a way out is.  ``node_ways.py`` and ``ring_ways.py`` have the actual ones."""
+"""The form of the ways out, which ``node_ways.py`` and ``ring_ways.py`` list."""
 
 import re
 from collections.abc import Callable

@@ -114,7 +114,7 @@ class BackupReport(Stored, frozen=True):
 
 
 class RollbackOutcome(Stored, frozen=True):
-    """What a worker has done about the rollback with this token.  Paths are percent-encoded."""
+    """A worker's refusal or completion of the rollback with this token.  Paths are percent-encoded."""
 
     vnode: _Count
     token: _Count
@@ -183,7 +183,7 @@ class WorkerReport(Stored, frozen=True):
     lacks_backup: bool = False
     """Whether the worker has a ``FolderStorage`` without ``backup=``, in a ring with ``hold``."""
     rollbacks: RollbackReport | None = None
-    """It comes with ``backup``, except from workers before 0.17.0."""
+    """Workers with a ``backup`` report this too, unless they are older than 0.17.0."""
 
 
 class StoredKey(HasValue, Protocol):

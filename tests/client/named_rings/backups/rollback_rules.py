@@ -1,4 +1,4 @@
-"""What a rollback must do, worked out without any of the code that selects its files."""
+"""The expected result of a rollback, worked out without any of the code that selects its files."""
 
 import re
 from fnmatch import fnmatchcase

@@ -22,7 +22,7 @@ class Tree(NamedTuple):
     files: Set[str] = frozenset()
     folders: Set[str] = frozenset()
     is_database: Callable[[str], bool] = lambda path: False
-    """It is asked only about ``files``, and only if the answer matters."""
+    """Only ``files`` are passed to this function, and only if the answer matters."""
     others: Set[str] = frozenset()
     """Links, special files and unlisted folders.  No backup has them, so they always stay."""
 
