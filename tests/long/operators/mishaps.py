@@ -25,6 +25,8 @@ CLONED = "cloned"
 REPLACED = "replaced while open"
 FOREIGN = "another cluster's"
 UNWRITABLE = "unwritable"
+DISPLACED = (MISSING, OLDER, REPLACED, FOREIGN)
+"""The mishaps after which a place lacks its own, current content."""
 BACKUPS = (NODE_BACKUP, RING_BACKUP)
 
 

@@ -9,10 +9,9 @@ import time
 from tests.long.operators import KEYS
 from tests.long.operators.mishaps import (
     CLONED,
+    DISPLACED,
     FOREIGN,
     MISSING,
-    OLDER,
-    REPLACED,
     UNWRITABLE,
     start,
 )
@@ -23,7 +22,6 @@ from tests.long.operators.ways import way
 WAYS = []
 TAKING_SECONDS = 0.3
 """A follower can back up a state that is slightly behind the leader's."""
-DISPLACED = (MISSING, OLDER, REPLACED, FOREIGN)
 
 
 @way(WAYS, r"put it back|[Mm]ount (it|its|the (member's )?disk)|are mounted|right disk")

@@ -7,10 +7,8 @@ import time
 from tests.long.operators import RING
 from tests.long.operators.mishaps import (
     CLONED,
-    FOREIGN,
+    DISPLACED,
     MISSING,
-    OLDER,
-    REPLACED,
     UNWRITABLE,
     WORKER_STORES,
 )
@@ -19,7 +17,6 @@ from tests.long.operators.stores import DIRECTORY, RING_BACKUP, ROOT
 from tests.long.operators.ways import way
 
 WAYS = []
-DISPLACED = (MISSING, OLDER, REPLACED, FOREIGN)
 
 
 def _uring(action):

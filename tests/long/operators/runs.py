@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import signal
 from collections import Counter
 
 from tests.long.operators.drill import Drill, Plan, obey_permissions
@@ -10,6 +11,7 @@ from tests.long.operators.table import check_outcome
 
 def _run(report, name, plan, asked):
     obey_permissions()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # which stops all machines
     with report.scenario(re.sub(r"\W+", "-", name)) as directory:
         drill = Drill(directory, plan, asked.release)
         is_over = False

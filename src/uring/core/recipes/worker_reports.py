@@ -114,7 +114,7 @@ class BackupReport(Stored, frozen=True):
 
 
 class RollbackOutcome(Stored, frozen=True):
-    """A worker's refusal or completion of the rollback with this token.  Paths are percent-encoded."""
+    """The end of the rollback with this token, on its worker.  Paths are percent-encoded."""
 
     vnode: _Count
     token: _Count
