@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.long.operators.mishaps import ACTIONS, MISSING, OLDER
+from tests.long.operators.mishaps import ACTIONS, FOREIGN, MISSING, OLDER
 from tests.long.operators.stores import NODE_BACKUP, STORES
 from tests.long.operators.table import OUTCOMES, TESTS, check_outcome, outcomes_in, read_cells
 
@@ -37,4 +37,4 @@ class TableTests(SynchronousTestCase):
             return is_ok
 
         self.assertEqual([passes(MISSING, "reported"), passes(OLDER, None)], [True, True])
-        self.assertEqual([passes(MISSING, None), passes(OLDER, "refused")], [False, False])
+        self.assertEqual([passes(FOREIGN, None), passes(OLDER, "refused")], [False, False])
