@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from uring.core.named_rings import changes, recovery
 from uring.core.named_rings.draft import Draft
 from uring.core.recipes.rings import FORMAT, NOBODY, Order, ring_command
-from uring.errors import Conflict
+from uring.errors import Conflict, NotFound
 
 LOST_MAX = 64
 ROLLED_BACK_MAX = 256
@@ -112,7 +112,8 @@ def roll_back(draft: Draft, number: int, order: Order, token: int) -> None:
 
 def cancel_rollback(draft: Draft, number: int, token: int) -> None:
     """Cancel only the rollback with this token, and only if it is still open."""
-    draft.check_numbers([number])
+    if number >= len(draft.vnodes):
+        raise NotFound(f"the ring has only the vnodes 0 to {len(draft.vnodes) - 1}")
     vnode = draft.vnodes[number]
     if vnode.token == token and vnode.order is not None and vnode.order.kind == "rollback":
         draft.cancel(number)
