@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import time
 from contextlib import contextmanager
 
 from click.testing import CliRunner
@@ -14,6 +15,8 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli.main import main
 from uring.client.fencing import LockLost
 from uring.client.named_rings import storage_watch
+from uring.client.named_rings.backups.reading.restoring import Reader
+from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.replacement import MARKER_NAME
 from uring.client.sync import Client
 from uring.client.wrappers import core_of
@@ -157,8 +160,14 @@ class ReplacementTests(RootTestCase):
     def test_a_swap_just_before_the_exit_is_marked_and_not_backed_up(self):
         self.patch(storage_watch, "CHECK_SECONDS", 3600)
         before = content(self.copy)
+        began = time.time()
+
+        def has_ended_a_round():
+            progress = Reader(str(self.backup), RING, None).backup.progress_of("a")
+            return progress and sum(it.began > began for it in progress.passes.values()) == SIZE
+
         with self.join("a", backup_interval=3600) as a:
-            wait_until(lambda: self.report_of("a").get("age") is not None, "the first round")
+            wait_until(has_ended_a_round, "the first round", ignoring=BackupError)
             self.swap()
             self.assertRaises(OSError, next, core_of(a)._storage.dump(1))
         self.run_printed(self.printed("rm "))
