@@ -12,7 +12,6 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from uring.client.named_rings.directory.state_file import NAME as STATE_NAME
 from uring.client.named_rings.storage.storage import Binding
 from uring.core.recipes.rings import load_command
 from uring.errors import Conflict
@@ -122,10 +121,12 @@ def reload_command(
     ring: str, worker: str, backup: str, root: str, directory: str, when: float
 ) -> str:
     """Return the command that replaces a stopped worker's disk with its backup."""
+    from uring.client.named_rings.directory import state_file  # needs a POSIX system
+
     aside = f"{root}.{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(when))}"
     commands = (
         load_command(ring, worker, backup),
         shlex.join(["mv", root, aside]),
-        shlex.join(["mv", os.path.join(directory, STATE_NAME), aside]),
+        shlex.join(["mv", os.path.join(directory, state_file.NAME), aside]),
     )
     return " && ".join(commands)
