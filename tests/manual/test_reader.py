@@ -10,7 +10,8 @@ import os, sys, time
 
 try:
     print(sys.argv[1], "runs", os.environ.get("PLACE", "nowhere"))
-    time.sleep(600)
+    for _ in range(6000):  # Python can miss a signal just before a sleep, until that ends
+        time.sleep(0.1)
 finally:
     open(f"{sys.argv[1]}.stopped", "w").close()
     print(sys.argv[1], "has stopped")

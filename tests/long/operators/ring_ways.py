@@ -35,7 +35,7 @@ def put_the_backup_back(case):
 
 @way(
     WAYS,
-    r"choose one copy|same (folder|bucket|backup=)|use this backup"
+    r"choose one copy|same (folder|bucket|backup=)|use this backup|make that one"
     r"|[Cc]orrect ((\S+ )*backup=|the path)",
 )
 def correct_the_workers_backup(case):
