@@ -145,7 +145,7 @@ class Operator:
 
     def _ways_out(self, alarm):
         if alarm.machine in self.site.clones:
-            # Whatever is wrong with it, it should not run.
+            # A clone should not run, so any alarm on it has the same answer.
             return [(node_ways.stop_the_cloned_node, Case(self, alarm, "").undoing([CLONED]))]
         ways = []
         for printed, prepare in WAYS:

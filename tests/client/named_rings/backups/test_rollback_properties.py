@@ -3,17 +3,14 @@
 ``ROLLBACK_SEEDS=1000:5000`` runs other seeds.
 """
 
-import contextlib
 import io
 import os
 import re
 import shlex
 from collections import Counter
-from contextlib import ExitStack, contextmanager, redirect_stderr
+from contextlib import redirect_stderr
 from datetime import datetime
-from itertools import count
 from random import Random
-from unittest.mock import patch
 
 from tests.client.named_rings.backups.rollback_cases import (
     Case,
@@ -26,6 +23,7 @@ from tests.client.named_rings.backups.rollback_cases import (
 )
 from tests.client.named_rings.backups.rollback_rules import Expected, Request, State, stem_of
 from tests.client.named_rings.backups.support import RING, BackupTestCase, Machine, notes
+from tests.client.named_rings.folders.crashes import crashing_at
 from uring.cli.exit_codes import Stop
 from uring.cli.ring_orders.preview import Preview, Rollback
 from uring.cli.ring_orders.undoing import explain_undo
@@ -46,32 +44,10 @@ OUTCOMES = {
 }
 
 
-class Crash(BaseException):
-    pass
-
-
 class Refused(Exception):
     def __init__(self, kind, error):
         super().__init__(f"{kind}: {error}")
         self.kind = kind
-
-
-@contextmanager
-def crashing_at(step):
-    calls = count()
-
-    def crashing(function):
-        def call(*arguments, **options):
-            if next(calls) == step:
-                raise Crash
-            return function(*arguments, **options)
-
-        return call
-
-    with contextlib.suppress(Crash), ExitStack() as patches:
-        for name in ("rename", "unlink", "mkdir", "rmdir", "fsync", "chmod"):
-            patches.enter_context(patch.object(os, name, crashing(getattr(os, name))))
-        yield
 
 
 def files_in(nodes):

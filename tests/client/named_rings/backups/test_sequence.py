@@ -29,13 +29,13 @@ from tests.support.waiting import WAIT_SECONDS
 from uring.client.named_rings.backups.child import sequence
 from uring.client.named_rings.backups.layout import BackupFolder
 from uring.client.named_rings.backups.messages import StoreProgress
-from uring.client.named_rings.backups.reading.history import local_time
 from uring.client.named_rings.backups.reading.silence import activity_of
 from uring.client.named_rings.backups.reading.target import filling
 from uring.client.named_rings.backups.records import Owner
 from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.named_rings.folders.root import RECORD_NAME, is_sequence_name
 from uring.core.recipes.worker_reports import BackupReport
+from uring.utils.inputs.local_time import local_time
 from uring.utils.system import durable_files
 
 PRINT_ACTIVITY = """

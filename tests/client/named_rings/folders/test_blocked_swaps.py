@@ -1,4 +1,4 @@
-"""Whatever would stop a swap halfway is refused before the first rename, and nothing else is."""
+"""A swap that would stop halfway is refused before its first rename, and no other swap is."""
 
 import os
 import shutil

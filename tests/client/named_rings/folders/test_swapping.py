@@ -1,6 +1,5 @@
 """A swap deletes nothing, and a crash leaves either the old or the new files."""
 
-import contextlib
 import os
 from itertools import count
 from pathlib import Path
@@ -8,6 +7,7 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.client.named_rings.folders.crashes import crashing_at
 from tests.support.disk import directory_in_memory
 from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.named_rings.backups.selection import Selection
@@ -22,10 +22,6 @@ TENANT = {"7.db": f"{HEADER}new", "7.db-wal": "new", "uploads/7/late": "new"}
 NEIGHBOR = {"8.db": f"{HEADER}other", "8.db-wal": "other", "uploads/8/a": "other"}
 BACKUP = {"7.db": f"{HEADER}old", "uploads/7/early": "old"}
 PATTERNS = ("7.db", "uploads/7/*")
-
-
-class Crash(BaseException):
-    pass
 
 
 def write(folder, files):
@@ -53,19 +49,7 @@ class SwapTests(SynchronousTestCase):
 
     def swap_until(self, step, swap, patterns):
         """Return whether the swap has ended before that call of the system."""
-        calls = count()
-
-        def crashing(function):
-            def call(*arguments, **options):
-                if next(calls) == step:
-                    raise Crash
-                return function(*arguments, **options)
-
-            return call
-
-        with contextlib.suppress(Crash), contextlib.ExitStack() as patches:
-            for name in ("rename", "unlink", "mkdir", "rmdir", "fsync"):
-                patches.enter_context(patch.object(os, name, crashing(getattr(os, name))))
+        with crashing_at(step):
             swap.begin(Selection(tuple(patterns)))
             swap.finish()
             return True

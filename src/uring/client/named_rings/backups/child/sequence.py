@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from uring.client.named_rings.backups.layout import BackupFolder
 from uring.client.named_rings.backups.messages import Open
-from uring.client.named_rings.backups.reading.history import before_argument, local_time
+from uring.client.named_rings.backups.reading.history import before_argument
 from uring.client.named_rings.backups.reading.silence import SILENT_INTERVALS
 from uring.client.named_rings.backups.records import (
     PROGRESS_SECONDS,
@@ -35,6 +35,7 @@ from uring.client.named_rings.folders.restored import Restored
 from uring.client.named_rings.folders.root import RECORD_NAME, sequence_path
 from uring.client.named_rings.folders.tree import shown
 from uring.core.recipes.rings import ring_command
+from uring.utils.inputs.local_time import local_time
 from uring.utils.system.durable_files import replace_file
 
 STEP_MAX = 100

@@ -13,7 +13,7 @@ from uring.client.named_rings.backups.records import TENURE_GAP_SECONDS, Damage,
 from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.client.named_rings.folders.tree import shown
 from uring.core.recipes.rings import ring_command
-from uring.utils.inputs.local_time import local_time as local_time
+from uring.utils.inputs.local_time import local_time
 
 ATTEMPTS = 20
 """How often a restore starts a vnode again, because pruning has overtaken it."""
