@@ -5,6 +5,7 @@ import math
 import os
 import re
 import time
+from pathlib import Path
 
 from tests.long.operators import KEYS
 from tests.long.operators.mishaps import (
@@ -90,6 +91,17 @@ def _settle(mishap):
     mishap.stores = tuple(each for each in mishap.stores if each != DATA)
 
 
+def _cluster_of(backup):
+    return Path(backup).name.split("-")[1]
+
+
+def _choose_backup(site, files):
+    """An operator knows the ID that the cluster had when it was last healthy."""
+    folder = site.snapshots[-1].copies[site.nodes[0].name, NODE_BACKUP]
+    cluster = _cluster_of(max(folder.glob("*.backup"), key=os.path.getmtime))
+    return max(files, key=lambda each: (_cluster_of(each) == cluster, os.path.getmtime(each)))
+
+
 def _begin_new_cluster(case, survivor, command):
     """Follow "Restoring a backup" and "Recover from a lost quorum" in the manual."""
     site = case.site
@@ -97,10 +109,9 @@ def _begin_new_cluster(case, survivor, command):
         node.stop()
     done = case.operator.run(command, machine=survivor)
     if "one of the files" in done.text:
-        newest = max(re.findall(r"/\S+\.backup\b", done.text), key=os.path.getmtime)
-        done = case.operator.run(
-            re.sub(r"(?<=uring restore )\S+", newest, command), machine=survivor
-        )
+        file = _choose_backup(site, re.findall(r"/\S+\.backup\b", done.text))
+        command = re.sub(r"(?<=uring restore )\S+", file, command)
+        done = case.operator.run(command, machine=survivor)
     if not done.code:
         for mishap in case.mishaps(DISPLACED, [DATA], machine=None):
             _settle(mishap)
