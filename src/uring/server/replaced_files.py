@@ -33,23 +33,6 @@ _ONLY_MEMBER = b"The files of a cluster's only member were replaced while it was
 _ANY_MEMBER = b"A node's files were replaced while it was running.\n"
 
 
-def anchored(path: str) -> str:
-    """Return ``path`` such that it stays the same if the working directory changes or moves."""
-    try:
-        os.stat(os.getcwd())
-    except OSError:  # The user may enter the working directory, but not its parents.
-        return path
-    return str(Path(path).absolute())
-
-
-def spelled(path: str) -> Path:
-    """Return ``path`` with the symbolic links by which the shell entered the working directory."""
-    with suppress(KeyError, OSError):
-        if os.path.samefile(os.environ["PWD"], os.curdir):
-            return Path(os.environ["PWD"], path)
-    return Path(anchored(path))
-
-
 @define(eq=False)
 class FileWatch:
     directory: DataDirectory

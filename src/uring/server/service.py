@@ -51,6 +51,7 @@ from uring.server.new_cluster import first_revision
 from uring.server.options import Settings
 from uring.server.start_command import shown
 from uring.server.startup_checks import open_data
+from uring.utils.system.working_directory import anchored, spelled
 
 HAND_OVER_SECONDS = 1.0
 ARCHIVE_STOP_SECONDS = 0.5
@@ -86,11 +87,11 @@ class NodeService(ApiService):
         given = self.settings
         self.settings = evolve(
             given,
-            data_dir=replaced_files.anchored(given.data_dir),
-            backup_dir=given.backup_dir and replaced_files.anchored(given.backup_dir),
+            data_dir=anchored(given.data_dir),
+            backup_dir=given.backup_dir and anchored(given.backup_dir),
         )
         self._directory = open_data(self.settings)
-        alias = self.data_alias or replaced_files.spelled(given.data_dir)
+        alias = self.data_alias or Path(spelled(given.data_dir))
         self._files = replaced_files.FileWatch(self._directory, alias, self.settings.backup_dir)
         self._add(stop=self._close_directory)
         if self._directory.log.last_index() and not self._directory.identity.cluster_id:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from itertools import count
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
@@ -20,6 +20,8 @@ from uring.core.recipes.rings import ORDERS_NEEDED, RingState, ring_command
 from uring.errors import NotFound
 from uring.utils.backoff import backoff_delay
 from uring.utils.inputs.escaping import printable
+
+T = TypeVar("T")
 
 POLL_SECONDS = 0.1
 POLL_SECONDS_MAX = 1.0
@@ -69,12 +71,13 @@ def poll_delays() -> Iterator[float]:
     return (backoff_delay(polls, POLL_SECONDS, POLL_SECONDS_MAX) for polls in count())
 
 
-def poll(ring: Ring, is_reached: Callable[[RingState], object], seconds: float) -> RingState:
+def poll(read: Callable[[], T], is_reached: Callable[[T], object], seconds: float) -> T:
+    """Return what was read last, even if the time has run out."""
     deadline = time.monotonic() + seconds
     delays = poll_delays()
-    while not is_reached(state := read_state(ring)) and time.monotonic() < deadline:
+    while not is_reached(found := read()) and time.monotonic() < deadline:
         time.sleep(next(delays))
-    return state
+    return found
 
 
 def wait_for_expiry(ring: Ring, workers: Collection[str]) -> None:
@@ -106,4 +109,4 @@ def wake_workers(ring: Ring, state: RingState) -> RingState:
     if have_answered(state):
         return state
     change_ring(ring, "UpgradeRing", prepare=True)
-    return poll(ring, have_answered, ANNOUNCEMENT_SECONDS)
+    return poll(lambda: read_state(ring), have_answered, ANNOUNCEMENT_SECONDS)

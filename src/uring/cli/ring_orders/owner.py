@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from uring.cli.ring_orders.ordering import poll_delays
+from uring.cli.ring_orders.ordering import poll
 from uring.client.named_rings.backups.patterns import Patterns
 from uring.client.sync import Client
 from uring.core.recipes.rings import RingState
@@ -56,11 +55,8 @@ class Owner:
     def _poll(
         self, state: RingState, is_reached: Callable[[WorkerReport], object], seconds: float
     ) -> WorkerReport:
-        deadline = time.monotonic() + (seconds if self.name in state.processes else 0)
-        delays = poll_delays()
-        while not is_reached(report := self._read(state)) and time.monotonic() < deadline:
-            time.sleep(next(delays))
-        return report
+        is_running = self.name in state.processes
+        return poll(lambda: self._read(state), is_reached, seconds if is_running else 0)
 
     def _read(self, state: RingState) -> WorkerReport:
         if (process := state.processes.get(self.name)) is not None:

@@ -149,7 +149,11 @@ def _surveyed(ring: Ring, loss: Loss) -> Iterator[None]:
     try:
         ttl = max((each.ttl for each in state.members.values()), default=0)
         seconds = ttl + ordering.REPORT_SECONDS
-        ordering.poll(ring, lambda it: not (it.is_waiting or it.unreported), seconds)
+        ordering.poll(
+            lambda: ordering.read_state(ring),
+            lambda it: not (it.is_waiting or it.unreported),
+            seconds,
+        )
         yield
     finally:
         change_ring(ring, "RecoverRing", survey=False)

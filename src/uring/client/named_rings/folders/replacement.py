@@ -22,14 +22,6 @@ _MARKER = b"This folder was replaced or emptied while a ring's worker was using 
 _GONE = (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
 
 
-def spelled(path: str) -> str:
-    """Return ``path`` with the symbolic links by which the shell entered the working directory."""
-    with suppress(KeyError, OSError):
-        if os.path.samefile(os.environ["PWD"], os.curdir):
-            return os.path.join(os.environ["PWD"], path)
-    return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
-
-
 class OpenRoot:
     """All methods block.
 

@@ -16,7 +16,6 @@ from uring.client.named_rings.backups.options import (
 from uring.client.named_rings.backups.patterns import check_patterns
 from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
-from uring.client.named_rings.folders.replacement import spelled
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.swapping import finish_swaps
@@ -25,6 +24,7 @@ from uring.client.named_rings.storage.permissions import explaining_denial
 from uring.client.named_rings.storage.storage import Binding
 from uring.utils.system.durable_files import sync_directory
 from uring.utils.system.windows import refuse_windows
+from uring.utils.system.working_directory import spelled
 
 
 class FolderStorage:
