@@ -170,7 +170,7 @@ def continue_with_this_disk(case):
     return take
 
 
-@way(WAYS, r"uring members remove|members\.md|add the member again|When a disk is wrong")
+@way(WAYS, r"(?s)members remove \d+.*members add \d+")
 def add_the_member_again(case):
     node = case.machine
     if node is None or _lost_since(case) is not None or not case.mishaps(DISPLACED, [DATA]):
@@ -178,11 +178,15 @@ def add_the_member_again(case):
 
     def take():
         node.stop()
-        node.stores[DATA].move_to(case.site.new_path("attic"))
+        if set_aside := re.search(r'cd \S+ && mkdir \S+ && mv [^"\n]+', case.alarm.text):
+            case.operator.run(set_aside[0])
+        else:  # the doctor cannot know the path
+            node.stores[DATA].move_to(case.site.new_path("attic"))
         node.start()
         time.sleep(1)
-        case.operator.run(f"uring members remove {node.number}")
-        case.operator.run(f"uring members add {node.number} {node.address}")
+        for action in "remove", "add":
+            printed = rf"uring (?:-e \S+ )?members {action} \d+(?: [\d.]+:\d+)?"
+            case.operator.run(re.findall(printed, case.alarm.text)[-1])
         for mishap in case.mishaps(DISPLACED, [DATA]):
             _settle(mishap)
 
