@@ -48,6 +48,7 @@ class Operator:
         self._attempts = Counter()
         self._first_seen = {}
         self._answered_at = {}
+        self._unanswered = set()
 
     # -- acting ------------------------------------------------------------------------------------
 
@@ -85,6 +86,7 @@ class Operator:
         self._attempts.clear()
         self._first_seen.clear()
         self._answered_at.clear()
+        self._unanswered.clear()
         quiet_since = acted_at = asked_at = time.time()
         findings = []
         snapshot = None
@@ -138,6 +140,9 @@ class Operator:
             if ways := self._ways_out(alarm):
                 self._take(alarm, *self.chance.choice(ways))
                 return True
+            if waited > REPEAT_SECONDS and alarm.title not in self._unanswered:
+                self._unanswered.add(alarm.title)
+                self.site.tell(f"no way out applies yet: {' | '.join(alarm.text.splitlines())}")
         for alarm in (each for each in found if each.kind == alarms.REFUSED):
             if now > alarm.machine.started_at + RESTART_SECONDS:  # its supervisor keeps trying
                 alarm.machine.restart()
