@@ -240,6 +240,29 @@ class StrangerTests(SynchronousTestCase):
         self.assertEqual((found.kind, found.subject), (Kind.WIPED, f"node 3 ({address(3)})"))
         self.assertIn(TWO, found.evidence[0])
 
+    def on_foreign_disk(self, node_id):
+        """Its cluster has the same IDs, on other machines."""
+        elsewhere = {"address": "10.1.0.1:8080", "host": "", "data_dir": ""}
+        others = (gone(each, **elsewhere) for each in {1, 2, 3} - {node_id})
+        own = line(node_id, age=0.0, address=f"10.1.0.{node_id}:8080")
+        told = [problem("cluster", 1)]
+        return without_leader(answer(node_id, own, *others, cluster=TWO, peer_problems=told))
+
+    def test_a_member_on_another_clusters_disk_is_one_finding_with_both_ways_out(self):
+        refused = [problem("cluster", 3), problem("cluster", 3, where="10.1.0.3:8080")]
+        (found,) = findings((answer(1, *TWO_LEFT, peer_problems=refused), self.on_foreign_disk(3)))
+        self.assertEqual((found.kind, found.subject), (Kind.WIPED, f"node 3 ({address(3)})"))
+        self.assertIn(TWO, found.evidence[0])
+        self.assertIn("mount it", found.evidence[2])
+        self.assertIn(f"uring -e {address(1)} members remove 3", found.next)
+
+    def test_without_a_quorum_a_foreign_disk_is_suspected_but_no_member_is_to_be_removed(self):
+        left = line(1, age=0.0), gone(2), gone(3)
+        survivor = without_leader(answer(1, *left, peer_problems=[problem("cluster", 3)]))
+        steps = [it for each in findings((survivor, self.on_foreign_disk(3))) for it in each.next]
+        self.assertIn("if node 3 has the wrong disk: stop it, and mount the right disk", steps)
+        self.assertNotIn("members remove", " ".join(steps))
+
     def test_id_taken(self) -> None:
         """Another node uses the ID of a running member."""
         told = problem("instance", 3, where="10.0.0.9:8080")

@@ -45,12 +45,18 @@ def diagnose(view: ClusterView) -> list[Finding]:
     """Return all findings, most urgent first."""
     refused = RefusedNodes(view)
     found: list[Finding | None] = [*_check_addresses(view), *refused.findings]
-    found.append(_several_clusters(view, refused.founders))
+    found.append(_several_clusters(view, refused.misplaced))
     found += check_work(view.results)
     found += check_backups(view)
     found += check_certificates(view)
     found += check_etcd(view.results)
     for cluster in view.named:
+        # Its missing quorum would suggest a recovery from the wrong disk.
+        if (
+            not cluster.has_quorum
+            and {it.advertised for it in cluster.results} <= refused.misplaced
+        ):
+            continue
         wiped = refused.wiped.get(cluster.id, set())
         diverged = check_divergence(cluster)
         found += diverged.values()
@@ -249,15 +255,14 @@ def _tls_advice(result: ProbeResult) -> str:
     return f"uring -e https://{where} --ca FILE doctor  # the authority that signed its certificate"
 
 
-def _several_clusters(view: ClusterView, founders: set[str]) -> Finding | None:
+def _several_clusters(view: ClusterView, misplaced: set[str]) -> Finding | None:
     """Return a finding if the operator's endpoints belong to more than one cluster.
 
-    ``founders`` holds the addresses of members that lost their data and bootstrapped a new cluster.
-    They are ignored here, because they already have their own finding.
+    The ``misplaced`` addresses are ignored, because they already have their own finding.
     """
     belongs: dict[str, list[str]] = {}
     for result in view.results:
-        if result.named and result.cluster and plain(result.address) not in founders:
+        if result.named and result.cluster and plain(result.address) not in misplaced:
             belongs.setdefault(result.cluster, []).append(result.address)
     if len(belongs) < 2:
         return None

@@ -32,14 +32,14 @@ class RefusedNodes:
     findings: list[Finding] = field(factory=list, init=False)
     wiped: dict[str, set[int]] = field(factory=dict, init=False)
     """The IDs of the members that have lost their data, by cluster ID."""
-    founders: set[str] = field(factory=set, init=False)
-    """The addresses of members that lost their data and then bootstrapped a new cluster."""
+    misplaced: set[str] = field(factory=set, init=False)
+    """The addresses of the nodes that run in a member's place, but belong to another cluster."""
 
     def __attrs_post_init__(self) -> None:
         for cluster in self.view.clusters:
             for other in self.view.clusters:
                 for result in other.results if other is not cluster else ():
-                    self._founder(cluster, other, result)
+                    self._misplaced(cluster, other, result)
         for cluster in self.view.named:
             for result in cluster.results:
                 for problem in result.problems:
@@ -55,27 +55,34 @@ class RefusedNodes:
 
     # -- members of clusters ---------------------------------------------------------------------
 
-    def _founder(self, cluster: Cluster, other: Cluster, result: ProbeResult) -> None:
-        """Report a member that restarted without its data and bootstrapped a new cluster."""
+    def _misplaced(self, cluster: Cluster, other: Cluster, result: ProbeResult) -> None:
+        """Report a member that has created a new cluster, or runs on another cluster's disk."""
         member = cluster.members.get(result.id)
-        if (
-            member is None
-            or member.is_alive
-            or not set(other.members) <= {result.id}
-            or not _is_in_place_of(result, member, cluster)
-        ):
+        if member is None or member.is_alive or not _is_in_place_of(result, member, cluster):
             return
-        self.founders.add(plain(result.address))
+        if set(other.members) <= {result.id}:
+            why = "it has created another cluster ({}) with --bootstrap or --initial-cluster"
+            set_aside = [
+                f"uring -e {result.address} backup {other.id[:8]}.backup  # check it for data",
+                f"if cluster {other.id[:8]} is not needed: stop node {member.id}, and rename its "
+                "new data directory",
+            ]
+        elif cluster.has_quorum and not other.has_quorum:  # or each could accuse the other
+            why = "its data directory belongs to another cluster ({})"
+            set_aside = [
+                f"only if its own disk is lost: stop node {member.id}, and rename the data "
+                "directory that it has now"
+            ]
+        else:
+            return
+        self.misplaced |= {plain(result.address), result.advertised}
         advice = [
-            f"uring -e {result.address} backup {other.id[:8]}.backup  # check it for data",
-            f"if cluster {other.id[:8]} is not needed: stop node {member.id}, and rename its new "
-            "data directory",
+            *set_aside,
             f"{cluster.command} members remove {member.id}",
             f"start it with {cluster.peer_option}, without --bootstrap",
             f"{cluster.command} members add {member.id}",
         ]
-        why = f"it has created another cluster ({other.id}) with --bootstrap or --initial-cluster"
-        self._wiped(cluster, member, why, member.address, advice)
+        self._wiped(cluster, member, why.format(other.id), member.address, advice)
 
     def _wiped(
         self,
@@ -137,14 +144,17 @@ class RefusedNodes:
     def _other_cluster(self, cluster: Cluster, result: ProbeResult, problem: PeerProblem) -> None:
         own = result.advertised
         peer = problem.address
-        if {own, peer} & self.founders:
+        if {own, peer} & self.misplaced:
             return
         member = next((m for m in cluster.members.values() if m.address == peer), None)
         text = "two nodes that should be peers belong to different clusters"
+        remount = ""
         if member is not None:
             text = f"a node of another cluster is at node {member.id}'s address"
+            remount = f"if node {member.id} has the wrong disk: stop it, and mount the right disk"
         first, second = sorted((own, peer))
         advice = (
+            remount,
             f"remove --peer {peer} from the node at {own}, or --peer {own} from the node at {peer}",
             f"uring -e {result.scheme}{first},{result.scheme}{second} status",
         )
