@@ -52,8 +52,8 @@ _FINDINGS = {
         "packet loss.",
     ),
     Kind.WIPED: (
-        "A member was started without its data. If it was started with `--bootstrap`, it may "
-        "have created a second cluster.",
+        "A member was started without its data, or on another cluster's disk. If it was started "
+        "with `--bootstrap`, it may have created a second cluster.",
         "Mount the member's disk, or [remove and re-add the member]"
         "(../operations/members.md#a-member-that-lost-its-disk).",
     ),

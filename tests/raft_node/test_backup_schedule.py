@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -218,6 +219,14 @@ class OtherClusterTests(PeriodicTestCase):
         self.pass_time(70)
         self.assertEqual((self.findings(), len(self.names())), ({}, 1))
         self.assertEqual(self.harness.node.engine.gauges()["backup_foreign_clusters"], 0)
+
+    def test_the_printed_command_sets_only_their_files_aside(self):
+        self.pass_time(200)
+        subprocess.run(self.findings()[Kind.FOREIGN_BACKUPS].next[-1], shell=True, check=True)
+        moved = {each.name for each in (self.path / "set-aside").iterdir()}
+        self.assertEqual(moved, {each.name for each in self.others})
+        self.pass_time(70)
+        self.assertEqual(self.findings(), {})
 
     def test_restored_cluster_lists_them_without_a_finding(self) -> None:
         self.patch(StateMachine, "revision", lambda machine, state: first_revision(7, NOW))

@@ -37,21 +37,21 @@ def set_aside_command(directory: str, patterns: Iterable[str], name: str = "set-
 
 
 def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
+    others = [each for each in backup["other_clusters"] if not each["replaced"]]
+    patterns = (f"uring-{each['cluster']}-*.backup" for each in others)
+    set_aside = set_aside_command(backup.get("directory") or "BACKUP_DIR", patterns)
     return Finding(
         Kind.FOREIGN_BACKUPS,
         member.name,
         "its --backup-dir contains backups of an unrelated cluster",
-        [
-            f"cluster {each['cluster']}: the newest is {each['last']}"
-            for each in backup["other_clusters"]
-            if not each["replaced"]
-        ],
+        [f"cluster {each['cluster']}: the newest is {each['last']}" for each in others],
         (
             "if this node has lost its disk and created an empty cluster, stop it, and restore "
             "that backup: see docs/operations/backups.md.  Or mount the disk, and before the next "
             "start, raise its fencing tokens above the empty cluster's with uring recover",
-            f"otherwise, move those files out of the directory on {_host(member)}, and give each "
+            "if another cluster uses this directory, or the wrong disk is mounted there, give each "
             "cluster its own --backup-dir",
+            f"{set_aside}  # on {_host(member)}, unless you need to restore them",
         ),
     )
 

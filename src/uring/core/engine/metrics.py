@@ -54,6 +54,8 @@ class BackupStatus(Struct, frozen=True):
     other_copy: OtherCopy | None = None
     note_problem: str | None = None
     """Why the node cannot use its list of the backups that it has written, or None."""
+    directory: str | None = None
+    """The path of --backup-dir, once the node has read it."""
 
 
 NOTHING = (0, 0.0, 0.0)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Any, TypeVar
 
 from attrs import define, field
@@ -74,6 +75,7 @@ class PeriodicBackups:
     _others: tuple[OtherCluster, ...] = field(default=(), init=False)
     _copy: OtherCopy | None = field(default=None, init=False)
     _note_problem: str | None = field(default=None, init=False)
+    _directory: str | None = field(default=None, init=False)
     _timer: LoopingCall = field(init=False)
     _attempt: Deferred[None] | None = field(default=None, init=False)
     _jobs: int = field(default=0, init=False)
@@ -112,6 +114,7 @@ class PeriodicBackups:
             other_clusters=self._others,
             other_copy=self._copy,
             note_problem=self._note_problem,
+            directory=self._directory,
         )
 
     def _overdue(self) -> str | None:
@@ -189,6 +192,7 @@ class PeriodicBackups:
         kept, of_copies, others = await self._in_thread(scan)
         if self._copy and not kept:  # The operator has set all backups aside, as the doctor says.
             self.last = None
+        self._directory = _printable(archive.path)
         self._report_note(archive)
         self._report_copy(archive, of_copies)
         self._note_others(others)
@@ -218,8 +222,7 @@ class PeriodicBackups:
                 'restore could load the wrong data; "uring doctor" says what to do',
                 name=last,
             )
-        directory = str(archive.path).encode("utf-8", "replace").decode()
-        self._copy = OtherCopy(len(backups), last, directory, archive.prefix)
+        self._copy = OtherCopy(len(backups), last, _printable(archive.path), archive.prefix)
 
     def _note_others(self, newest: dict[str, tuple[str, Manifest]]) -> None:
         """Record which other clusters have backups in the directory, and log newly found ones."""
@@ -297,3 +300,8 @@ class PeriodicBackups:
         self._jobs += 1
         self.thread.submit(work, finished)
         return done.addTimeout(timeout, self.context.clock)
+
+
+def _printable(path: Path) -> str:
+    """JSON cannot hold a name that is not UTF-8."""
+    return str(path).encode("utf-8", "replace").decode()
