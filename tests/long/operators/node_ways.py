@@ -196,7 +196,7 @@ def add_the_member_again(case):
 @way(WAYS, r"(?P<command>mkdir -p \S+/set-aside && mv [^\"#\n]+)")
 def set_the_other_backups_aside(case):
     has_clone = any(each.name == case.machine.name for each in case.site.clones)
-    if has_clone or _lost_since(case) is not None:
+    if has_clone or _lost_since(case) is not None or case.mishaps([FOREIGN], [DATA]):
         return None
 
     def take():

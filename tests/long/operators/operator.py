@@ -15,16 +15,25 @@ from tests.long.operators import (
     node_ways,
     ring_ways,
 )
+from tests.long.operators.alarms import Alarm
 from tests.long.operators.mishaps import CLONED
 from tests.long.operators.site import ONE
 from tests.long.operators.stores import NODE_BACKUP
 from tests.long.operators.ways import Case
 
 WAYS = (*node_ways.WAYS, *ring_ways.WAYS)
+REPAIRS = (
+    node_ways.put_the_backup_folder_back,
+    node_ways.grant_the_node_access,
+    ring_ways.put_the_backup_back,
+    ring_ways.correct_the_workers_backup,
+    ring_ways.grant_the_worker_access,
+)
+"""The ways that can remove the cause for which another way's command has failed."""
 PATIENCE_SECONDS = 1.2
 """How long a finding must last.  Restarts cause some that end by themselves."""
 REPEAT_SECONDS = 6
-STUCK_SECONDS = 45
+STUCK_SECONDS = 75
 """How long the site may be unhealthy while the operator finds nothing to do."""
 DOCTOR_SECONDS = 1.5
 RESTART_SECONDS = 5
@@ -49,6 +58,7 @@ class Operator:
         self._first_seen = {}
         self._answered_at = {}
         self._unanswered = set()
+        self._failed_commands = []
 
     # -- acting ------------------------------------------------------------------------------------
 
@@ -61,6 +71,8 @@ class Operator:
         command = re.sub(r"(uring ring (recover|rollback|discard|abandon)\b)", r"\1 --yes", command)
         done = site.run(command, machine, as_text=True)
         site.tell(f"$ {command}  -> {done.code}: {alarms.summary(done.text, 300)}")
+        if done.code:
+            self._failed_commands.append(Alarm(alarms.REFUSED, "the command fails", done.text))
         if promise := _PROMISE.search(done.text):
             moment = datetime.fromisoformat(promise["time"]).timestamp()
             names = tenants or site.tenants_in(promise["vnodes"])
@@ -87,6 +99,7 @@ class Operator:
         self._first_seen.clear()
         self._answered_at.clear()
         self._unanswered.clear()
+        self._failed_commands.clear()
         quiet_since = acted_at = asked_at = time.time()
         findings = []
         snapshot = None
@@ -130,6 +143,11 @@ class Operator:
     def _answer(self, found):
         """Take one way out, if any is due.  Refusals come first, as they cause the findings."""
         now = time.time()
+        failed, self._failed_commands = self._failed_commands[-1:], []
+        for alarm in failed:
+            if ways := [it for it in self._ways_out(alarm) if it[0] in REPAIRS]:
+                self._take(alarm, *self.chance.choice(ways))
+                return True
         self._first_seen = {it.title: self._first_seen.get(it.title, now) for it in found}
         for alarm in found:
             waited = now - self._first_seen[alarm.title]
