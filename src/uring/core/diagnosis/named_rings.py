@@ -10,7 +10,7 @@ from uring.core.diagnosis.ring_backups import backup_notices, check_backups
 from uring.core.diagnosis.ring_orders import check_orders, describe_ranges, order_notices
 from uring.core.recipes.partitions import count_in
 from uring.core.recipes.problems import ring_worker_subject
-from uring.core.recipes.rings import FORMAT, load_command, ring_command
+from uring.core.recipes.rings import FORMAT, FROM_ANOTHER_RING, load_command, ring_command
 
 _RESTORE = "restore its data from a backup, and start it under the same name"
 
@@ -150,6 +150,11 @@ def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
     dry_run = (
         f"{ring_command('recover', ring['name'], '--dry-run')}  # shows what --force would choose"
     )
+    if (ring.get("cause") or "").endswith(FROM_ANOTHER_RING):
+        yield (
+            "if that worker has another cluster's disk, first stop it, and start it with its own "
+            "data and directory.  A recovery would serve that disk's files, and back them up"
+        )
     if disputed < ring["suspended"]:
         yield ring_command("recover", ring["name"])
     if absent and len(absent) == len(ring["workers"]):

@@ -11,6 +11,7 @@ from uring.core.named_rings.changes import check_definition
 from uring.core.named_rings.draft import Draft
 from uring.core.recipes.rings import (
     FORMAT,
+    FROM_ANOTHER_RING,
     REPLACED_NAME,
     Copy,
     JoinAttempt,
@@ -231,7 +232,7 @@ def _distrust(draft: Draft, memory: Memory, request: JoinRequest) -> None:
         return
     if not is_known and creation(memory.origin) != creation(draft.state.origin):
         used = [it for it, vnode in enumerate(draft.vnodes) if has_had_owner(vnode.generation)]
-        draft.dispute(used, f"the worker {request.name!r} comes from another ring of this name")
+        draft.dispute(used, f"the worker {request.name!r} {FROM_ANOTHER_RING}")
     # A held copy could change the outcome of a recovery that has already taken place.  In a ring
     # that lists copies, the worker disputes it, unless an operator has already decided.
     if not draft.lists_copies:
@@ -284,9 +285,11 @@ def _check_replacement(
         has_found = any(mark.found for mark in request.marks)
         problem = "has data that this directory does not know" if has_found else ""
     if problem:
+        # A foreign disk can have joined under this name meanwhile.
+        doubt = ", or these are its own" if draft.cause.endswith(FROM_ANOTHER_RING) else ""
         raise Conflict(
             f"the worker {previous.name!r} {problem}; start it with its own data and directory.  "
-            f"If they are lost, {_advice_after_loss(draft, previous, request)}"
+            f"If they are lost{doubt}, {_advice_after_loss(draft, previous, request)}"
         )
 
 

@@ -30,6 +30,8 @@ FORMAT_VERSION = 6
 FORMAT_NEEDED = "this needs uring 0.11.0 on all nodes; upgrade them first"
 ORDERS_VERSION = 7
 """The first cluster version in which no node would erase an order."""
+FROM_ANOTHER_RING = "comes from another ring of this name"
+"""Ends the cause of a suspension for which a wrong disk may be to blame."""
 ORDERS_NEEDED = "this needs uring 0.14.0 on all nodes; upgrade them first"
 ORDER_STEP = 2
 """An order skips a generation, because an owner may serve a copy from the previous one."""

@@ -74,6 +74,17 @@ class PairTests(RootTestCase):
         (self.base / "original").rename(self.directory)
         self.check_serves("production", backup=None)
 
+    def test_a_whole_foreign_disk_is_suspected_before_any_recovery_is_advised(self):
+        (self.base / "a").rename(self.base / "original")
+        (self.base / "staging").rename(self.base / "a")
+        with self.join("a", backup=None):
+            findings = json.loads(self.doctor())["findings"]
+        (suspension,) = (each for each in findings if each["title"] == "unserved work")
+        self.assertIn("another cluster's disk", suspension["next"][0])
+        shutil.rmtree(self.base / "a")
+        (self.base / "original").rename(self.base / "a")
+        self.assertIn("or these are its own, accept", self.refusal())
+
     def test_a_root_that_only_an_earlier_release_has_used_is_refused(self):
         self.attach(self.root)
         record = {"ring": RING, "worker": "a", "size": SIZE}
@@ -129,7 +140,7 @@ class ReplacementTests(RootTestCase):
             self.assertFalse(self.root.exists())
             self.copy.rename(self.root)
             wait_until(lambda: f"rm {self.marker}" in self.doctor(), "the finding")
-        self.assertIn("put it back", self.refusal())
+        self.assertRegex(self.refusal(), "put it back.*Do not delete the new files")
         shutil.rmtree(self.root)
         self.original.rename(self.root)
         self.check_serves("old", "new")

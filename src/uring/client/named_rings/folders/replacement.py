@@ -19,6 +19,9 @@ from uring.utils.system.durable_files import sync_directory, write_new_file
 
 MARKER_NAME = "replaced-while-open"
 _MARKER = b"This folder was replaced or emptied while a ring's worker was using it.\n"
+_LAST_WRITES = (
+    "Do not delete the new files, because writes from the second after the swap may be only there"
+)
 _GONE = (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
 
 
@@ -86,8 +89,8 @@ class OpenRoot:
         return (
             "has stopped serving, because its storage's root was replaced, moved or deleted, so "
             "recent writes may be missing there.  Stop the worker.  If you have the original, put "
-            "it back.  Or load the backup, and start with an empty root and directory: "
-            f"{load}.  {keep if os.path.exists(marker) else f'The root is {path}'}"
+            f"it back.  Or load the backup, and start with an empty root and directory: {load}.  "
+            f"{_LAST_WRITES}.  {keep if os.path.exists(marker) else f'The root is {path}'}"
         )
 
 
@@ -104,8 +107,8 @@ def require_original(root: str, binding: Binding, backup: str | None) -> None:
     raise Conflict(
         f"the storage's root {root} was replaced or emptied while its worker was running, so "
         "writes that it has acknowledged may be missing here.  If you still have the original, "
-        f"put it back, or mount its volume.  {load}To give up those writes, and keep these files, "
-        f"run:\n  {shlex.join(['rm', marker])}"
+        f"put it back, or mount its volume.  {_LAST_WRITES}.  {load}To give up the original's "
+        f"writes, and keep these files, run:\n  {shlex.join(['rm', marker])}"
     )
 
 
