@@ -123,3 +123,4 @@ class NamedNodeTests(ServiceTestCase):
     def test_a_restored_folder_without_a_token_advises_starting_it(self):
         (self.folder / "node").mkdir(parents=True)
         self.assertIn("is not running; start it", choose_named(self.folder).obstacle)
+        self.assertIn('"uring up --" in front', choose_named(self.folder).obstacle)

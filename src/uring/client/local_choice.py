@@ -20,6 +20,7 @@ from uring.client.local_cluster import (
     is_unreadable,
 )
 
+_IF_REFUSED = 'If its program refuses to start, put "uring up --" in front of this command'
 _UNREADABLE = "which this user cannot read (Permission denied); run as the service's user"
 
 
@@ -63,7 +64,7 @@ def _why_absent(folder: Path) -> str:
     except OSError as error:
         return f"which cannot be used ({error.strerror}); correct the variable"
     if TOKEN in names or NODE_DATA in names:  # a restore leaves no token
-        return 'whose "uring up -- COMMAND" is not running; start it'
+        return f'whose "uring up -- COMMAND" is not running; start it.  {_IF_REFUSED}'
     if "journal" in names and folder.name == NODE_DATA:
         return f"which is only a part of the node's folder; set it to {folder.parent}"
     return 'where no node has run yet; start "uring up -- COMMAND" with it, or correct the variable'
@@ -92,7 +93,8 @@ def choose(directory: Path | None) -> Choice:
         if folders:
             obstacle = (
                 f'the "uring up -- COMMAND" of {place} is not running (data: {folders[0]}); '
-                f"start it, or choose another cluster with {FOLDER_VARIABLE} or URING_ENDPOINTS"
+                f"start it, or choose another cluster with {FOLDER_VARIABLE} or URING_ENDPOINTS.  "
+                f"{_IF_REFUSED}"
             )
             return Choice(None, obstacle=obstacle)
     return _choose_newest([it for it in found if Path(it.data).parent == directory] or found)
