@@ -81,6 +81,11 @@ class BlockingTests(SynchronousTestCase):
             transport = self.transport(broken.address, cut.address, fine.address)
             self.assertEqual(run(transport.ask(request)).code, 200)
 
+    def test_a_connection_that_closes_without_an_answer_is_called_closed(self):
+        transport = self.transport(self.server(lambda _: b"").address)
+        error = self.assertRaises(OutcomeUnknown, run, transport.ask(Request("PUT", "/kv/a", b"1")))
+        self.assertIn("it was closed", str(error))
+
     def test_retry(self) -> None:
         """Requests are repeated while the cluster cannot serve."""
         answers = [b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n"] * 2 + [ok(b'{"value":"1"}')]

@@ -157,6 +157,8 @@ class HttpClient:
         headers: dict[bytes, bytes] = {}
         pieces: list[bytes] = []
         while True:
+            if connection.http.trailing_data == (b"", True) and not status:
+                raise h11.RemoteProtocolError("it was closed")  # h11 would name its own states
             event = connection.http.next_event()
             if event is h11.NEED_DATA:
                 deadline = self._runtime.seconds() + seconds_left()
