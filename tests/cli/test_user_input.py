@@ -334,3 +334,12 @@ class TerminalTests(SynchronousTestCase):
 
         self.assertRegex(self.shown(work, None, stream="stderr"), r"copying  1,500 keys\n\Z")
         self.assertRegex(self.shown(work, 3000, stream="stderr"), r"#-+\] +50%  1,500 keys\n\Z")
+
+
+class UnreadablePathTests(SynchronousTestCase):
+    def test_an_unreadable_backup_is_refused_with_a_way_out(self):
+        os.mkdir(backup := self.mktemp())
+        self.patch(os, "access", lambda *_: False)  # root may read anything
+        result = CliRunner().invoke(main, ["ring", "restore", backup, "--check"])
+        self.assertEqual(result.exit_code, exit_codes.BAD_USE)
+        self.assertIn("Permission denied; run this command as a user who may", result.output)

@@ -95,14 +95,17 @@ class UserPath(click.Path):
         context: click.Context | None,
     ) -> Any:
         path = expand(value)
-        try:
-            if self.exists:
-                os.stat(path)
-        except PermissionError as error:  # click would say that the file does not exist
-            self.fail(f"{click.format_filename(path)}: {error.strerror}", param, context)
-        except OSError:
-            pass
+        if self._is_denied(path):  # click would say that it is missing, or not say what to do
+            advice = "Permission denied; run this command as a user who may read it"
+            self.fail(f"{click.format_filename(path)}: {advice}", param, context)
         return super().convert(path, param, context)
+
+    def _is_denied(self, path: str) -> bool:
+        try:
+            os.stat(path)
+        except OSError as error:
+            return self.exists and isinstance(error, PermissionError)
+        return self.readable and not os.access(path, os.R_OK)
 
 
 class UserFile(click.File):
