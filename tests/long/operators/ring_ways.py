@@ -231,6 +231,20 @@ def load_everything(case):
     return take
 
 
+@way(WAYS, _uring(r"recover --ring \w+ --from BACKUP --skip-damaged"))
+def skip_the_damage(case):
+    """A copy of a backup that is in use can lack files, as can one that was replaced meanwhile."""
+    mishaps = case.mishaps(DISPLACED, [RING_BACKUP], machine=None)
+    if not mishaps or any(each.undo for each in mishaps):
+        return None
+
+    def take():
+        left_out = re.findall(r"leaving out \d+/(\w+)/", case.operator.run(case.command).text)
+        case.site.ledger.waive("a recovery has left a damaged file out", left_out)
+
+    return take
+
+
 @way(WAYS, r"abandon (the worker|--ring)")
 def abandon_the_worker(case):
     site = case.site

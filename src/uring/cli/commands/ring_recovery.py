@@ -52,7 +52,11 @@ from uring.errors import NotFound
 @click.option(
     "--everything", is_flag=True, help="With --from, load all vnodes, because every disk is lost."
 )
-@click.option("--skip-damaged", is_flag=True, help="With --from, leave out the damaged files.")
+@click.option(
+    "--skip-damaged",
+    is_flag=True,
+    help="With --from, leave out the damaged files, and load the last intact manifest.",
+)
 @click.option(
     "--start-empty",
     is_flag=True,

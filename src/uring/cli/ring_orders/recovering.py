@@ -24,6 +24,7 @@ from uring.cli.ring_restore.output import describe_gaps, describe_time
 from uring.cli.ring_status import read_summary
 from uring.cli.settings import Settings
 from uring.client.internal import change_ring
+from uring.client.named_rings.backups.reading.history import LAST_INTACT
 from uring.client.named_rings.backups.reading.restoring import Reader
 from uring.client.sync import Client, Ring
 from uring.core.recipes.rings import Order, RingState, ring_command
@@ -47,7 +48,7 @@ def recover_from(
     client: Client, settings: Settings, name: str, backup: str, loss: Loss, dry_run: bool, yes: bool
 ) -> None:
     ring = client.ring(name)
-    reader = Reader(backup, name, None)
+    reader = Reader(backup, name, LAST_INTACT if loss.skip_damaged else None)
     header = reader.backup.header
     state = ordering.read_state_if_any(ring)
     if state is not None:
@@ -67,6 +68,7 @@ def recover_from(
         warn_of_old_releases(client, name, state)
     if loss.skip_damaged:
         result["skipped"] = _find_damage(reader, manifests)
+        _warn_of_earlier_states(Reader(backup, name, None), list(manifests))
     result["successors"] = _find_successors(loss, state)
     action = _describe(loss, result["successors"], vnodes, result["complete_at"])
     if dry_run:
@@ -199,12 +201,17 @@ def _review(
 
 def _find_damage(reader: Reader, vnodes: Iterable[int]) -> list[str]:
     """Name every file that will be left out, because its tenant then starts empty."""
-    order = Order(reader.backup.header.id)
+    order = Order(reader.backup.header.id, skips_damaged=True)
     found = reader.for_each(lambda vnode: reader.check_order(vnode, order), list(vnodes))
     damage = [f"{vnode}/{text}" for vnode, texts in found.items() for text in texts]
     for text in damage:
         warn(f"leaving out {text}")
     return damage
+
+
+def _warn_of_earlier_states(strict: Reader, vnodes: list[int]) -> None:
+    for vnode, (fault,) in choose_all(strict, vnodes)[1].items():
+        warn(f"vnode {vnode} returns to its last intact state, because {fault}")
 
 
 def _find_successors(loss: Loss, state: RingState | None) -> list[str]:

@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -28,6 +29,7 @@ from tests.support.older_release import older_source
 from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli import exit_codes
+from uring.cli.ring_orders import waiting
 from uring.cli.ring_restore import command
 from uring.client.asyncio import Client as AsyncioClient
 from uring.client.internal import ring_state_of
@@ -312,6 +314,22 @@ class RecoveryTests(WorkerTestCase):
         self.restore("all")
         self.assertEqual(notes(self.base / "all/3/db"), ["one", "two", "three"])
         self.assertEqual(self.warnings, "")
+
+    def test_a_lost_manifest_is_skipped_only_on_request_for_the_last_intact_state(self):
+        self.lose_b()
+        manifests = sorted(Path(self.backup, "3").glob("*.json"), key=lambda it: int(it.stem))
+        manifests[-1].unlink()
+        self.patch(waiting, "RETRY_SECONDS", 0)
+        recover = "recover", "--from", self.backup, "--yes"
+        self.assertIn("vnode 3 will stay closed", self.uring(*recover, "--lost", "b").stderr)
+        wait_until(lambda: ring_state_of(self.ring).waiting == [3], "the failed load")
+        self.patch(waiting, "RETRY_SECONDS", WAIT_SECONDS)
+        result = self.uring(*recover, "--skip-damaged")
+        self.assertEqual(result.exit_code, exit_codes.OK, result.output)
+        self.assertIn("vnode 3 returns to its last intact state", result.stderr)
+        self.write(self.a, 3, "three")
+        self.assertEqual(notes(self.base / "a/vnodes/3/db"), ["one", "three"])
+        wait_until(lambda: self.uring("restore", self.backup, "--check").exit_code == 0, "a backup")
 
     def test_a_restore_with_other_workers_vnodes_is_doubted(self):
         self.write(self.a, 0, "one")

@@ -17,6 +17,8 @@ from uring.utils.inputs.local_time import local_time
 
 ATTEMPTS = 20
 """How often a restore starts a vnode again, because pruning has overtaken it."""
+LAST_INTACT = math.inf
+"""As ``before``, this chooses the newest state whose manifest is neither missing nor damaged."""
 
 
 class Loss(NamedTuple):
@@ -81,8 +83,10 @@ def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
         yield found
 
 
-def read_newest(folder: VnodeFolder, passes: Sequence[Pass]) -> Manifest:
-    """Like :func:`choose`, without reading the earlier states."""
+def read_newest(folder: VnodeFolder, passes: Sequence[Pass], skips_damaged: bool) -> Manifest:
+    """Like :func:`choose`, without reading the earlier states unless they may be needed."""
+    if skips_damaged:
+        return choose(folder, passes, LAST_INTACT)[0]
     found = next(read_states(folder), _no_manifest(folder))
     if isinstance(found, DamagedBackup):
         raise found

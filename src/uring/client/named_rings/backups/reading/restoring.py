@@ -172,7 +172,7 @@ class Reader:
         """Return the entries that an order loads.  ``groups`` are the worker's patterns."""
         folder = self.backup.vnode(vnode)
         if not order.manifest:
-            return self._read_newest(folder, order.complete_at or 0)
+            return self._read_newest(folder, order)
         intact = (each for each in read_states(folder) if isinstance(each, Manifest))
         manifest = next((each for each in intact if each.number == order.manifest), None)
         if manifest is None or order.written_at not in (None, manifest.time):
@@ -184,13 +184,14 @@ class Reader:
         entries = {name: it for name, it in manifest.entries.items() if path_of(name) in paths}
         return replace(manifest, entries=entries)
 
-    def _read_newest(self, folder: VnodeFolder, promised: float) -> Manifest:
-        """Raise BackupError unless the state has every write from before ``promised``."""
+    def _read_newest(self, folder: VnodeFolder, order: Order) -> Manifest:
+        """Raise BackupError unless the state has every write that the command has promised."""
+        promised = order.complete_at or 0
         for is_repeated in False, True:
             if is_repeated:  # an idle vnode's time may have risen since this reader was created
                 self._progress, self.damaged_progress = self.backup.read_progress()
             passes = passes_of(folder.vnode, self._progress)
-            manifest = read_newest(folder, passes)
+            manifest = read_newest(folder, passes, order.skips_damaged)
             found = complete_at(manifest, passes)
             if (found or 0) >= promised:
                 return manifest
