@@ -85,6 +85,13 @@ class PairTests(RootTestCase):
         (self.base / "original").rename(self.base / "a")
         self.assertIn("or these are its own, accept", self.refusal())
 
+    def test_a_root_that_only_a_refused_start_has_created_is_still_empty(self):
+        (self.base / "a").rename(self.base / "original")
+        self.assert_fails(Conflict, "whose data is not in this directory", self.join("a").__enter__)
+        shutil.rmtree(self.directory)
+        (self.base / "original/ring").rename(self.directory)
+        self.assertIn("is missing or empty", self.refusal())
+
     def test_a_root_that_only_an_earlier_release_has_used_is_refused(self):
         self.attach(self.root)
         record = {"ring": RING, "worker": "a", "size": SIZE}

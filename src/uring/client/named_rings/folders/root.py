@@ -135,7 +135,7 @@ class Root:
                 "empty the root and restore it again"
             )
         require_original(root, binding, self._backup)
-        if binding.has_copies and not self._is_used():
+        if binding.has_copies and not self._is_used(binding):
             raise Conflict(
                 f"the storage's root {root} is missing or empty, but the directory {directory} "
                 "has vnodes; check the path and its volume.  If the data is lost, restore a "
@@ -209,9 +209,15 @@ class Root:
                 return False
         return True
 
-    def _is_used(self) -> bool:
+    def _is_used(self, binding: Binding) -> bool:
         """A new volume is not used, although it has entries such as lost+found."""
-        return os.path.exists(self._record) or (os.path.isdir(self.path) and self._has_vnodes())
+        if os.path.isdir(self.path) and self._has_vnodes():
+            return True
+        if not os.path.exists(self._record):
+            return False
+        # A start that the ring has refused leaves a record, too, but not one with a join.
+        blank = _Record(binding.ring, binding.worker)
+        return not binding.instance or _Record.decode(Path(self._record).read_bytes()) != blank
 
     def _has_vnodes(self) -> bool:
         return any(map(_is_vnode_folder, Path(self.path).iterdir()))
