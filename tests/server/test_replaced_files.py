@@ -302,5 +302,6 @@ class NodeTests(OnlyNodeTestCase):
         (self.data / "journal").write_bytes(b"")
         message = await self.refusal()
         self.assertIn("If this is its only member, restore a backup", message)
+        self.assertIn("uring members remove 1 && uring members add 1", message)
         self.run_printed(message, "uring restore")
         await self.start()

@@ -17,7 +17,7 @@ from uring.core.diagnosis.named_rings import check_named_ring
 from uring.core.diagnosis.ring_orders import orders_in
 from uring.core.recipes.partitions import ranges
 from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems, ring_suffix
-from uring.core.recipes.rings import RESERVED_NAME, ring_command
+from uring.core.recipes.rings import RESERVED_NAME, missing_ring_text
 from uring.errors import NotFound, PreconditionFailed, UringError
 
 HANDOFFS_MAX = 20_000
@@ -62,14 +62,8 @@ def read_summary(client: Client, name: str) -> dict[str, Any]:
 
 
 def _no_such_ring(name: str, names: Sequence[str]) -> Stop:
-    if names:
-        advice = f"the cluster has: {', '.join(names)}"
-    else:
-        advice = (
-            "if the cluster has lost it, start its earlier workers first.  To install a new "
-            f"service, run this once: {ring_command('size', name, '64')}"
-        )
-    return Stop(exit_codes.NOT_FOUND, f"there is no ring {name!r}; {advice}")
+    others = f"there is no ring {name!r}; the cluster has: {', '.join(names)}"
+    return Stop(exit_codes.NOT_FOUND, others if names else missing_ring_text(name))
 
 
 @contextmanager

@@ -66,7 +66,8 @@ def require_no_later_backup(settings: Settings, directory: DataDirectory) -> Non
                 f"start again.  {ways}.  {STOP_SUPERVISOR}"
             ) from None
         _log.warn(
-            "cannot check whether {folder} has newer backups than this node's data: {reason}",
+            "cannot check whether {folder} has newer backups than this node's data: {reason}; "
+            "check that its disk is mounted",
             folder=str(folder),
             reason=problem.strerror,
         )

@@ -39,7 +39,7 @@ from uring.server.empty_start import check_empty_start
 from uring.server.later_backups import require_no_later_backup
 from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
-from uring.server.repair_commands import restore_command
+from uring.server.repair_commands import add_again, restore_command
 from uring.server.replaced_files import require_original
 from uring.server.run_as_owner import as_owner, reachable
 from uring.server.security import secure
@@ -69,7 +69,10 @@ def open_data(settings: Settings) -> DataDirectory:
     try:
         directory = open_directory(settings.data_dir, settings.node_id, journal_bytes=size)
     except DirectoryDamaged as problem:
-        raise DirectoryDamaged(f'{problem}: run "{restore_command(settings)}"') from problem
+        raise DirectoryDamaged(
+            f'{problem}: run "{restore_command(settings)}".  For one of several members, '
+            f"{add_again(settings)}"
+        ) from problem
     directory.state.cache.limit = settings.cache_mb << 20
     try:
         require_finished(directory)

@@ -220,6 +220,10 @@ class RefusalTests(UpTestCase):
             (self.data / name).mkdir(parents=True)
             self.assertFails(self.complete(*UP, "--", "true"), 6, text)
 
+    def test_an_empty_mount_point_for_the_data_is_refused_with_the_ways_out(self):
+        (self.data / "node").mkdir(parents=True)
+        self.assertFails(self.complete(*UP, "--", "true"), 6, "node is empty; mount its disk")
+
     def test_a_backup_that_was_restored_into_the_folder_itself_is_explained(self):
         (self.data / "state").mkdir(parents=True)
         (self.data / "journal").touch()

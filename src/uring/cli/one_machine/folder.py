@@ -13,6 +13,7 @@ from pathlib import Path
 from attrs import frozen
 
 from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file
+from uring.cli.one_machine import backup_folder
 from uring.client.local_choice import assignment
 from uring.client.local_cluster import NODE_DATA, TOKEN, UNFINISHED_DATA
 from uring.utils.inputs.files import exists
@@ -54,6 +55,11 @@ class NodeFolder:
     def recover_command(self) -> str:
         """The command that raises the node's fencing tokens above those of all other clusters."""
         return f"uring recover --id 1 --data-dir {shlex.quote(str(self.data))} --yes"
+
+    @property
+    def restore_command(self) -> str:
+        backups = shlex.quote(str(backup_folder.configured() or "BACKUP"))
+        return f"{assignment(self.path)} uring restore {backups} --replace"
 
     def explain(self, error: OSError) -> str:
         """Return a message for an error of one of the other methods."""
@@ -105,6 +111,11 @@ class NodeFolder:
             raise ValueError(
                 f'{self.path} has a node\'s files, but "uring up" expects them in {self.data}; '
                 f"move them there, as if they had been restored with --data-dir {self.data}"
+            )
+        if names == {NODE_DATA} and set(os.listdir(self.data)) <= VOLUME_ENTRIES:
+            raise ValueError(
+                f"{self.data} is empty; mount its disk.  To start empty, remove that folder.  If "
+                f"its data is lost, restore it with: {self.restore_command}"
             )
         if names and not self.exists:
             raise ValueError(

@@ -28,7 +28,6 @@ from twisted.python.usage import UsageError
 from uring.cli.one_machine import backup_folder
 from uring.cli.one_machine.folder import REFUSED, NodeFolder
 from uring.cli.one_machine.objections import assign_to_cluster
-from uring.client.local_choice import assignment
 from uring.core.auth.tokens import digest, is_id
 from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.schedule import PeriodicBackups
@@ -137,17 +136,12 @@ def _show_warning(event: LogEvent) -> None:
             os.write(2, f"uring: node: {text_line(event)}".encode())
 
 
-def _restore_command(folder: NodeFolder) -> str:
-    backups = shlex.quote(str(backup_folder.configured() or "BACKUP"))
-    return f"{assignment(folder.path)} uring restore {backups} --replace"
-
-
 def _unknown_token(folder: NodeFolder) -> str:
     return (
         f"{folder.data} may be another node's data, because it does not know the token in "
         f"{folder.token_file}.  The service would then run without its own keys, jobs and rings.  "
         "If you still have its own data, put it back, or mount the right disk.  If that is lost, "
-        f'run "{_restore_command(folder)}".  Only if this is the right data, and its token was '
+        f'run "{folder.restore_command}".  Only if this is the right data, and its token was '
         f'removed or replaced, get a new one: run "rm {shlex.quote(str(folder.token_file))}"'
     )
 
@@ -156,7 +150,7 @@ def _require_data(folder: NodeFolder, advice: str) -> None:
     if not has_data(folder.data):
         require_no_restore(folder.data)
         raise ValueError(
-            f"{folder.data} has lost its data; {advice} with: {_restore_command(folder)}"
+            f"{folder.data} has lost its data; {advice} with: {folder.restore_command}"
         )
 
 

@@ -45,7 +45,7 @@ from uring.core.recipes.rings import (
     Process,
     Record,
     RingState,
-    ring_command,
+    missing_ring_text,
 )
 from uring.errors import Conflict, NotFound, Overloaded, PreconditionFailed
 
@@ -263,11 +263,7 @@ class NamedRing:
         return SYSTEM + f"ring-secret/{self.name}".encode()
 
     def _not_found(self) -> NotFound:
-        command = ring_command("size", self.name, "64")
-        return NotFound(
-            f"there is no ring {self.name!r}.  If the cluster has lost it, start its earlier "
-            f"workers first.  To install a new service, run this once: {command}"
-        )
+        return NotFound(missing_ring_text(self.name))
 
 
 def is_large(state: RingState) -> bool:

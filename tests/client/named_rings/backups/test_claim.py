@@ -54,9 +54,8 @@ class ClaimTests(BackupTestCase):
         for _ in range(3):
             self.assert_refused(after=HOUR)
 
-    def test_a_new_worker_on_an_unclaimed_copy_of_its_peers_backup_is_told_to_correct_that(self):
-        self.b.opening = replace(self.b.opening, peer_ids={self.reader().backup.header.id})
-        self.assert_fails(BackupError, "so correct backup=", self.b.open)
+    def test_a_new_worker_is_told_that_the_recovery_may_have_claimed_another_copy(self):
+        self.assert_fails(BackupError, "another copy of it, correct backup=", self.b.open)
 
     def test_a_surviving_worker_takes_over_after_a_silent_minute(self):
         self.clone_the_disk()

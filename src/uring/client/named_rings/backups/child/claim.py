@@ -41,13 +41,12 @@ class Claim:
         # Files from a restore count only if they are the last thing that the backup has received.
         has_last_state = restored is not None and restored.activity == activity_of(backup, progress)
         if not (is_remembered or has_last_state):
-            advice = (
-                "if that cluster is gone for good, run uring ring recover --from, or start a "
-                "worker that still has its disk, or one with files from uring ring restore"
+            raise _refusal(
+                backup,
+                "if you have recovered from another copy of it, correct backup=.  Or, if that "
+                "cluster is gone for good, run uring ring recover --from, or start a worker that "
+                "still has its disk, or one with files from uring ring restore",
             )
-            if is_used_by_peers:
-                advice = "the other workers seem to use another copy of it, so correct backup="
-            raise _refusal(backup, advice)
         if is_used_by_peers:  # those of 0.13.0 ignore the claim, and would never be silent
             progress = [each for each in progress if not each.is_of_0_13]
         if (activity := activity_of(backup, progress)) != self._activity:
