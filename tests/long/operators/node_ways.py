@@ -13,7 +13,9 @@ from tests.long.operators.mishaps import (
     DISPLACED,
     FOREIGN,
     MISSING,
+    REPLACED,
     UNWRITABLE,
+    Mishap,
     start,
 )
 from tests.long.operators.site import ONE
@@ -28,6 +30,16 @@ TAKING_SECONDS = 0.3
 @way(WAYS, r"put it back|[Mm]ount (it|its|the (member's )?disk)|are mounted|right disk")
 def put_the_data_back(case):
     return case.undoing(DISPLACED, [DATA])
+
+
+@way(WAYS, r"is damaged \(Corruption")
+def give_up_the_damaged_original(case):
+    """Until it notices a swap, a node creates the original's new files in the copy."""
+    past = case.site.past_mishaps
+    was_swapped = any(it.action == REPLACED and it.concerns(case.machine, DATA) for it in past)
+    if not was_swapped or case.mishaps(DISPLACED, [DATA]):
+        return None
+    return lambda: case.site.mishaps.append(Mishap(MISSING, (DATA,), [case.machine], -math.inf))
 
 
 @way(WAYS, r"[Mm]ount|own --backup-dir|repair that")
@@ -47,11 +59,16 @@ def stop_the_cloned_node(case):
     )
 
 
+def has_lost_the_cluster(case):
+    """Return whether the data and the backups of all nodes are gone for good."""
+    lost = [each for each in case.mishaps([MISSING], machine=None) if not each.undo]
+    places = ((node, store) for node in case.site.nodes for store in (DATA, NODE_BACKUP))
+    return all(any(each.concerns(*place) for each in lost) for place in places)
+
+
 @way(WAYS, r"To start an empty node:\n +(?P<command>.*?) && URING_NODE_DIR")
 def start_an_empty_node(case):
-    """Only if the backups are lost, too."""
-    lost = [each for each in case.mishaps([MISSING], [DATA, NODE_BACKUP]) if not each.undo]
-    if not {DATA, NODE_BACKUP} <= {store for each in lost for store in each.stores}:
+    if not has_lost_the_cluster(case):
         return None
 
     def take():
@@ -137,6 +154,8 @@ def restore_the_printed_backup(case):
 
 
 def _restore(case, node, command):
+    for mishap in case.mishaps([FOREIGN], [NODE_BACKUP], machine=node):
+        case.operator.undo(mishap)  # the files' names show another cluster's ID
     done = _begin_new_cluster(case, node, command)
     if not done.code:
         taken = json.loads(done.stdout)["taken"]
@@ -146,11 +165,11 @@ def _restore(case, node, command):
 @way(WAYS, r"restore (that|a) backup|uring restore")
 def restore_as_the_manual_says(case):
     site = case.site
-    backups = [(it, node) for node in site.nodes for it in node.stores[NODE_BACKUP].path.glob("*p")]
+    nodes = [each for each in site.nodes if any(each.stores[NODE_BACKUP].path.glob("*p"))]
     is_printed = re.search(r"uring restore /.*--replace", case.alarm.text)
-    if not _is_lost(case) or is_printed or not backups:
+    if not _is_lost(case) or is_printed or not nodes or has_lost_the_cluster(case):
         return None
-    node = case.machine if case.machine in site.nodes else site.nodes[0]
+    node = case.machine if case.machine in nodes else nodes[0]
     command = f"uring restore {node.stores[NODE_BACKUP]} --replace"
     if site.shape != ONE:
         command += f" --id {node.number} --advertise {node.address} --data-dir {node.stores[DATA]}"

@@ -12,6 +12,7 @@ from tests.long.operators.mishaps import (
     UNWRITABLE,
     WORKER_STORES,
 )
+from tests.long.operators.node_ways import has_lost_the_cluster
 from tests.long.operators.site import ROLLED_BACK
 from tests.long.operators.stores import DIRECTORY, RING_BACKUP, ROOT
 from tests.long.operators.ways import way
@@ -219,6 +220,8 @@ def force_a_recovery(case):
 def load_everything(case):
     site = case.site
     if _has_no_backup(case) or not all(_displaced(case, each) for each in site.workers):
+        return None
+    if "there is no ring" in case.alarm.text and not has_lost_the_cluster(case):
         return None
 
     def take():
