@@ -27,7 +27,11 @@ TAKING_SECONDS = 0.3
 """A follower can back up a state that is slightly behind the leader's."""
 
 
-@way(WAYS, r"put it back|[Mm]ount (it|its|the (member's )?disk)|are mounted|right disk")
+@way(
+    WAYS,
+    r"put it back|[Mm]ount (it|its|the (member's )?disk)|are mounted|right disk"
+    r"|check (the folder|BACKUP) and the cluster",
+)
 def put_the_data_back(case):
     return case.undoing(DISPLACED, [DATA])
 

@@ -23,6 +23,7 @@ from tests.long.operators.ways import Case
 
 WAYS = (*node_ways.WAYS, *ring_ways.WAYS)
 REPAIRS = (
+    node_ways.put_the_data_back,
     node_ways.put_the_backup_folder_back,
     node_ways.grant_the_node_access,
     ring_ways.put_the_backup_back,
