@@ -152,7 +152,8 @@ class NamedRingTests(SynchronousTestCase):
 
     def test_missing_ring_warns_that_the_cluster_may_have_lost_it(self) -> None:
         self.patch(Client, "all_rings", lambda client: [])
-        self.assertIn("if the cluster has lost it", uring_ring("show", "--ring", "a").output)
+        advice = uring_ring("show", "--ring", "a").output
+        self.assertRegex(advice, "If the cluster has lost it.*--everything.*ring size")
 
     def test_show_advises_an_upgrade_only_for_an_old_ring_with_hold(self) -> None:
         self.summary = summary_with(settled=True)
