@@ -14,6 +14,7 @@ from uring.cli.progress import progress_bar, warn
 from uring.cli.ring_restore.output import (
     Selection,
     describe_damaged_databases,
+    describe_deletion,
     describe_excess_age,
     describe_gaps,
     show_outcome,
@@ -110,7 +111,8 @@ def check_backup(settings: Settings, selection: Selection, max_age: float | None
     if faults:
         if too_old:
             warn(too_old)
-        stop_for_faults(faults, "the backup has failed the check")
+        way_out = describe_deletion(reader.damaged_states, reader.backup.store.is_remote)
+        stop_for_faults(faults, "the backup has failed the check", way_out)
     if too_old:
         raise Stop(exit_codes.FAILED, too_old)
     show_outcome(settings, selection, choices, reader.damaged_progress, None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
@@ -21,6 +22,7 @@ from uring.client.named_rings.backups.reading.history import (
     before_argument,
     describe_damage,
 )
+from uring.client.named_rings.folders.tree import shown
 from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.diagnosis.ring_backups import TROUBLESHOOTING
 from uring.core.recipes.partitions import ranges
@@ -38,14 +40,25 @@ class Selection(NamedTuple):
     before: float | None
 
 
-def stop_for_faults(faults: Mapping[int, Sequence[str]], headline: str) -> NoReturn:
+def stop_for_faults(
+    faults: Mapping[int, Sequence[str]], headline: str, way_out: str = ""
+) -> NoReturn:
     lines = [f"  vnode {vnode}: {text}" for vnode in sorted(faults) for text in faults[vnode]]
     advice = (
         f"This affects {describe_vnodes(faults)}.  For a chunk or a manifest, see --vnode, "
         f"--before and --skip-damaged, and {TROUBLESHOOTING}#if-the-backup-is-damaged.  For a "
         f"worker's own file, see {TROUBLESHOOTING}#when-the-doctor-fails"
     )
-    raise Stop(exit_codes.FAILED, "\n".join([f"{headline}:", *_first_of(lines), advice]))
+    raise Stop(exit_codes.FAILED, "\n".join([f"{headline}:", *_first_of(lines), advice]) + way_out)
+
+
+def describe_deletion(manifests: Iterable[str], is_remote: bool) -> str:
+    """Return the lines that say how to delete earlier states, or "" if there are none."""
+    paths = [shlex.quote(shown(each)) for each in sorted(manifests)[:LINES_MAX]]
+    if not paths:
+        return ""
+    command = " && ".join(f"{'aws s3 rm' if is_remote else 'rm'} {each}" for each in paths)
+    return f"\nThe earlier states expire by themselves.  To give them up now, run:\n  {command}"
 
 
 def _first_of(lines: Sequence[str]) -> Iterator[str]:

@@ -322,6 +322,15 @@ class DamageTests(CommandTestCase):
             self.assert_succeeds("--check", "--before=2999-01-01")
         self.assert_succeeds(self.root)
 
+    def test_the_check_prints_the_command_that_gives_up_a_damaged_earlier_state(self):
+        (earlier,) = self.chunks()
+        self.b.back_up({"x": b"later"})
+        earlier.unlink()
+        command = f"rm {self.reader().backup.vnode(1).manifest_path(1)}\n"
+        self.assert_refuses(exit_codes.FAILED, command, "--check")
+        (self.backup / "1/1.json").unlink()
+        self.assert_succeeds("--check")
+
     def test_a_damaged_progress_file_is_named_and_replaced(self):
         (path,) = self.backup.glob("worker-*.json")
         path.write_text("")

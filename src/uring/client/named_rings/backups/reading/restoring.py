@@ -76,6 +76,8 @@ class Reader:
         self._is_stopped = False
         self.on_progress: Callable[[int], None] = lambda size: None
         self._before = before
+        self.damaged_states: set[str] = set()
+        """The manifests of the earlier states in which :meth:`check` has found damaged chunks."""
         self._progress, self.damaged_progress = self.backup.read_progress()
 
     @property
@@ -213,11 +215,10 @@ class Reader:
             raise overtaken()
         if self._before is None:
             damage += (f"{each} (only in an earlier state)" for each in choice.damage)
-            damage += (
-                f"{text} (only in an earlier state, {number}.json)"
-                for number, text in self._find_earlier_damage(folder, manifest.number, faults)
-                if text not in damage
-            )
+            for number, text in self._find_earlier_damage(folder, manifest.number, faults):
+                if text not in damage:
+                    damage.append(f"{text} (only in an earlier state, {number}.json)")
+                    self.damaged_states.add(folder.manifest_path(number))
         return choice, list(dict.fromkeys(damage))
 
     def _find_earlier_damage(
