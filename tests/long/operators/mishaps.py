@@ -85,6 +85,7 @@ class Strike:
         self.site.tell(f"the {' and the '.join(self.stores)} of {names}: {text}")
 
     def note(self, action, since=math.inf, undo=None, **details):
+        self.site.has_swapped_backup |= self.store == RING_BACKUP and action != UNWRITABLE
         self.site.mishaps.append(Mishap(action, self.stores, self.machines, since, undo, **details))
 
     def exchange(self, source_of, is_running, keeps_original):

@@ -14,7 +14,7 @@ from tests.long.operators.mishaps import (
 )
 from tests.long.operators.node_ways import has_lost_the_cluster
 from tests.long.operators.site import ROLLED_BACK
-from tests.long.operators.stores import DIRECTORY, RING_BACKUP, ROOT
+from tests.long.operators.stores import DIRECTORY, RING_BACKUP, ROOT, Folder
 from tests.long.operators.ways import way
 
 WAYS = []
@@ -246,6 +246,17 @@ def skip_the_damage(case):
         case.site.ledger.waive("a recovery has left a damaged file out", left_out)
 
     return take
+
+
+@way(WAYS, r"To give them up now, run:\s+(?P<command>.*)")
+def give_up_the_damaged_states(case):
+    """They can date from an earlier step, because the check runs only once a step is overdue."""
+    backup = case.site.ring_backup
+    if not case.site.has_swapped_backup:
+        return None
+    if isinstance(backup, Folder):
+        return lambda: case.operator.run(case.command)
+    return lambda: backup.delete(re.findall(rf"aws s3 rm {backup}/(\S+)", case.command))
 
 
 @way(WAYS, r"abandon (the worker|--ring)")

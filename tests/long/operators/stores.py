@@ -112,7 +112,10 @@ class Bucket:
 
     def move_to(self, target):
         self.copy_to(target)
-        if keys := list(self.read()):
+        self.delete(list(self.read()))
+
+    def delete(self, keys):
+        if keys:
             self.endpoint.objects(self.url).delete(keys)
 
     def move_from(self, source):
