@@ -14,7 +14,7 @@ from tests.long.operators.mishaps import (
 )
 from tests.long.operators.node_ways import has_lost_the_cluster
 from tests.long.operators.site import ROLLED_BACK
-from tests.long.operators.stores import DIRECTORY, RING_BACKUP, ROOT, Folder
+from tests.long.operators.stores import DATA, DIRECTORY, RING_BACKUP, ROOT, Folder
 from tests.long.operators.ways import way
 
 WAYS = []
@@ -203,7 +203,8 @@ def resume_the_ring(case):
 
 @way(WAYS, _uring(r"recover --ring \w+ --force") + r"(?! --prefer)")
 def force_a_recovery(case):
-    is_reversible = any(each.undo for each in case.site.mishaps)
+    of_disks = case.mishaps(stores=[DATA, *WORKER_STORES], machine=None)
+    is_reversible = any(each.undo for each in of_disks)
     is_last = "suspended" not in case.alarm.text or "disputed" in case.alarm.text
     is_due = is_last or case.operator.has_tried(resume_the_ring)
     if is_reversible or not (case.site.has_had_mishap and _all_run(case) and is_due):
