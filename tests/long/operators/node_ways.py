@@ -193,6 +193,33 @@ def continue_with_this_disk(case):
     return take
 
 
+@way(WAYS, r"stopped survivor, such as: (?P<command>uring recover --id \d+ --data-dir \S+)")
+def continue_with_the_survivor(case):
+    site = case.site
+    survivor = site.nodes[int(case.command.split()[3]) - 1]
+    if not _is_lost(case) or case.mishaps(DISPLACED, [DATA], machine=survivor):
+        return None
+
+    def take():
+        if not _begin_new_cluster(case, survivor, f"{case.command} --yes").code:
+            site.ledger.waive("a recovery from a minority", [KEYS], site.snapshots[-1].time)
+
+    return take
+
+
+@way(WAYS, r'get a new one: run "(?P<command>rm \S+token)"')
+def renew_the_token(case):
+    """A snapshot can predate the token, which a new machine has created."""
+    if case.mishaps(DISPLACED, [DATA]) or not case.site.has_had_mishap:
+        return None
+
+    def take():
+        case.operator.run(case.command)
+        case.machine.start()
+
+    return take
+
+
 @way(WAYS, r"(?s)members remove \d+.*members add \d+")
 def add_the_member_again(case):
     node = case.machine
