@@ -6,7 +6,7 @@ import shutil
 import time
 from collections.abc import Callable
 
-from attrs import define
+from attrs import define, evolve
 
 from tests.long.operators.site import ONE
 from tests.long.operators.stores import (
@@ -46,6 +46,13 @@ class Mishap:
     @property
     def is_lasting(self):
         return self.action in (CLONED, UNWRITABLE)
+
+    def after_undoing(self, earlier):
+        """An original that returns also replaces whatever has happened to its substitute."""
+        are_displaced = self.action in DISPLACED and earlier.action in DISPLACED
+        if not (are_displaced and set(self.stores) <= set(earlier.stores)):
+            return self
+        return evolve(self, machines=[it for it in self.machines if it not in earlier.machines])
 
     def concerns(self, machine, *stores):
         is_mine = machine is None or machine in self.machines or machine is self.clone

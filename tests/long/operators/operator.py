@@ -87,7 +87,10 @@ class Operator:
     def undo(self, mishap):
         names = ", ".join(map(str, mishap.machines))
         self.site.tell(f"the operator undoes this: {mishap.action}, {mishap.stores[0]} of {names}")
-        self.site.mishaps.remove(mishap)
+        mishaps = self.site.mishaps
+        position = mishaps.index(mishap)
+        later = (each.after_undoing(mishap) for each in mishaps[position + 1 :])
+        mishaps[position:] = [each for each in later if each.machines]
         mishap.undo()
 
     # -- looking after the site --------------------------------------------------------------------
