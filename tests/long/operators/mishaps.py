@@ -40,6 +40,8 @@ class Mishap:
     undo: Callable | None = None
     """Puts the original back, grants access, or stops the clone.  None if the original is gone."""
     clone: object = None
+    places: tuple = ()
+    """The folders or prefixes.  A worker's settings can name another than the current backup."""
     predates_numbers: bool = False
     """Whether the stores are from before the worker had a sequence number for its backup."""
 
@@ -93,6 +95,7 @@ class Strike:
 
     def note(self, action, since=math.inf, undo=None, **details):
         self.site.has_swapped_backup |= self.store == RING_BACKUP and action != UNWRITABLE
+        details["places"] = tuple(self.places())
         self.site.mishaps.append(Mishap(action, self.stores, self.machines, since, undo, **details))
 
     def exchange(self, source_of, is_running, keeps_original):

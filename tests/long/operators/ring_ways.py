@@ -69,7 +69,8 @@ def _waive_other_roots(case, reason, machines):
 
 
 def _has_no_backup(case):
-    return any(not each.undo for each in case.mishaps([MISSING], [RING_BACKUP], machine=None))
+    lost = (each for each in case.mishaps([MISSING], [RING_BACKUP], machine=None) if not each.undo)
+    return any(case.site.ring_backup in each.places for each in lost)
 
 
 def _is_original(case):
