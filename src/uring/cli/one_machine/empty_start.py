@@ -78,9 +78,6 @@ class EmptyStart:
             variables += f" {backup_folder.VARIABLE}={shlex.quote(str(backups))}"
         return f"{variables} {shlex.join(['uring', 'up', *options, *self.arguments])}"
 
-    def _restore(self, source: Path) -> str:
-        return f"{assignment(self.folder.path)} uring restore {shlex.quote(str(source))} --replace"
-
     def _to_folder(self) -> Iterator[Objection]:
         path = self.folder.path
         spelled = (self.spelled or Path(SERVICE_FOLDER)).absolute()
@@ -93,7 +90,7 @@ class EmptyStart:
                 'if it has moved to a separate node, run the command without "uring up" and '
                 f"{FOLDER_VARIABLE}.  Otherwise, put it back, or restore a backup"
             )
-            ways = [(moved, "" if backup_folder.configured() else self._restore(Path("BACKUP")))]
+            ways = [(moved, "" if backup_folder.configured() else self.folder.restore_command())]
             fact = f"{self.folder.data} is missing, although a node has run here"
             yield Objection(fact, ways, always_refuses=True)
 
@@ -189,7 +186,7 @@ class EmptyStart:
         except OSError as error:
             fact = f"{path}, which may have backups, cannot be read ({error.strerror})"
             repair = "repair that folder, disk or share"
-            restore = _without_empty_backups(self._restore(path))
+            restore = _without_empty_backups(self.folder.restore_command(path))
             found = Objection(
                 fact,
                 [(f"{repair}, and start again", "")],
@@ -213,7 +210,7 @@ class EmptyStart:
         if backups:
             # Once an empty cluster has added its own backups, the folder's name is ambiguous.
             source = path if _is_strict() else max(backups, key=_taken)
-            restore = ("if the data is lost, restore it", self._restore(source))
+            restore = ("if the data is lost, restore it", self.folder.restore_command(source))
             aside = time.strftime("earlier-%Y%m%dT%H%M%SZ", time.gmtime())
             return Objection(
                 f"{no_data}, but {path} has backups",
@@ -222,10 +219,16 @@ class EmptyStart:
                 ways_back=[*self._ways_back_to_disk(), restore],
             )
         if backup_folder.is_missing(path, self.folder.path):
-            command = _without_empty_backups(self._restore(path))
+            command = _without_empty_backups(self.folder.restore_command(path))
             return Objection(
                 f"{no_data}, and its backup folder {path} is missing or not mounted",
-                [check, ("if the data is lost, mount the backups, and run", self._restore(path))],
+                [
+                    check,
+                    (
+                        "if the data is lost, mount the backups, and run",
+                        self.folder.restore_command(path),
+                    ),
+                ],
                 f"mkdir -p {shlex.quote(str(path))}",
                 ways_back=[
                     *self._ways_back_to_disk(),

@@ -56,9 +56,8 @@ class NodeFolder:
         """The command that raises the node's fencing tokens above those of all other clusters."""
         return f"uring recover --id 1 --data-dir {shlex.quote(str(self.data))} --yes"
 
-    @property
-    def restore_command(self) -> str:
-        backups = shlex.quote(str(backup_folder.configured() or "BACKUP"))
+    def restore_command(self, source: Path | None = None) -> str:
+        backups = shlex.quote(str(source or backup_folder.configured() or "BACKUP"))
         return f"{assignment(self.path)} uring restore {backups} --replace"
 
     def explain(self, error: OSError) -> str:
@@ -115,7 +114,7 @@ class NodeFolder:
         if names == {NODE_DATA} and set(os.listdir(self.data)) <= VOLUME_ENTRIES:
             raise ValueError(
                 f"{self.data} is empty; mount its disk.  To start empty, remove that folder.  If "
-                f"its data is lost, restore it with: {self.restore_command}"
+                f"its data is lost, restore it with: {self.restore_command()}"
             )
         if names and not self.exists:
             raise ValueError(

@@ -141,7 +141,7 @@ def _unknown_token(folder: NodeFolder) -> str:
         f"{folder.data} may be another node's data, because it does not know the token in "
         f"{folder.token_file}.  The service would then run without its own keys, jobs and rings.  "
         "If you still have its own data, put it back, or mount the right disk.  If that is lost, "
-        f'run "{folder.restore_command}".  Only if this is the right data, and its token was '
+        f'run "{folder.restore_command()}".  Only if this is the right data, and its token was '
         f'removed or replaced, get a new one: run "rm {shlex.quote(str(folder.token_file))}"'
     )
 
@@ -150,7 +150,7 @@ def _require_data(folder: NodeFolder, advice: str) -> None:
     if not has_data(folder.data):
         require_no_restore(folder.data)
         raise ValueError(
-            f"{folder.data} has lost its data; {advice} with: {folder.restore_command}"
+            f"{folder.data} has lost its data; {advice} with: {folder.restore_command()}"
         )
 
 
