@@ -61,6 +61,13 @@ class Mishap:
         return is_mine and not (stores and set(stores).isdisjoint(self.stores))
 
 
+def leave_no_node_data(site, mishaps):
+    """Return whether these mishaps take both the data and the backups from all nodes."""
+    missing = [each for each in mishaps if each.action == MISSING]
+    places = ((node, store) for node in site.nodes for store in (DATA, NODE_BACKUP))
+    return all(any(each.concerns(*place) for each in missing) for place in places)
+
+
 class Strike:
     """Chooses the machines and the stores that one mishap affects."""
 

@@ -16,6 +16,7 @@ from tests.long.operators.mishaps import (
     REPLACED,
     UNWRITABLE,
     Mishap,
+    leave_no_node_data,
     start,
 )
 from tests.long.operators.site import ONE
@@ -65,9 +66,7 @@ def stop_the_cloned_node(case):
 
 def has_lost_the_cluster(case):
     """Return whether the data and the backups of all nodes are gone for good."""
-    lost = [each for each in case.mishaps([MISSING], machine=None) if not each.undo]
-    places = ((node, store) for node in case.site.nodes for store in (DATA, NODE_BACKUP))
-    return all(any(each.concerns(*place) for each in lost) for place in places)
+    return leave_no_node_data(case.site, (each for each in case.site.mishaps if not each.undo))
 
 
 @way(WAYS, r"To start an empty node:\n +(?P<command>.*?) && URING_NODE_DIR")

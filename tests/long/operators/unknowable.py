@@ -1,7 +1,7 @@
 """The losses of which uring has no evidence.  docs/operations/copies.md lists them."""
 
 from tests.long.operators import KEYS, TENANTS
-from tests.long.operators.mishaps import MISSING, OLDER, REPLACED
+from tests.long.operators.mishaps import OLDER, REPLACED, leave_no_node_data
 from tests.long.operators.stores import DATA, NODE_BACKUP, RING_BACKUP, ROOT
 
 WITH_ITS_BACKUP = "cannot be known: a disk goes back in time, and its backup has nothing newer"
@@ -14,9 +14,7 @@ BEFORE_NUMBERS = (
 
 def excuse_unknowable(site):
     """Call it after a step's events."""
-    missing = [each for each in site.mishaps if each.action == MISSING]
-    places = [(node, store) for node in site.nodes for store in (DATA, NODE_BACKUP)]
-    if all(any(each.concerns(*place) for each in missing) for place in places):
+    if leave_no_node_data(site, site.mishaps):
         site.ledger.waive(LIKE_A_FIRST_START, [KEYS])
     for mishap in (each for each in site.mishaps if each.action in (OLDER, REPLACED)):
         for disk, backup, names in (DATA, NODE_BACKUP, [KEYS]), (ROOT, RING_BACKUP, TENANTS):
