@@ -91,8 +91,9 @@ class Reader:
         output = self.output
         for each in self._expected_failures:
             output = output.replace(each, "")
-        if _TRACEBACK in _INTERRUPTED.sub("", output) and not self._shows_traceback:
-            raise WrongPage(f"a program has failed:\n{self.output}")
+        before, found, after = _INTERRUPTED.sub("", output).partition(_TRACEBACK)
+        if found and not self._shows_traceback:
+            raise WrongPage(f"a program has failed:\n{before[-2000:]}{found}{after[:5000]}")
 
     def close(self) -> None:
         for each in self._variables.values():
