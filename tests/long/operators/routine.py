@@ -126,6 +126,7 @@ def lose_site(site, chance, operator):
 def _lose(site, machines, chance):
     image = chance.choice([site.snapshots[0], chance.choice(site.snapshots)])
     halt(machines, chance)
+    site.has_new_home = True
     for machine in machines:
         shutil.rmtree(machine.folder)
         machine.folder.mkdir()

@@ -61,6 +61,8 @@ class Site(ExitStack):
         """The machines that a mishap of the current step has killed."""
         self.has_moved_vnodes = False
         """Whether any may have got another owner in the current step."""
+        self.has_new_home = False
+        """Whether a machine was lost in the current step."""
         self.has_swapped_backup = False
         """Whether the ring's backup was ever exchanged or copied under a running worker."""
         self.snapshots = []
@@ -96,6 +98,7 @@ class Site(ExitStack):
         self.exits.clear()
         self.killed.clear()
         self.has_moved_vnodes = False
+        self.has_new_home = False
         self.ledger.begin_step()
 
     def tell(self, text):
