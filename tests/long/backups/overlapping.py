@@ -5,8 +5,12 @@ import multiprocessing
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import redirect_stderr, redirect_stdout
 from functools import partial
+from threading import Event
 
 from tests.long.runner import Report
+
+_interrupted = Event()
+"""A pool's process survives an interrupt, and would begin the cases that it has been sent."""
 
 
 def run_overlapping(report, run_case, names, processes):
@@ -22,8 +26,14 @@ def run_overlapping(report, run_case, names, processes):
 
 
 def _capture(run_case, name):
+    if _interrupted.is_set():
+        raise KeyboardInterrupt
     report = Report()
     output = io.StringIO()
-    with redirect_stdout(output), redirect_stderr(output):
-        result = run_case(report, name)
+    try:
+        with redirect_stdout(output), redirect_stderr(output):
+            result = run_case(report, name)
+    except KeyboardInterrupt:
+        _interrupted.set()
+        raise
     return output.getvalue(), report.failures, result
