@@ -135,7 +135,7 @@ def load_the_newer_backup(case):
     return take
 
 
-@way(WAYS, r"(?P<command>rm \S+backup-sequence\S+json)")
+@way(WAYS, r"(?<!&& )(?P<command>rm \S+/backup(-sequence-\w+)?\.json)")
 def keep_this_disk(case):
     has_clone = any(each.name == case.machine.name for each in case.site.clones)
     if has_clone or not case.site.has_had_mishap:

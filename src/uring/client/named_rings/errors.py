@@ -51,7 +51,7 @@ class Overtaken(BackupError):
 
 
 class CopiedDisk(BackupError):
-    """Another copy of the worker's disk has written to the backup.  ``steps`` are the ways out."""
+    """The worker's disk may be a snapshot or a clone.  ``steps`` are the ways out."""
 
     def __init__(self, message: str, steps: Iterable[str]) -> None:
         super().__init__(message)

@@ -81,6 +81,45 @@ class BucketSnapshotTests(InBucket, SnapshotTests):
     pass
 
 
+class RenewedBackupTests(CopyTestCase):
+    """The disk goes back to a time before the ring's backup was lost, and begun again."""
+
+    def setUp(self):
+        super().setUp()
+        with self.join("a") as a:
+            self.write(a, 1, "old")
+        shutil.copytree(self.base / "a", self.base / "snapshot")
+        shutil.rmtree(self.backup)
+        self.backup.mkdir()
+        (self.base / "a/ring/backup.json").unlink()
+        with self.join("a") as a:
+            self.write(a, 1, "newer")
+        shutil.rmtree(self.base / "a/vnodes")
+        (self.base / "snapshot/vnodes").rename(self.base / "a/vnodes")
+        (self.base / "snapshot/ring/backup.json").rename(self.base / "a/ring/backup.json")
+
+    def printed(self, start):
+        steps = self.wait_for_finding("another backup of this ring")["next"]
+        return next(it for it in steps if it.startswith(start))
+
+    def test_the_printed_command_loads_the_later_writes(self):
+        with self.join("a"):
+            load = self.printed("uring ring recover")
+        self.run_printed(load)
+        with self.join("a") as a:
+            self.assertTrue(self.ring.wait(WAIT_SECONDS))
+            self.write(a, 1, "last")
+            self.wait_until_healthy("a")
+        self.assertEqual(self.backed_up_notes(), ["old", "newer", "last"])
+
+    def test_the_printed_command_continues_the_backup_with_this_disk(self):
+        with self.join("a") as a:
+            self.run_printed(self.printed("rm "))
+            self.write(a, 1, "last")
+            wait_until(lambda: self.report_of("a").get("id") and not self.findings(), "the backup")
+        self.assertEqual(self.backed_up_notes(), ["old", "last"])
+
+
 class OutdatedWorkerTests(OutdatedDiskTestCase):
     def test_its_vnodes_move_only_after_the_operator_has_chosen(self):
         self.patch(worker_backup, "FIRST_LOOK_SECONDS", 3600)

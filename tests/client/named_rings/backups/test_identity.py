@@ -64,7 +64,9 @@ class IdentityTests(BackupTestCase):
         self.a.open()
         self.a.back_up()
         self.assert_restores({"x": b"1"})
-        self.assert_refuses(f"delete {self.b.directory}/backup.json", self.b.open)
+        self.assert_refuses("has another backup of this ring", self.b.open)
+        (self.b.directory / "backup.json").unlink()
+        self.assertEqual(self.b.open().id, self.a.open().id)
 
     def test_another_path_begins_a_new_backup(self):
         first = self.a.open().id

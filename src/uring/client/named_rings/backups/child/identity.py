@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
+import shlex
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
@@ -11,6 +12,7 @@ from pathlib import Path
 import msgspec
 
 from uring.client.named_rings.backups.child.claim import Claim
+from uring.client.named_rings.backups.child.sequence import KEEP_ADVICE, LOAD_ADVICE
 from uring.client.named_rings.backups.layout import (
     HEADER_NAME,
     BackupFolder,
@@ -22,7 +24,8 @@ from uring.client.named_rings.backups.messages import Open
 from uring.client.named_rings.backups.options import MEMORY_NAME, overlap
 from uring.client.named_rings.backups.records import FORMAT, Header
 from uring.client.named_rings.backups.stores.base import Store
-from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.errors import BackupError, CopiedDisk
+from uring.client.named_rings.folders.replacement import reload_command
 from uring.client.named_rings.folders.tree import is_incidental, shown
 from uring.core.recipes.stored_json import decode
 from uring.utils.system.durable_files import replace_file
@@ -57,7 +60,8 @@ class Identity:
             self._check_place()
             self._check_peers(found, request.peer_ids)
         elif found != memory.id:
-            raise self._lost()
+            is_of_this_ring = header is not None and header.lineages & request.lineages
+            raise self._begun_again(request) if is_of_this_ring else self._lost()
         header = header or self._begin(request)
         check_ring(self._backup, header, request.ring)
         if header.size != request.size or not header.lineages & request.lineages:
@@ -103,6 +107,20 @@ class Identity:
             f"{shown(self._backup)} no longer has this ring's backup; {self._store.advice}.  "
             f"To begin a new backup there, empty it, and delete {shown(self._memory_path)} on "
             "each worker"
+        )
+
+    def _begun_again(self, request: Open) -> CopiedDisk:
+        """The backup may have the only copy of later writes, so nobody must be told to empty it."""
+        forget = shlex.join(["rm", self._memory_path])
+        places = self._backup, self._root, self._directory
+        remembered_at = os.path.getmtime(self._memory_path)
+        load = reload_command(request.ring, request.worker, *places, remembered_at)
+        return CopiedDisk(
+            f"{shown(self._backup)} has another backup of this ring than the one that it has "
+            f"written to; {self._store.advice}.  If it is the right one, the backup was begun "
+            "again, and this disk may be a snapshot from before that.  The worker keeps serving, "
+            "but neither backs its vnodes up nor hands them over until you choose",
+            [f"{forget}  # {KEEP_ADVICE}", f"{load} && {forget}  # {LOAD_ADVICE}"],
         )
 
     def _check_place(self) -> None:

@@ -46,6 +46,15 @@ ADOPTION_STEP = 1_000_000
 _CLOCK_MAX = 1 << 52
 """A wrong clock must leave room for later numbers, which JSON has to hold exactly."""
 NOTICE_SECONDS = 7 * 86_400
+KEEP_ADVICE = (
+    "on the worker's machine, to keep this disk.  The backup's current state then expires after "
+    "30 days"
+)
+LOAD_ADVICE = (
+    "or, to load the backup: stop the worker, run this on its machine, and start it again.  If "
+    "uring up runs the worker, begin with 'uring up --'.  The folder that is set aside can have "
+    "writes that the backup lacks"
+)
 
 
 class Sequence:
@@ -199,12 +208,8 @@ class Sequence:
         wrote_at = max(stored.overtaken_at, 0.0 if record is None else record.time)
         activity = self._other_copy.observe(record)
         steps = [
-            f"{shlex.join(['rm', self._path])}  # on the worker's machine, to keep this disk.  The "
-            "backup's current state then expires after 30 days",
-            f"{self._load_command(stored.overtaken_at)}  # or, to load the backup: stop the "
-            "worker, run this on its machine, and start it again.  If uring up runs the worker, "
-            "begin with 'uring up --'.  The folder that is set aside can have writes that the "
-            "backup lacks",
+            f"{shlex.join(['rm', self._path])}  # {KEEP_ADVICE}",
+            f"{self._load_command(stored.overtaken_at)}  # {LOAD_ADVICE}",
         ]
         if activity != _STOPPED:
             steps.insert(0, _STOP_THE_OTHER)
