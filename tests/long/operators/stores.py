@@ -54,20 +54,18 @@ class Folder(NamedTuple):
 
     def lock(self, changes_owner):
         """Take the write permissions away, or the ownership.  Return a function that undoes it."""
-        modes = {}
         for path in self._walk():
             with suppress(FileNotFoundError):
-                modes[path] = stat.S_IMODE(path.lstat().st_mode)
                 if changes_owner:
                     os.lchown(path, NOBODY, NOBODY)
                 else:
-                    path.chmod(modes[path] & ~0o222)
+                    path.chmod(path.lstat().st_mode & ~0o222)
 
         def unlock():
             for path in self._walk():
                 with suppress(FileNotFoundError):
                     os.lchown(path, os.geteuid(), os.getegid())
-                    path.chmod(modes.get(path, path.lstat().st_mode | stat.S_IWUSR))
+                    path.chmod(path.lstat().st_mode | stat.S_IWUSR)
 
         return unlock
 
