@@ -292,10 +292,18 @@ def discard_the_copies(case):
     return take
 
 
+def _was_begun_in_a_mount_point(case):
+    """The right disk is back, but the workers had not written to it yet."""
+    past = (each for each in case.site.past_mishaps if each.concerns(None, RING_BACKUP))
+    is_mounted = not case.mishaps(DISPLACED, [RING_BACKUP], machine=None)
+    was_displaced = any(each.action in DISPLACED for each in past)
+    return was_displaced and is_mounted and case.site.ring_backup.is_empty()
+
+
 @way(WAYS, r"To begin a new backup there|does not exist")
 def begin_a_new_backup(case):
     site = case.site
-    if not _has_no_backup(case):
+    if not (_has_no_backup(case) or _was_begun_in_a_mount_point(case)):
         return None
 
     def take():

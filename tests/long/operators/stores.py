@@ -34,6 +34,9 @@ class Folder(NamedTuple):
     def exists(self):
         return self.path.exists()
 
+    def is_empty(self):
+        return self.exists() and not any(self.path.iterdir())
+
     def create(self):
         self.path.mkdir(0o700, parents=True, exist_ok=True)
 
@@ -88,6 +91,9 @@ class Bucket:
 
     def exists(self):
         return True
+
+    def is_empty(self):
+        return not self.read()
 
     def create(self):
         pass
