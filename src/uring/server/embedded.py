@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-from twisted.application.service import Service
+from twisted.application.service import IService, IServiceCollection, Service
 from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import globalLogPublisher
+from zope.interface import implementer
 
 from uring.core.engine.interface import Engine
 from uring.errors import Unavailable
 from uring.raft_node.store.failures import DirectoryError, StoreFailed
 from uring.server.api_service import ApiService
+from uring.server.child_services import ChildServices
 from uring.server.log_observers import UnhandledErrors
 from uring.server.monotonic_clock import MonotonicReactor
 from uring.server.options import Options
@@ -29,14 +31,19 @@ class StartFailed(Exception):
     """The node cannot start, for example because its port or its data directory is in use."""
 
 
+@implementer(IServiceCollection)
 class EmbeddedNode(Service):
     """A node as a Twisted service.  ``arguments`` are the options of ``twist uring``.
 
     It doesn't modify the reactor, logging, signal handlers, the garbage collector or resource
     limits, and it never exits the process.  It can be restarted after it has stopped.
 
-    After a fatal error, such as a failed disk write, the node stops and then calls ``on_failure``
-    with the reason.  Invalid arguments raise ``twisted.python.usage.UsageError``.
+    A service that uses the node can be its child: ``service.setServiceParent(node)``.  The children
+    start in order once the node serves, and stop in reverse order before the node does.
+
+    After a fatal error, such as a failed disk write or a child's failed start, the node stops and
+    then calls ``on_failure`` with the reason.  Invalid arguments raise
+    ``twisted.python.usage.UsageError``.
     """
 
     def __init__(
@@ -52,10 +59,15 @@ class EmbeddedNode(Service):
         self._on_failure = on_failure
         self._service: ApiService | None = None
         self._stopping = DeferredLock()
+        self._children = ChildServices(self.wait_until_ready, self._child_failed)
 
     @property
     def engine(self) -> Engine:
         return self._running_service().engine
+
+    def privilegedStartService(self) -> None:
+        for child in self:
+            child.privilegedStartService()
 
     def startService(self) -> None:
         """Open the data directory and listen.  Raises :exc:`StartFailed` if either step fails."""
@@ -78,6 +90,7 @@ class EmbeddedNode(Service):
                 raise StartFailed(str(problem)) from problem
             raise
         super().startService()
+        self._children.start()
 
     def _create(self, reactor: MonotonicReactor) -> ApiService:
         if self.settings.engine is None:
@@ -109,17 +122,26 @@ class EmbeddedNode(Service):
         self._running_service().reload_certificates()
 
     def stopService(self) -> Deferred[None]:
-        """Stop the node.  The Deferred fires once its ports and data directory are released."""
+        """Stop the children, and then the node.
+
+        The Deferred fires once the node's ports and data directory are released.
+        """
+        return self._begin_stop(is_broken=False)
+
+    def _begin_stop(self, is_broken: bool) -> Deferred[None]:
         super().stopService()
         if self._service is None:
             return succeed(None)
-        return self._stopping.run(self._stop, self._service)
+        return self._stopping.run(self._stop, self._service, is_broken)
 
-    async def _stop(self, service: ApiService) -> None:
+    async def _stop(self, service: ApiService, is_broken: bool) -> None:
         if service is not self._service:  # An earlier call has already stopped this service.
             return
+        # A broken node must not keep serving while its children take their time.
+        node_stopping = service.stopService() if is_broken else None
         try:
-            await service.stopService()
+            await self._children.stop()
+            await (service.stopService() if node_stopping is None else node_stopping)
         finally:
             globalLogPublisher.removeObserver(self._unhandled)
             service.reactor.stop()
@@ -132,4 +154,21 @@ class EmbeddedNode(Service):
 
     def _failed(self, service: ApiService, reason: str) -> None:
         if service is self._service and self.running:
-            self.stopService().addBoth(lambda result: self._on_failure(reason))
+            self._begin_stop(is_broken=True).addBoth(lambda result: self._on_failure(reason))
+
+    def _child_failed(self, reason: str) -> None:
+        self.stopService().addBoth(lambda result: self._on_failure(reason))
+
+    # -- IServiceCollection ----------------------------------------------------------------------
+
+    def __iter__(self) -> Iterator[IService]:
+        return iter(self._children)
+
+    def getServiceNamed(self, name: str) -> IService:
+        return self._children.getServiceNamed(name)
+
+    def addService(self, service: IService) -> None:
+        self._children.addService(service)
+
+    def removeService(self, service: IService) -> Deferred[None]:
+        return self._children.removeService(service)
