@@ -10,7 +10,7 @@ Tests that run under Twisted's trial start the node in their own reactor::
             self.node = await start_node()
             self.addCleanup(self.node.stop)
 
-Other tests run the node in a background thread, for example in a pytest fixture::
+Blocking tests run the node in a background thread, for example in a pytest fixture::
 
     @pytest.fixture
     def etcd():

@@ -6,22 +6,21 @@ import os
 import socket
 import sys
 import time
-from collections.abc import Coroutine, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
 from tempfile import TemporaryDirectory
 from threading import Thread
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.threads import blockingCallFromThread
 
 from uring.client.endpoint_override import redirected_to
 from uring.core.engine.interface import Engine
 from uring.server.embedded import EmbeddedNode
 
-T = TypeVar("T")
 _HOST = "127.0.0.1"
 _MEMORY = "/dev/shm"
 """A directory that is backed by memory (tmpfs) on Linux."""
@@ -41,6 +40,8 @@ class TestingNode:
     _directory: TemporaryDirectory[str]
     _ports: ExitStack = field(factory=ExitStack)
     _redirection: ExitStack = field(factory=ExitStack, init=False)
+    _own_reactor: Any = field(default=None, init=False)
+    """The node's reactor, unless that is the global one."""
 
     __test__ = False
     """Keeps pytest from collecting this class, whose name starts with "Test"."""
@@ -52,19 +53,24 @@ class TestingNode:
 
     async def suspend(self) -> None:
         """Stop the node until :meth:`resume` is called, keeping its data."""
-        await self._service.stopService()
+        await self._call(self._service.stopService)
 
     async def resume(self) -> None:
         """Restart a suspended node at the same addresses, and wait until it is ready."""
-        self._service.startService()
-        await self._service.wait_until_ready()
+        await self._call(self._service.startService)
+        await self._call(self._service.wait_until_ready)
 
     async def stop(self) -> None:
         """Stop the node, and delete its data."""
         self._redirection.close()
-        await self._service.stopService()
+        await self._call(self._service.stopService)
         self._ports.close()
         self._directory.cleanup()
+
+    def _call(self, function: Callable[[], Any]) -> Deferred[Any]:
+        if self._own_reactor is None:
+            return maybeDeferred(function)
+        return succeed(_call_in(self._own_reactor, function))
 
 
 async def start_node(*options: str) -> TestingNode:
@@ -78,7 +84,7 @@ async def start_node(*options: str) -> TestingNode:
     return node
 
 
-async def _start(options: tuple[str, ...]) -> TestingNode:
+async def _start(options: tuple[str, ...], reactor: Any = None) -> TestingNode:
     directory = TemporaryDirectory(
         prefix="uring-", dir=_MEMORY if os.access(_MEMORY, os.W_OK) else None
     )
@@ -95,6 +101,7 @@ async def _start(options: tuple[str, ...]) -> TestingNode:
             "--journal-mb=16",
             "--disk-reserve-mb=0",
             *options,
+            reactor=reactor,
         )
         service.startService()
         await service.wait_until_ready()
@@ -120,27 +127,56 @@ def running_node(*options: str) -> Iterator[TestingNode]:
     Yields a :class:`TestingNode`.  Inside the block, a ``Client()`` without endpoints uses that
     node.  ``options`` are extra command-line options for the node.
 
-    Twisted's reactor keeps running in that thread until the process exits.  Tests that run the
-    reactor themselves must use :func:`start_node` instead.
+    Twisted's reactor keeps running in that thread until the process exits.  Under trial, which runs
+    the reactor itself, the node gets a second one.
     """
+    is_under_trial = "twisted.trial.unittest" in sys.modules
+    with _second_reactor() if is_under_trial else nullcontext(_global_reactor()) as reactor:
+        node = _call_in(reactor, partial(_start, options, reactor))
+        node._own_reactor = reactor if is_under_trial else None
+        try:
+            # Redirect the clients from this thread, not from the reactor thread.  Redirecting a
+            # blocking client can wait for a response from the node, which needs the reactor.
+            with redirected_to(node.endpoint):
+                yield node
+        finally:
+            node._own_reactor = None
+            _call_in(reactor, node.stop)
+
+
+def _call_in(reactor: Any, function: Callable[[], Any]) -> Any:
+    """Block until ``function`` has run in the reactor's thread, and its result is there."""
+    return blockingCallFromThread(reactor, function)
+
+
+def _global_reactor() -> Any:
     from twisted.internet import reactor as imported
 
     reactor: Any = imported
     if not reactor.running:
-        # Give the reactor a clock that freezegun does not patch.  Under freezegun, time.time()
-        # returns frozen or real time depending on the caller, so some of the reactor's timers would
-        # never fire.
-        reactor.seconds = partial(time.clock_gettime, time.CLOCK_REALTIME)
-        Thread(target=reactor.run, args=(False,), name="uring-reactor", daemon=True).start()
+        _run_in_thread(reactor)
+    return reactor
 
-    def wait_for(coroutine: Coroutine[Any, Any, T]) -> T:
-        return blockingCallFromThread(reactor, Deferred.fromCoroutine, coroutine)  # type: ignore[arg-type]
 
-    node = wait_for(_start(options))
+@contextmanager
+def _second_reactor() -> Iterator[Any]:
+    from twisted.internet.selectreactor import SelectReactor
+
+    reactor: Any = SelectReactor()
+    reactor._registerAsIOThread = False  # that is the test's thread
+    thread = _run_in_thread(reactor)
     try:
-        # Redirect the clients from this thread, not from the reactor thread.  Redirecting a
-        # blocking client can wait for a response from the node, which needs the reactor.
-        with redirected_to(node.endpoint):
-            yield node
+        yield reactor
     finally:
-        wait_for(node.stop())
+        reactor.callFromThread(reactor.stop)
+        thread.join()
+        reactor.waker.connectionLost(None)
+
+
+def _run_in_thread(reactor: Any) -> Thread:
+    # Give the reactor a clock that freezegun does not patch.  Under freezegun, time.time() returns
+    # frozen or real time depending on the caller, so some of the reactor's timers would never fire.
+    reactor.seconds = partial(time.clock_gettime, time.CLOCK_REALTIME)
+    thread = Thread(target=reactor.run, args=(False,), name="uring-reactor", daemon=True)
+    thread.start()
+    return thread

@@ -9,8 +9,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from attrs import frozen
@@ -114,19 +115,14 @@ class UringNode:
         Only clients that use this node are affected.
 
         Pass a number of seconds, a ``timedelta``, or timedelta's keyword arguments, as in
-        ``advance(days=1)``.  In an asyncio test, await the result.  Raises TimeoutError if jobs are
-        still due after ``timeout`` seconds.
+        ``advance(days=1)``.  In an asyncio or a Twisted test, await the result.  Raises
+        TimeoutError if jobs are still due after ``timeout`` seconds.
         """
         seconds = delta.total_seconds() if isinstance(delta, timedelta) else delta
         seconds = check_seconds("the time to advance", seconds + timedelta(**units).total_seconds())
         timeout = check_seconds("timeout", timeout)
         node = TestNode(self.endpoint, self.etcd)
-        try:
-            asyncio.get_running_loop()
-        except RuntimeError:
-            return _advance(node, seconds, timeout)
-        # Wait in a thread, because the due jobs need the event loop to run.
-        return asyncio.to_thread(_advance, node, seconds, timeout)
+        return _without_blocking_jobs(node, partial(_advance, node, seconds, timeout))
 
     def take_away(self, lock_name: str) -> None:
         """Make the current holders of a lock, or the leader of an election, lose it.
@@ -163,6 +159,30 @@ class UringNode:
             yield
         finally:
             self._host.ask("start")
+
+
+def _without_blocking_jobs(node: TestNode, wait: Callable[[], None]) -> Any:
+    """Call ``wait`` in another thread if this one has to run the due jobs."""
+    reactor: Any = sys.modules.get("twisted.internet.reactor")
+    with suppress(RuntimeError):  # no event loop is running
+        # Twisted's coroutines can run in an asyncio loop too, but not as tasks.
+        if asyncio.current_task() is not None or reactor is None:
+            return asyncio.to_thread(wait)
+    if reactor is None:
+        return wait()
+    from twisted.internet.defer import succeed
+    from twisted.internet.threads import deferToThread
+    from twisted.python.threadable import isInIOThread
+
+    has_jobs = any(
+        node.serves(each._context) and getattr(each._context.runtime, "reactor", None) is reactor
+        for each in list(time_travel.workers)
+    )
+    # trial runs the reactor only once the test waits for something.
+    if has_jobs and (isInIOThread() or not reactor.running):  # type: ignore[no-untyped-call]
+        return deferToThread(wait)
+    wait()
+    return succeed(None)  # a test can await it, although it has no worker yet
 
 
 def _advance(node: TestNode, seconds: float, timeout: float) -> None:
