@@ -22,6 +22,10 @@ class StartCommandTests(SynchronousTestCase):
             "'--data-dir=/a b' -i 2",
         )
 
+    def test_a_user_named_uring_is_not_taken_for_the_plugin(self):
+        self.patch(sys, "orig_argv", ["twistd", "--uid", "uring", "uring", "-b"])
+        self.assertEqual(start_command(["-b"]), f"cd {Path.cwd()} && twistd --uid uring uring -b")
+
     def test_unit(self) -> None:
         """A node that a service manager has started is restarted through that manager."""
         self.patch(os, "environ", {**os.environ, "SYSTEMD_EXEC_PID": str(os.getpid())})

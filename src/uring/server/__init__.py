@@ -2,6 +2,7 @@
 
 The modules here handle options, startup and shutdown, systemd, logging, restore and recovery.
 ``api`` contains the client-facing APIs (REST, WebSocket and etcd) and the dashboard.
+``twistd`` gives each daemon its own files, and reports its start to the terminal.
 ``deployment`` contains files for operators: a sample configuration, systemd units, Prometheus rules
 and a Grafana dashboard.
 

@@ -46,8 +46,8 @@ TOPICS = {
 
 _EXAMPLE = """\
 Example: start two nodes, each in its own terminal, and add the second one.
-  twistd -n --pidfile= uring --id 1 --endpoint 127.0.0.1:8081 --bootstrap
-  twistd -n --pidfile= uring --id 2 --endpoint 127.0.0.1:8082 -p 127.0.0.1:8081
+  twistd -n uring --id 1 --endpoint 127.0.0.1:8081 --bootstrap
+  twistd -n uring --id 2 --endpoint 127.0.0.1:8082 -p 127.0.0.1:8081
   curl -X POST 127.0.0.1:8081/node/2"""
 _UNITS = (
     "Options that end in -ms or -s also accept a duration such as 500ms, 30s or 1h. Options that "

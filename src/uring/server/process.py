@@ -24,6 +24,7 @@ from uring.server.monotonic_clock import use_monotonic_time
 from uring.server.options import Options, Settings
 from uring.server.service import NodeService
 from uring.server.systemd import SystemdNotifier
+from uring.server.twistd.launch import Launch
 from uring.server.watchdog import Watchdog, exit_after
 from uring.utils.system.open_files import raise_limit
 
@@ -49,9 +50,10 @@ def makeService(options: Options) -> IService:
 
     configure_process(reactor)
     log_format.install(json=options.settings.json_logs)
-    if options.settings.engine is not None:
-        return _etcd_process(options.settings, reactor)
-    return NodeProcess(options.settings, reactor)
+    create = NodeProcess if options.settings.engine is None else _etcd_process
+    service = create(options.settings, reactor)
+    service.launch.install()
+    return service
 
 
 def configure_process(reactor: Any) -> None:
@@ -63,7 +65,7 @@ def configure_process(reactor: Any) -> None:
     gc.set_threshold(*GC_THRESHOLDS)
 
 
-def _etcd_process(settings: Settings, reactor: Any) -> IService:
+def _etcd_process(settings: Settings, reactor: Any) -> Process:
     # Imported here so that a regular node doesn't spend memory on the etcd client.
     from uring.server.etcd_service import EtcdService
 
@@ -82,6 +84,7 @@ class Process(ApiService):
         super().__init__(settings, reactor)
         self._unhandled = UnhandledErrors(partial(reactor.callFromThread, self.fail_stop))
         self._has_stopped = False
+        self.launch = Launch(reactor, settings.node_id, self._is_settled)
 
     def startService(self) -> None:
         """Start the service.  On failure, exit with a one-line message that says what to do."""
@@ -111,14 +114,23 @@ class Process(ApiService):
         self.addService(SystemdNotifier(self.reactor, status))
 
     def _handle_signals(self) -> None:
-        """Install signal handlers: SIGTERM exits with code 0, and SIGHUP reloads certificates."""
+        """Install signal handlers: SIGTERM exits with code 0, and SIGHUP reloads files."""
         call = self.reactor.callFromThread
         signal.signal(signal.SIGTERM, lambda *arguments: call(self._stop_reactor))
-        # If there are no certificates to reload, SIGHUP keeps its default action, so that closing
+        # If there is nothing to reload, SIGHUP keeps its default action, so that closing
         # the terminal kills the process.  Under systemd, SIGHUP is always handled, because
         # `systemctl reload` sends it and must never kill the node.
-        if self.security.has_files or "NOTIFY_SOCKET" in os.environ:
-            signal.signal(signal.SIGHUP, lambda *arguments: call(self.reload_certificates))
+        if self.security.has_files or self.launch.is_detached or "NOTIFY_SOCKET" in os.environ:
+            signal.signal(signal.SIGHUP, lambda *arguments: call(self._reload))
+
+    def _reload(self) -> None:
+        self.launch.reopen_log()
+        self.log.info("received SIGHUP; the node continues")
+        self.reload_certificates()
+
+    def _is_settled(self) -> bool:
+        """Return False while an answer from a peer could still end the start."""
+        return True
 
     def _limit_stop(self) -> None:
         """Force an exit after :data:`STOP_SECONDS`, unless the node has already stopped."""
@@ -139,6 +151,7 @@ class Process(ApiService):
     def fail_stop(self, reason: str) -> None:
         """Stop the node after a fatal error, and exit with code 1."""
         self.log.critical("uring stops: {reason}", reason=reason)
+        self.launch.fail(reason)
         self.reactor.addSystemEventTrigger("after", "shutdown", os._exit, 1)
         self._stop_reactor()
         exit_after(STOP_SECONDS, 1)
@@ -154,11 +167,15 @@ class Process(ApiService):
         """Exit the process.  Called from the watchdog thread when the reactor hangs."""
         exit_after(1.0, 1)  # Schedule the exit first, in case logging hangs too.
         self.log.critical("uring stops: {reason}", reason=reason)
+        self.launch.fail(reason)
         os._exit(1)
 
 
 class NodeProcess(Process, NodeService):
     """A node that runs as a standalone process."""
+
+    def _is_settled(self) -> bool:
+        return self._bootstrap is None or not self._bootstrap.is_waiting
 
     def _progress(self) -> int:
         return self.node.context.state_machine.work.steps

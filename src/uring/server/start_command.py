@@ -13,6 +13,7 @@ from pathlib import Path
 TEXT_BYTES_MAX = 1024
 """The maximum size of a start command or a data directory path.  The size is limited because nodes
 send both to each other every second."""
+_TWISTD_OPTIONS = ("-u", "--uid", "-g", "--gid", "-d", "--rundir", "--prefix")
 
 
 def start_command(words: Sequence[str]) -> str:
@@ -26,11 +27,19 @@ def start_command(words: Sequence[str]) -> str:
         manager = "systemctl --user" if "/user@" in group else "systemctl"
         return f"{manager} start {shlex.quote(group.rpartition('/')[2])}"
     try:
-        program = sys.orig_argv[: sys.orig_argv.index("uring") + 1]
+        program = _up_to_plugin(sys.orig_argv)
         return shown(f"cd {shlex.quote(str(Path.cwd()))} && {shlex.join([*program, *words])}")
     # The node runs inside another program, or its working directory was deleted.
     except (ValueError, OSError):
         return ""
+
+
+def _up_to_plugin(words: list[str]) -> list[str]:
+    """Raises ValueError.  The plugin's name can also be a value, as in ``twistd --uid uring``."""
+    position = words.index("uring")
+    while words[position - 1] in _TWISTD_OPTIONS:
+        position = words.index("uring", position + 1)
+    return words[: position + 1]
 
 
 def twist_uring() -> str:

@@ -1,0 +1,1 @@
+"""Real nodes under twistd and twist, in one directory."""

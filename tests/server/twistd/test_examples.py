@@ -1,0 +1,52 @@
+"""The manual's examples for Twisted.  They are quick tests, so the oldest Twisted runs them too."""
+
+import re
+
+from tests.manual.base import ReaderTestCase
+from tests.manual.pages import ROOT
+from tests.server.twistd.support import TwistdTestCase, kill_daemons_in
+from tests.support.waiting import WAIT_SECONDS, wait_until
+
+
+def section(page, title):
+    text = (ROOT / "docs" / page).read_text("utf-8")
+    return re.search(rf"(?ms)^#+ {title}\n.*?(?=^##+ |\Z)", text)[0]
+
+
+def code_in(text):
+    return re.search(r"(?s)```python\n(.*?)```", text)[1]
+
+
+class PageTests(ReaderTestCase):
+    def test_three_daemons_form_a_cluster_and_stop(self):
+        reader = self.reader(has_node=False)
+        self.addCleanup(kill_daemons_in, reader.folder / "background")
+        script = code_in(section("daemon.md", "Script it with treq"))
+        (reader.folder / "form.py").write_text(reader.with_ports(script))
+        self.follow(reader, section("daemon.md", "Run in the background"))
+
+    def test_a_trial_test_advances_the_time(self):
+        self.follow(self.reader(has_node=False), section("guides/testing.md", "Use trial"))
+
+
+class TacTests(TwistdTestCase):
+    def check_last_write(self, text, is_stopped):
+        (self.folder / "shop.tac").write_text(text.replace("127.0.0.1:8081", self.addresses[1]))
+        shop = self.in_background("-ny", "shop.tac")
+        if is_stopped:
+            wait_until(lambda: "the shop is open" in shop.output, "the start")
+            shop.process.terminate()
+        shop.process.wait(WAIT_SECONDS)
+        self.daemon(*self.node(), "--data-dir=node-1")
+        client = self.client()
+        self.assertEqual((client.get("position"), list(client.keys("shop/"))), ("17", []))
+
+    def example(self):
+        return code_in(section("reference/plugin.md", "Services that use the node"))
+
+    def test_a_child_saves_and_releases_its_lock_on_sigterm(self):
+        self.check_last_write(self.example(), is_stopped=True)
+
+    def test_a_child_saves_and_releases_its_lock_after_half_a_start(self):
+        text = self.example().replace('print("the shop is open")', "1 / 0")
+        self.check_last_write(text, is_stopped=False)
