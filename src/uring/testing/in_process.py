@@ -20,6 +20,7 @@ from twisted.internet.threads import blockingCallFromThread
 from uring.client.endpoint_override import redirected_to
 from uring.core.engine.interface import Engine
 from uring.server.embedded import EmbeddedNode
+from uring.utils.reactor.second_reactor import SecondReactor
 
 _HOST = "127.0.0.1"
 _MEMORY = "/dev/shm"
@@ -160,17 +161,14 @@ def _global_reactor() -> Any:
 
 @contextmanager
 def _second_reactor() -> Iterator[Any]:
-    from twisted.internet.selectreactor import SelectReactor
-
-    reactor: Any = SelectReactor()
-    reactor._registerAsIOThread = False  # that is the test's thread
+    reactor = SecondReactor()
     thread = _run_in_thread(reactor)
     try:
         yield reactor
     finally:
         reactor.callFromThread(reactor.stop)
         thread.join()
-        reactor.waker.connectionLost(None)
+        reactor.close()
 
 
 def _run_in_thread(reactor: Any) -> Thread:

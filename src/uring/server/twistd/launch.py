@@ -1,15 +1,12 @@
 """Tells the terminal whether a node under twistd has started.
 
 twistd shows only the first 100 bytes of an error, as a bytes literal.  It waits forever if the
-daemon exits in any other way, and reports success before the reactor runs.  It has no hooks for any
-of this, so :meth:`Launch.install` replaces some of its methods.
+daemon exits in any other way, and reports success before the reactor runs.
 """
 
 from __future__ import annotations
 
 import os
-import signal
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -17,11 +14,12 @@ from itertools import dropwhile
 from typing import Any
 
 from attrs import define, field
-from twisted.logger import ILogObserver, Logger, textFileLogObserver
+from twisted.logger import Logger
 
 from uring.server.twistd.logfile import NodeLog
 from uring.server.twistd.names import DEFAULT, stems
 from uring.utils.inputs.escaping import one_line
+from uring.utils.reactor.twistd_hooks import Start, hook_log_file, hook_start, is_twistd
 
 SETTLE_SECONDS = 3.0
 """How long the terminal waits for the peers' answers to ``--bootstrap``, which can end the node."""
@@ -54,12 +52,9 @@ class Launch:
 
     def install(self) -> None:
         """Call this before twistd opens its log."""
-        if (twistd := sys.modules.get("twisted.scripts._twistd_unix")) is None:
-            return
-        observe = twistd.UnixAppLogger._getLogObserver
-        start = twistd.UnixApplicationRunner.startApplication
-        twistd.UnixAppLogger._getLogObserver = lambda logger: self._observe(observe, logger)
-        twistd.UnixApplicationRunner.startApplication = lambda *given: self._start(start, *given)
+        if is_twistd():
+            hook_log_file(self._reactor, self._open_log)
+            hook_start(self._start)
 
     @property
     def is_detached(self) -> bool:
@@ -73,21 +68,16 @@ class Launch:
 
     # -- the log -----------------------------------------------------------------------------------
 
-    def _observe(self, original: Callable[[Any], ILogObserver], logger: Any) -> ILogObserver:
-        named = logger._logfilename
-        if logger._syslog or named == "-" or (logger._nodaemon and not named):
-            return original(logger)
+    def _open_log(self, named: str | None) -> NodeLog:
         names = dropwhile(lambda stem: stem != self.log_stem, stems(self._node_id))
         try:
-            file = self._log_file = NodeLog.at(named) if named else NodeLog.first_free(names)
+            self._log_file = NodeLog.at(named) if named else NodeLog.first_free(names)
         except OSError as error:
             raise SystemExit(
                 f"uring: cannot write the log {error.filename}: {error.strerror}; name another "
                 "file with twistd --logfile"
             ) from None
-        if not signal.getsignal(signal.SIGUSR1):
-            signal.signal(signal.SIGUSR1, lambda *_: self._reactor.callFromThread(file.rotate))
-        return textFileLogObserver(file)  # type: ignore[arg-type]
+        return self._log_file
 
     def reopen_log(self) -> None:
         if self._log_file is None:
@@ -104,16 +94,16 @@ class Launch:
 
     # -- the start ---------------------------------------------------------------------------------
 
-    def _start(self, original: Callable[[Any, Any], None], runner: Any, application: Any) -> None:
-        config = self._config = runner.config
+    def _start(self, config: dict[str, Any], start: Start) -> None:
+        self._config = config
         self._terminal = os.dup(_STDERR)
+        pipe = -1
         if not config["nodaemon"]:
-            status, self._status = os.pipe()
-            runner._waitForStart = lambda own_pipe: self._wait_in_parent(status)
+            pipe, self._status = os.pipe()
         try:
             if self._log_file is not None and config["uid"] is not None:
                 self._log_file.give_to(config["uid"])
-            original(runner, application)
+            start(partial(self._wait_in_parent, pipe))
         except (Exception, SystemExit) as error:
             reason = _reason_of(error)
             if not isinstance(error, SystemExit | OSError):
