@@ -46,7 +46,8 @@ class NamedRingTests(SynchronousTestCase):
     def unpack(self, sample):
         folder = Path(self.enterContext(TemporaryDirectory()))
         with tarfile.open(fileobj=io.BytesIO(sample)) as archive:
-            archive.extractall(folder, filter="data")
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
+            archive.extractall(folder)
         return samples.Installation(NEWEST, PYTHON, folder)
 
     def test_the_workers_of_each_release_and_of_this_checkout_keep_all_data(self):

@@ -427,7 +427,8 @@ class FormatTests(CommandTestCase):
         super().setUp()
         shutil.rmtree(self.backup)
         with tarfile.open(Path(__file__).with_name("format_1.tar.gz")) as archive:
-            archive.extractall(self.base, filter="data")
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
+            archive.extractall(self.base)
 
     def test_removed_files_are_not_presumed_to_be_an_accident(self):
         text = "after a rollback or an abandon.  If that was intended"
