@@ -27,7 +27,9 @@ from uring.client.sync import UringError
 
 TTL_SECONDS = 3
 INTERVAL_SECONDS = 0.5
-SUSPICION = re.compile("another copy of (its|the)|another backup of|sequence number|backup-sequence-")
+SUSPICION = re.compile(
+    "another copy of (its|the|this)|another backup of|sequence number|backup-sequence-"
+)
 PROGRAMS = {
     "blocking": ["tests.long.backups.worker"],
     "asyncio": ["tests.long.backups.asgi_worker", "join"],

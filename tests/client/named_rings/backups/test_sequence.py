@@ -28,12 +28,15 @@ from tests.support.older_release import older_source
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.named_rings.backups.child import sequence
 from uring.client.named_rings.backups.layout import BackupFolder
-from uring.client.named_rings.backups.messages import StoreProgress
+from uring.client.named_rings.backups.messages import Download, StoreProgress
 from uring.client.named_rings.backups.reading.silence import activity_of
 from uring.client.named_rings.backups.reading.target import filling
 from uring.client.named_rings.backups.records import Owner
 from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.named_rings.folders.root import RECORD_NAME, is_sequence_name
+from uring.client.named_rings.folders.swapping import Swap
+from uring.client.named_rings.orders.source import Load
+from uring.core.recipes.rings import Order
 from uring.core.recipes.worker_reports import BackupReport
 from uring.utils.inputs.local_time import local_time
 from uring.utils.system import durable_files
@@ -256,6 +259,14 @@ class AdoptionTests(SequenceTestCase):
         self.assertIn("has found no sequence number", self.notice_of(snapshot))
         self.clock.advance(7 * DAY)
         self.assertEqual(self.notice_of(snapshot), "")
+
+    def test_loaded_files_cause_no_notice_although_a_new_cluster_repeats_the_token(self):
+        successor = self.new_disk()
+        Swap(str(successor.root), 1).prepare()
+        load = Load(1, 1, Order(self.reader().backup.header.id))
+        successor.ask(Download(RING, successor.opening.lineages, load, []))
+        successor.back_up({"x": b"old"})
+        self.assertEqual(self.notice_of(successor), "")
 
     def test_restored_files_cause_no_notice(self):
         restored = self.new_disk()

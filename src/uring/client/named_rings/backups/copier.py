@@ -100,6 +100,8 @@ class Copier:
         self._id = ""
         self._staged: Draft | None = None
         self._vnodes: dict[int, OwnedVnode] = {}
+        self._loaded: set[int] = set()
+        """These vnodes have the backup's own files, although a new cluster can repeat a token."""
         self._publishing: dict[int, Future[None]] = {}
         self._progress: list[Progress] = []
         self._progress_read_at = -math.inf
@@ -130,6 +132,7 @@ class Copier:
                 case Identify():
                     return self._downloader.identify()
                 case Download():
+                    self._loaded.add(request.load.vnode)
                     return self._downloader.download(request)
         except CopiedDisk as error:
             return Failed(str(error), error.steps)
@@ -249,7 +252,7 @@ class Copier:
         capture = Capture(
             source, request, patterns, draft, self._scratch, vnode.last_resort, adopted_at
         )
-        if capture.replaces_other_disk:
+        if capture.replaces_other_disk and request.vnode not in self._loaded:
             self._sequence.note_replaced_files()
         manifest = capture.run()
         if draft.previous is None or _must_publish(request, manifest, draft.previous):
