@@ -8,8 +8,10 @@ import threading
 from pathlib import Path
 
 import treq
+from twisted.application.internet import TCPServer
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
+from twisted.internet.protocol import Factory
 from twisted.logger import Logger
 from twisted.trial.unittest import TestCase
 
@@ -140,6 +142,15 @@ class EmbeddedNodeTests(TestCase):
         await self.start()
 
     @slow
+    async def test_a_child_does_not_listen_before_the_node_serves(self):
+        (port,) = free_ports(1)
+        node = EmbeddedNode("-e", self.endpoint, "-d", str(self.path / "new"), "--journal-mb=16")
+        TCPServer(port, Factory(), interface="127.0.0.1").setServiceParent(node)
+        node.privilegedStartService()
+        node.startService()
+        self.addCleanup(node.stopService)
+        self.assertRaises(ConnectionRefusedError, socket.create_connection, ("127.0.0.1", port))
+
     async def test_fatal_error(self):
         """A fatal error stops the node and is reported, and the reactor continues."""
         await self.start()

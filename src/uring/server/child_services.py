@@ -41,7 +41,6 @@ class ChildServices:
     def addService(self, service: Any) -> None:
         self._services.addService(service)
         if self._is_running:
-            service.privilegedStartService()
             self._turn.run(self._start, service)
 
     def removeService(self, service: IService) -> Deferred[None]:
@@ -68,6 +67,7 @@ class ChildServices:
                 await self._cancellable(self._wait_until_ready)
             if self._is_due(service):
                 self._begun.append(service)
+                service.privilegedStartService()  # a TCPServer already serves after this
                 await self._cancellable(service.startService)
         except Exception as error:
             if self._is_running:  # otherwise, the stop has cancelled it

@@ -42,8 +42,8 @@ class EmbeddedNode(Service):
     start in order once the node serves, and stop in reverse order before the node does.
 
     After a fatal error, such as a failed disk write or a child's failed start, the node stops and
-    then calls ``on_failure`` with the reason.  Invalid arguments raise
-    ``twisted.python.usage.UsageError``.
+    then calls ``on_failure`` with the reason.  By default, the program continues without it.
+    Invalid arguments raise ``twisted.python.usage.UsageError``.
     """
 
     def __init__(
@@ -64,10 +64,6 @@ class EmbeddedNode(Service):
     @property
     def engine(self) -> Engine:
         return self._running_service().engine
-
-    def privilegedStartService(self) -> None:
-        for child in self:
-            child.privilegedStartService()
 
     def startService(self) -> None:
         """Open the data directory and listen.  Raises :exc:`StartFailed` if either step fails."""

@@ -97,7 +97,7 @@ def fresh_node() -> Iterator[UringNode]:
 class UringNode:
     """An empty node for one test, which can also simulate elapsed time, lost locks and outages.
 
-    Get one from pytest's ``uring_node`` fixture, or from Django's ``UringMixin``.
+    Get one from pytest's ``uring_node`` fixture, Django's ``UringMixin`` or :func:`fresh_node`.
 
     :ivar endpoint: The ``host:port`` for uring clients.
     :ivar etcd: The ``host:port`` for etcd clients.

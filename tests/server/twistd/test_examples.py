@@ -1,6 +1,7 @@
 """The manual's examples for Twisted.  They are quick tests, so the oldest Twisted runs them too."""
 
 import re
+import signal
 
 from tests.manual.base import ReaderTestCase
 from tests.manual.pages import ROOT
@@ -36,7 +37,8 @@ class TacTests(TwistdTestCase):
         if is_stopped:
             wait_until(lambda: "the shop is open" in shop.output, "the start")
             shop.process.terminate()
-        shop.process.wait(WAIT_SECONDS)
+        self.assertEqual(shop.process.wait(WAIT_SECONDS), -signal.SIGTERM if is_stopped else 1)
+        self.assertEqual(self.pidfiles(), {})
         self.daemon(*self.node(), "--data-dir=node-1")
         client = self.client()
         self.assertEqual((client.get("position"), list(client.keys("shop/"))), ("17", []))

@@ -40,7 +40,7 @@ class FailedStartTests(TwistdTestCase):
         node = [*map(str, self.node()), *more]
         for name, text in ("owner.tac", OWNER), ("embedded.tac", EMBEDDED):
             (self.folder / name).write_text(text.format(arguments=node[1:]))
-        for arguments in node, ["-n", *node], ["-y", "owner.tac"]:
+        for arguments in node, ["-n", "--logfile=log", *node], ["-y", "owner.tac"]:
             self.assert_failed(self.twistd(*arguments), reason)
         self.assert_failed(self.run_to_end(python("-m", "twisted", *node)), reason)
         done = self.twistd("-y", "embedded.tac")  # its host program owns the terminal

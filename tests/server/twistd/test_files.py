@@ -1,10 +1,11 @@
 """Each node in a directory has its own pidfile and log."""
 
 import os
+import shutil
 import signal
 
 from tests.selection import slow
-from tests.server.twistd.support import TwistdTestCase, is_alive
+from tests.server.twistd.support import TwistdTestCase, is_alive, kill_daemons_in, pidfiles_in
 from tests.support.waiting import wait_until
 from uring.errors import UringError
 
@@ -73,6 +74,16 @@ class NameTests(TwistdTestCase):
             self.end(pid, signal.SIGKILL)
         self.daemon(*self.node(2))
         self.assertEqual(list(self.pidfiles()), ["twistd.pid"])
+
+    def test_a_copied_pidfile_is_replaced(self):
+        self.daemon(*self.node(1))
+        (copy := self.folder / "copy").mkdir()
+        self.addCleanup(kill_daemons_in, copy)
+        shutil.copy(self.folder / "twistd.pid", copy)
+        self.options["cwd"] = copy
+        self.daemon(*self.node(2))
+        self.assertEqual(list(pidfiles_in(copy)), ["twistd.pid"])
+        self.assertNotEqual(pidfiles_in(copy), self.pidfiles())
 
     def test_a_second_start_of_a_node_fails_and_keeps_the_firsts_pidfile(self):
         self.daemon(*self.node(1))

@@ -26,7 +26,6 @@ SETTLE_SECONDS = 3.0
 POLL_SECONDS = 0.02
 _STARTED = b"0"
 _FAILED = b"1"
-_STDOUT = 1
 _STDERR = 2
 
 _log = Logger(namespace="uring")
@@ -125,11 +124,9 @@ class Launch:
         if self._has_parent:
             self._config["pidfile"] = ""  # the parent deletes it
         self._remove_pidfile()
-        if self._terminal is not None:
-            logs_to_stdout = not (self.is_detached or self._config["syslog"])
-            with suppress(OSError):
-                if not (logs_to_stdout and os.path.sameopenfile(_STDOUT, self._terminal)):
-                    _print(self._terminal, reason)
+        if self._terminal is not None and (self.is_detached or self._config["syslog"]):
+            with suppress(OSError):  # the terminal is gone
+                _print(self._terminal, reason)
         self._end(_FAILED)
 
     def _end(self, status: bytes) -> None:

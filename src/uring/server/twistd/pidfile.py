@@ -51,7 +51,7 @@ def _take(path: Path) -> IO[bytes] | None:
                 return None
             raise
         file.seek(0)
-        if not (claim(file) and _is_stale(file.read())):
+        if not (claim(file) and _is_stale(file.read(), path.name)):
             file.close()
             return None
         if _is_at(path, file):
@@ -61,7 +61,7 @@ def _take(path: Path) -> IO[bytes] | None:
         file.close()  # its previous owner has just deleted it
 
 
-def _is_stale(content: bytes) -> bool:
+def _is_stale(content: bytes, name: str) -> bool:
     """Other plugins and earlier releases do not claim their pidfiles."""
     if not content.strip().isdigit():
         return not content.strip()
@@ -72,10 +72,23 @@ def _is_stale(content: bytes) -> bool:
         return True
     except PermissionError:
         return False
-    with suppress(OSError):  # in a container without an init, a killed daemon remains a zombie
-        if Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].startswith(b"Z"):
-            return True
-    return pid == os.getpid()  # a restarted container repeats its process IDs
+    # A restarted container repeats its process IDs.
+    return pid == os.getpid() or _is_zombie(pid) or _has_claimed_another(pid, name)
+
+
+def _is_zombie(pid: int) -> bool:
+    """In a container without an init process, a killed daemon remains one."""
+    with suppress(OSError):
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].startswith(b"Z")
+    return False
+
+
+def _has_claimed_another(pid: int, name: str) -> bool:
+    """A pidfile in a copied directory names the original's node, which holds the original open."""
+    with suppress(OSError):
+        links = Path(f"/proc/{pid}/fd").iterdir()
+        return any(os.path.basename(os.path.realpath(each)) == name for each in links)
+    return False
 
 
 def _is_at(path: Path, file: IO[bytes]) -> bool:
