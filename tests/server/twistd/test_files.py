@@ -1,8 +1,10 @@
 """Each node in a directory has its own pidfile and log."""
 
+import fcntl
 import os
 import shutil
 import signal
+import subprocess
 
 from tests.selection import slow
 from tests.server.twistd.support import TwistdTestCase, is_alive, kill_daemons_in, pidfiles_in
@@ -74,6 +76,18 @@ class NameTests(TwistdTestCase):
             self.end(pid, signal.SIGKILL)
         self.daemon(*self.node(2))
         self.assertEqual(list(self.pidfiles()), ["twistd.pid"])
+
+    def test_a_zombies_pidfile_is_replaced(self):
+        zombie = self.enterContext(subprocess.Popen(["true"]))
+        wait_until(lambda: not is_alive(zombie.pid), "the exit")
+        (self.folder / "twistd.pid").write_text(str(zombie.pid))
+        self.daemon(*self.node())
+        self.assertEqual(list(self.pidfiles()), ["twistd.pid"])
+
+    def test_a_pidfile_that_another_node_is_about_to_write_is_left_alone(self):
+        fcntl.flock(self.enterContext((self.folder / "twistd.pid").open("w")), fcntl.LOCK_EX)
+        self.daemon(*self.node())
+        self.assertEqual(list(self.pidfiles()), ["twistd-1.pid"])
 
     def test_a_copied_pidfile_is_replaced(self):
         self.daemon(*self.node(1))

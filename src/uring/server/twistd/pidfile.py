@@ -13,6 +13,7 @@ from typing import IO
 from twisted.logger import Logger
 from twisted.python.usage import Options
 
+from uring.core.diagnosis.procfs import Machine
 from uring.server.twistd.names import DEFAULT, claim, stems
 
 _log = Logger(namespace="uring")
@@ -78,9 +79,8 @@ def _is_stale(content: bytes, name: str) -> bool:
 
 def _is_zombie(pid: int) -> bool:
     """In a container without an init process, a killed daemon remains one."""
-    with suppress(OSError):
-        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].startswith(b"Z")
-    return False
+    process = Machine().process(pid)
+    return process is not None and process.state == "Z"
 
 
 def _has_claimed_another(pid: int, name: str) -> bool:
