@@ -91,6 +91,12 @@ class FailedStartTests(TwistdTestCase):
         done = self.run_to_end(python("-c", crash + TWISTD, *self.node()))
         self.assert_failed(done, r"has exited while it was starting; see .*twistd\.log")
 
+    def test_a_bug_is_reported_and_its_traceback_is_logged(self):
+        bug = "from uring.server import service; service.open_data = lambda settings: 1 / 0\n"
+        done = self.run_to_end(python("-c", bug + TWISTD, *self.node()))
+        self.assert_failed(done, "division by zero")
+        self.assertIn("Traceback", (self.folder / "twistd.log").read_text())
+
     def test_twistds_own_failures_are_reported(self):
         self.assert_failed(
             self.twistd("--logfile=absent/log", *self.node()), "cannot write the log"

@@ -8,6 +8,7 @@ import subprocess
 
 from tests.selection import slow
 from tests.server.twistd.support import TwistdTestCase, is_alive, kill_daemons_in, pidfiles_in
+from tests.support.programs import python
 from tests.support.waiting import wait_until
 from uring.errors import UringError
 
@@ -88,6 +89,18 @@ class NameTests(TwistdTestCase):
         fcntl.flock(self.enterContext((self.folder / "twistd.pid").open("w")), fcntl.LOCK_EX)
         self.daemon(*self.node())
         self.assertEqual(list(self.pidfiles()), ["twistd-1.pid"])
+
+    def test_a_pidfile_that_cannot_be_opened_is_left_alone(self):
+        (self.folder / "twistd.pid").symlink_to("absent/pid")
+        self.daemon(*self.node())
+        self.assertEqual(list(self.pidfiles()), ["twistd-1.pid"])
+
+    def test_a_pidfile_that_a_program_passes_to_twistd_never_changes(self):
+        words = ["--pidfile=own.pid", *map(str, self.node())]
+        code = "from twisted.scripts import twistd; options = twistd.ServerOptions()\n"
+        code += f"options.parseOptions({words}); twistd.runApp(options)"
+        self.run_to_end(python("-c", code))
+        self.assertEqual(list(self.pidfiles()), ["own.pid"])
 
     def test_a_copied_pidfile_is_replaced(self):
         self.daemon(*self.node(1))
