@@ -162,6 +162,12 @@ class NodeTests(UpTestCase):
         self.assertIn(f"(process {node})", up.output)
         self.assertNotIn("restarting", up.output)
 
+    def test_the_token_is_stored_however_quick_the_first_command_is(self):
+        self.assertEqual(self.complete(*UP, "--", "true").returncode, 0)
+        token_id = (self.data / "token").read_bytes().partition(b".")[0]
+        files = (each for each in (self.data / "node").rglob("*") if each.is_file())
+        self.assertTrue(any(token_id in each.read_bytes() for each in files))
+
     def test_missing_data_is_replaced_only_after_the_token_is_deleted(self):
         self.assertEqual(self.complete(*UP, "--", "true").returncode, 0)
         shutil.rmtree(self.data / "node")

@@ -47,6 +47,8 @@ from uring.utils.inputs.files import exists
 from uring.utils.inputs.token_files import read_token
 
 _POLL_SECONDS = 0.01
+_STORE_SECONDS = 5.0
+"""How long the command waits for the first token to be stored, which a full disk can prevent."""
 
 
 class SoleNode(NodeProcess):
@@ -98,13 +100,18 @@ class SoleNode(NodeProcess):
         is_current = self.node.engine.is_current()
         if self.node.raft.conf_state.voters != (self.settings.node_id,):
             self.fail_stop(f"{self._folder.data} belongs to a cluster of several nodes")
-        elif is_current and access.find(self._token):
+        elif is_current and access.find(self._token) and not self._is_storing_token():
             assign_to_cluster(self._folder.path, self.node.engine.status()["cluster"])
             _answer_parent()
         elif is_current and not is_adding_token:
             self.fail_stop(_unknown_token(self._folder))
         else:
             self.reactor.callLater(_POLL_SECONDS, self.report_when_ready)
+
+    def _is_storing_token(self) -> bool:
+        """A quick command would otherwise leave data that accepts another first token, or none."""
+        is_overdue = self.reactor.seconds() >= self._started_at + _STORE_SECONDS
+        return not (self.node.engine.access.revision or is_overdue)
 
     def stop_with_parent(self) -> None:
         with suppress(OSError):
