@@ -27,6 +27,7 @@ from uring.client.named_rings.backups.child.databases import LastResort
 from uring.client.named_rings.backups.child.downloader import Downloader
 from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.child.identity import Identity
+from uring.client.named_rings.backups.child.mirrors import Mirrors
 from uring.client.named_rings.backups.child.owned_vnode import OwnedVnode
 from uring.client.named_rings.backups.child.pruning import Pruner
 from uring.client.named_rings.backups.child.scratch import HEARTBEAT_SECONDS, Heartbeat, Scratch
@@ -54,6 +55,7 @@ from uring.client.named_rings.backups.messages import (
     StoreProgress,
     Working,
 )
+from uring.client.named_rings.backups.options import MIRRORS_NAME
 from uring.client.named_rings.backups.reading.history import describe_damage
 from uring.client.named_rings.backups.records import (
     PROGRESS_SECONDS,
@@ -64,6 +66,7 @@ from uring.client.named_rings.backups.records import (
 )
 from uring.client.named_rings.backups.stores.location import open_store
 from uring.client.named_rings.errors import BackupError, BucketError, CopiedDisk, LoadRefused
+from uring.client.named_rings.folders.space import add_cache
 from uring.utils.system.descriptors import close_inherited
 
 SCRATCH_NAME = "backup-scratch"
@@ -97,6 +100,9 @@ class Copier:
         self._sequence = Sequence(root, directory)
         self._downloader = Downloader(self._store, root, self._identity)
         self._scratch = Scratch(os.path.join(directory, SCRATCH_NAME), self._heartbeat)
+        mirrors = os.path.join(directory, MIRRORS_NAME)
+        add_cache(mirrors)
+        self._mirrors = Mirrors(mirrors, self._scratch)
         self._id = ""
         self._staged: Draft | None = None
         self._vnodes: dict[int, OwnedVnode] = {}
@@ -141,6 +147,7 @@ class Copier:
 
     def _open(self, request: Open) -> Opened:
         self._progress_due_at = math.inf
+        self._mirrors.begin_round(map(self._folder_of, request.owners), request.interval)
         self._backup = self._open_backup(request)
         self._opening = request
         self._scratch.clear()  # a killed child leaves its copies
@@ -246,11 +253,15 @@ class Copier:
         return self._vnodes[vnode]
 
     def _capture(self, request: Stage, draft: Draft, vnode: OwnedVnode) -> Staged:
-        source = os.path.join(self._root, str(request.vnode))
-        patterns = self._opening.patterns
-        adopted_at = self._sequence.adopted_at
         capture = Capture(
-            source, request, patterns, draft, self._scratch, vnode.last_resort, adopted_at
+            self._folder_of(request.vnode),
+            request,
+            self._opening.patterns,
+            draft,
+            self._scratch,
+            self._mirrors,
+            vnode.last_resort,
+            self._sequence.adopted_at,
         )
         if capture.replaces_other_disk and request.vnode not in self._loaded:
             self._sequence.note_replaced_files()
@@ -264,6 +275,9 @@ class Copier:
             return self._describe(draft.previous, is_new=False)
         self._staged = draft
         return self._describe(manifest, is_new=True)
+
+    def _folder_of(self, vnode: int) -> str:
+        return os.path.join(self._root, str(vnode))
 
     def _describe(self, manifest: Manifest, is_new: bool) -> Staged:
         stale = (f"{name} cannot be copied: {reason}" for name, reason in manifest.stale.items())

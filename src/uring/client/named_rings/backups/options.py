@@ -21,6 +21,8 @@ INTERVAL_SECONDS_MAX = 7 * 86_400
 KEEP_SECONDS_MAX = 100 * 365 * 86_400
 MEMORY_NAME = "backup.json"
 """The file in a worker's directory that records which backup it writes to."""
+MIRRORS_NAME = "backup-mirrors"
+"""The folder in a worker's directory where its backup keeps copies of large, busy databases."""
 WRAPPED = (
     "a FolderStorage with backup= makes no backup behind a wrapper; pass it to the ring directly, "
     "or use a subclass"

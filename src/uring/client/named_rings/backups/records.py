@@ -53,7 +53,7 @@ class Damage(Struct, frozen=True, gc=False):
 
     detail: str
     intact_at: _Time | None
-    """The moment of the last manifest in which it was not known to be damaged, if any."""
+    """The moment of the last manifest in which a check has found no damage, if any."""
 
 
 class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
@@ -73,6 +73,8 @@ class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
     """Whether checking the database would need an extension, or a newer SQLite."""
     is_deleted: bool = False
     """Whether this independent file stays only because a database may still refer to it."""
+    checked_at: _Time | None = None
+    """The moment of the database's last checked state, if only its log has been read since."""
 
     @property
     def is_folder(self) -> bool:

@@ -9,9 +9,13 @@ from collections.abc import Iterator
 _STAT_BLOCK_BYTES = 512
 
 
+def used_bytes(status: os.stat_result) -> int:
+    return status.st_blocks * _STAT_BLOCK_BYTES
+
+
 def is_dense(status: os.stat_result) -> bool:
     """Return whether a file uses disk space for all of its length."""
-    return status.st_blocks * _STAT_BLOCK_BYTES >= status.st_size
+    return used_bytes(status) >= status.st_size
 
 
 def find_extents(descriptor: int, start: int, stop: int) -> Iterator[tuple[int, int]]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import os
+from contextlib import suppress
 from weakref import WeakValueDictionary
 
 from uring.client.named_rings.errors import StorageRefused
+from uring.client.named_rings.folders.extents import used_bytes
 
 SPARE_DIVISOR = 20
 SPARE_BYTES_MAX = 10**9
@@ -13,6 +16,7 @@ SPARE_INODES_MAX = 10_000
 
 _reservations: WeakValueDictionary[int, Reservation] = WeakValueDictionary()
 """The reservations of all storages in this process, because they can share a disk."""
+_caches: set[str] = set()
 
 
 class NoSpace(StorageRefused):
@@ -54,7 +58,8 @@ class Reservation:
     def _check_size(self, disk: os.statvfs_result, promised: int) -> None:
         free = disk.f_bavail * disk.f_frsize + self.used_size
         spare = _spare_bytes(disk)
-        if self.size > free - spare - promised:
+        missing = self.size - (free - spare - promised)
+        if missing > 0 and not _evict(self.device, missing):
             others = f" and {_megabytes(promised)} is for other incoming vnodes" if promised else ""
             raise NoSpace(
                 f"{self._needs} {_megabytes(self.size)}, but the disk has {_megabytes(free)} free, "
@@ -69,6 +74,36 @@ class Reservation:
                 f"{self._needs} {self.entries:,} inodes, but the disk has {free:,} free, of which "
                 f"{spare:,} must stay free; add disk space or a worker"
             )
+
+
+def add_cache(folder: str) -> None:
+    """Let this process's reservations delete the files in a folder if they need the space."""
+    _caches.add(folder)
+
+
+def available_bytes(folder: str) -> float:
+    """Return the free space of a folder's disk, without the part that must stay free."""
+    disk = os.statvfs(folder)
+    return disk.f_bavail * disk.f_frsize - _spare_bytes(disk) if disk.f_blocks else math.inf
+
+
+def _evict(device: int, missing: int) -> bool:
+    """Delete enough files from the caches, or none if that would not be enough."""
+    sizes = {}
+    for folder in list(_caches):
+        with suppress(OSError), os.scandir(folder) as entries:
+            for entry in entries:
+                status = entry.stat(follow_symlinks=False)
+                if status.st_dev == device and status.st_nlink == 1:  # or it is in use
+                    sizes[entry.path] = used_bytes(status)
+    if sum(sizes.values()) < missing:
+        return False
+    for path, size in sizes.items():
+        if missing > 0:
+            with suppress(OSError):
+                os.unlink(path)
+                missing -= size
+    return missing <= 0
 
 
 def find_shortage(folder: str) -> str:

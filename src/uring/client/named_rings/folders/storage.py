@@ -11,12 +11,14 @@ from pathlib import Path
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.named_rings.backups.options import (
     KEEP_SECONDS,
+    MIRRORS_NAME,
     check_backup_options,
 )
 from uring.client.named_rings.backups.patterns import check_patterns
 from uring.client.named_rings.folders.dumping import Dumper
 from uring.client.named_rings.folders.loading import Loader
 from uring.client.named_rings.folders.root import Root
+from uring.client.named_rings.folders.space import add_cache
 from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.swapping import finish_swaps
 from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
@@ -132,7 +134,13 @@ class FolderStorage:
             self.__root.bind(binding)
             binding.link.unfinished_swaps = finish_swaps(self.__root.path)
             remove_leftovers(self.__root.path)
-        if (options := self._uring_backup) is not None and binding.directory is not None:
+        if binding.directory is None:
+            return
+        mirrors = os.path.join(binding.directory, MIRRORS_NAME)
+        add_cache(mirrors)
+        with suppress(OSError):  # a killed worker leaves them, and may have no backup now
+            remove_folder(mirrors)
+        if (options := self._uring_backup) is not None:
             from uring.client.named_rings.backups.worker.folder_source import FolderSource
 
             source = FolderSource(binding.ring, self.__root, options, binding.directory)

@@ -4,7 +4,8 @@
   ``databases.py`` and ``independent_files.py`` each copy one kind to ``scratch.py``, and add it to
   ``contents.py``.
 - ``live_database.py`` copies a database, with ``sqlite_locks.py``.  ``copied_database.py`` recovers
-  and checks the copy.
+  and checks the copy.  ``mirrors.py`` keeps a large one for the next pass, and finds its changes
+  with ``write_ahead_log.py``.
 - ``owned_vnode.py`` keeps what one ownership knows.  ``basis.py`` reads the newest manifest, and
   ``draft.py`` stores the copies, and publishes its successor.  ``pruning.py`` deletes old ones, by
   the time of ``backup_clock.py``.

@@ -11,6 +11,7 @@ from uring.client.named_rings.backups.child.databases import Databases, LastReso
 from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.child.file_set import FileSet
 from uring.client.named_rings.backups.child.independent_files import IndependentFiles
+from uring.client.named_rings.backups.child.mirrors import Mirrors
 from uring.client.named_rings.backups.child.scratch import Scratch
 from uring.client.named_rings.backups.messages import Stage
 from uring.client.named_rings.backups.patterns import Patterns
@@ -29,6 +30,7 @@ class Capture:
         patterns: Patterns,
         draft: Draft,
         scratch: Scratch,
+        mirrors: Mirrors,
         last_resort: LastResort,
         adopted_at: float,
     ) -> None:
@@ -46,7 +48,7 @@ class Capture:
         self._is_same_tenure = is_same_owner and not self.replaces_other_disk
         self._contents = Contents(folder, self._previous_entries(), patterns, draft, scratch)
         previous_at = None if previous is None else previous.moment
-        self._databases = Databases(self._contents, last_resort, previous_at)
+        self._databases = Databases(self._contents, last_resort, mirrors, previous_at)
 
     def run(self) -> Manifest:
         self._check_folder()

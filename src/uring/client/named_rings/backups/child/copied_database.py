@@ -33,6 +33,10 @@ class Verdict(NamedTuple):
     state: Literal["intact", "unchecked", "damaged", "truncated", "no header"]
     detail: str = ""
 
+    @property
+    def is_good(self) -> bool:
+        return self.state in ("intact", "unchecked")
+
 
 _TRUNCATED = Verdict("truncated", "it is malformed, because it is shorter than its header says")
 

@@ -58,17 +58,24 @@ class Draft:
         chunks = []
         with open(copy.path, "rb", buffering=0) as file:
             for offset, length in split_into_chunks(copy.extents):
-                data = os.pread(file.fileno(), length, offset)
-                digest = hashlib.sha256(data).hexdigest()
+                digest = copy.digests.get((offset, length), "")
                 if digest not in self._names:
-                    name = f"{self.number}-{digest}"
-                    self._staging.add_chunk(name, data)
-                    self._names[digest] = name
-                    self._new.add(name)
+                    digest = self._add_chunk(os.pread(file.fileno(), length, offset))
+                    copy.digests[offset, length] = digest
                 chunks.append(Chunk(offset, self._names[digest]))
-                self.folder.store.heartbeat()
         os.unlink(copy.path)
         return tuple(chunks)
+
+    def _add_chunk(self, data: bytes) -> str:
+        """Stage a chunk unless the backup has it, and return its digest."""
+        digest = hashlib.sha256(data).hexdigest()
+        if digest not in self._names:
+            name = f"{self.number}-{digest}"
+            self._staging.add_chunk(name, data)
+            self._names[digest] = name
+            self._new.add(name)
+        self.folder.store.heartbeat()
+        return digest
 
     def stage(self, manifest: Manifest) -> None:
         self.manifest = replace(manifest, predecessors=self._predecessors())

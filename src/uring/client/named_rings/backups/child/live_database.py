@@ -10,13 +10,14 @@ from __future__ import annotations
 import errno
 import os
 import time
-from bisect import bisect_left
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from io import FileIO
 from typing import NamedTuple
 
+from uring.client.named_rings.backups.child import write_ahead_log
 from uring.client.named_rings.backups.child.copied_database import recover
+from uring.client.named_rings.backups.child.mirrors import Mirror
 from uring.client.named_rings.backups.child.scratch import (
     Changed,
     Copy,
@@ -39,10 +40,6 @@ _WRITE_VERSION_OFFSET = 18
 _WAL_VERSION = b"\2"
 _SIDECAR_HEADER_BYTES = 32
 """They include a random number, which changes whenever a log or a journal starts again."""
-_LOG_PAGE_SIZE = slice(8, 12)
-_LOG_SALTS = slice(16, 24)
-_FRAME_HEADER_BYTES = 24
-_FRAME_SALTS = slice(8, 16)
 _LAST_COMMIT = slice(16, 40)
 """The part of the log's index that names the last commit.  A reader's recovery leaves it equal."""
 
@@ -50,6 +47,11 @@ _LAST_COMMIT = slice(16, 40)
 class KeepsChanging(Changed):
     def __init__(self) -> None:
         super().__init__("kept changing")
+
+
+class Locked(OSError):
+    def __init__(self) -> None:
+        super().__init__("the database is locked")
 
 
 class _Retry(Exception):
@@ -62,24 +64,16 @@ class _Sidecar(NamedTuple):
     header: bytes
 
     def used_size(self) -> int:
-        """A log keeps its largest size, but frames from before its last start have other salts."""
-        descriptor = self.file.fileno()
-        size = os.fstat(descriptor).st_size
-        if self.suffix != "-wal":
-            return size
-
-        def is_unused(frame: int) -> bool:
-            salts = os.pread(descriptor, _FRAME_HEADER_BYTES, frame)[_FRAME_SALTS]
-            return salts != self.header[_LOG_SALTS]
-
-        frame_bytes = _FRAME_HEADER_BYTES + int.from_bytes(self.header[_LOG_PAGE_SIZE])
-        frames = range(_SIDECAR_HEADER_BYTES, size, frame_bytes)
-        # The search ends at an unused frame, and every committed one precedes all of those.
-        return min(size, frames.start + frames.step * bisect_left(frames, True, key=is_unused))
+        if self.suffix == "-wal":
+            return write_ahead_log.used_size(self.file.fileno(), self.header)
+        return os.fstat(self.file.fileno()).st_size
 
 
 def copy_database(
-    path: str, scratch: Scratch, on_last_resort: Callable[[], None] | None = None
+    path: str,
+    scratch: Scratch,
+    on_last_resort: Callable[[], None] | None = None,
+    mirror: Mirror | None = None,
 ) -> Copy:
     """Return a copy with every earlier commit, which needs no sidecar.  It may be damaged.
 
@@ -87,15 +81,16 @@ def copy_database(
 
     :param on_last_resort: Allows the shared lock in WAL mode, which has the same hazard as a
         connection.  It is called before that lock is taken.
+    :param mirror: It is updated, and the copy is a link to it.
     """
     # While the file is open, a replacement cannot get the number of its inode.
     with open_live(path) as file:
         with _Locks(path, file, scratch) as locks:
-            attempt = _copy(path, file, scratch, locks, on_last_resort)
+            attempt = _copy(path, file, scratch, locks, on_last_resort, mirror)
         with discarding_on_error(attempt.copy):
             attempt.recover()
     size = os.path.getsize(attempt.copy)
-    return Copy(attempt.copy, size, [(0, size)])
+    return Copy(attempt.copy, size, [(0, size)], {} if mirror is None else mirror.digests)
 
 
 def _copy(
@@ -104,6 +99,7 @@ def _copy(
     scratch: Scratch,
     locks: _Locks,
     on_last_resort: Callable[[], None] | None,
+    mirror: Mirror | None,
 ) -> _Attempt:
     for number in range(ATTEMPTS + LAST_RESORT_ATTEMPTS):
         if number == ATTEMPTS:
@@ -115,7 +111,7 @@ def _copy(
             locks.share_without_wal()
         if number:
             locks.defer_checkpoints()
-        attempt = _Attempt(path, file, scratch, locks)
+        attempt = _Attempt(path, file, scratch, locks, mirror)
         with suppress(_Retry), discarding_on_error(attempt.copy):
             attempt.run()
             return attempt
@@ -127,12 +123,15 @@ class _Attempt:
     _uses_wal: bool
     _sidecar: _Sidecar | None
 
-    def __init__(self, path: str, file: FileIO, scratch: Scratch, locks: _Locks) -> None:
+    def __init__(
+        self, path: str, file: FileIO, scratch: Scratch, locks: _Locks, mirror: Mirror | None
+    ) -> None:
         self.copy = scratch.new_path()
         self._path = path
         self._file = file
         self._scratch = scratch
         self._locks = locks
+        self._mirror = mirror
 
     def run(self) -> None:
         status = os.fstat(self._file.fileno())
@@ -141,21 +140,42 @@ class _Attempt:
         self._uses_wal = _uses_wal(self._file)
         with ExitStack() as files:
             self._sidecar = self._find_sidecar(files)
-            self._scratch.copy_content(self._file, self.copy, self._check)
-            if sidecar := self._sidecar:
-                target = self.copy + sidecar.suffix
-                self._scratch.copy_content(sidecar.file, target, self._check, sidecar.used_size())
+            if self._mirror is None:
+                self._scratch.copy_content(self._file, self.copy, self._check)
+                self._copy_sidecar()
+            else:
+                self._update_mirror(self._mirror)
             self._check()
 
     def recover(self) -> None:
         if sidecar := self._sidecar:
             # Its pages can all be new to the file.
             self._scratch.require_space(os.path.getsize(self.copy + sidecar.suffix))
-            recover(self.copy, self._scratch.heartbeat)
+            heartbeat = self._scratch.heartbeat
+            if self._mirror is None:
+                recover(self.copy, heartbeat)
+            else:
+                self._mirror.recover(self.copy, sidecar.suffix, self._version, heartbeat)
             # The journal of a transaction over several databases is undone only while their
             # super-journal exists.  The application deletes that after its own recovery.
             if sidecar.suffix == "-journal" and self._has_changed():
                 raise Changed
+
+    def _update_mirror(self, mirror: Mirror) -> None:
+        os.link(mirror.path, self.copy)
+        has_log = self._sidecar is not None and self._sidecar.suffix == "-wal"
+        if has_log and mirror.is_based_on(self._version):
+            self._copy_sidecar()
+            if mirror.is_continued_by(f"{self.copy}-wal"):
+                return
+            os.unlink(f"{self.copy}-wal")  # only a later copy repairs what the comparison reads
+        mirror.compare(self._file, self._check)
+        self._copy_sidecar()
+
+    def _copy_sidecar(self) -> None:
+        if sidecar := self._sidecar:
+            target = self.copy + sidecar.suffix
+            self._scratch.copy_content(sidecar.file, target, self._check, sidecar.used_size())
 
     def _find_sidecar(self, files: ExitStack) -> _Sidecar | None:
         """Return the log or the hot journal, unless the file is complete without one."""
@@ -229,7 +249,7 @@ class _Locks:
     def share(self) -> None:
         self.is_shared = self._acquire(SHARED, self._file)
         if not self.is_shared:
-            raise _locked()
+            raise Locked
 
     def share_without_wal(self) -> None:
         file = self._file
@@ -241,7 +261,7 @@ class _Locks:
         elif is_acquired:
             self.is_shared = True
         elif self._seconds_left <= 0:
-            raise _locked()
+            raise Locked
 
     def _acquire(
         self, lock: Lock, file: FileIO, is_wanted: Callable[[], bool] = lambda: True
@@ -279,10 +299,6 @@ def read_log_version(database: str) -> str:
     with suppress(FileNotFoundError), open_live(f"{database}-shm") as index:
         last_commit = os.pread(index.fileno(), _LAST_COMMIT.stop, 0)[_LAST_COMMIT]
     return f"{status.st_size} {status.st_mtime_ns} {last_commit.hex()}"
-
-
-def _locked() -> OSError:
-    return OSError("the database is locked")
 
 
 def _open_if_exists(path: str) -> FileIO | None:

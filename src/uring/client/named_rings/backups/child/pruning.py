@@ -38,6 +38,8 @@ class _Summary(NamedTuple):
     files: int
     is_complete: bool
     names_predecessors: bool = False
+    checked_at: frozenset[float] = frozenset()
+    """The moments of its databases' last checked states, if those are in earlier manifests."""
 
     @property
     def period(self) -> tuple[Owner, float, float]:
@@ -89,7 +91,8 @@ class Pruner:
             return
         folder.sync()  # the last child may have died before syncing its manifest
         listed, named = self._read_history(newest)
-        unexpired = {number: seconds for number, seconds in self._seconds_left() if seconds > 0}
+        left = self._keeping_checked(dict(self._seconds_left()))
+        unexpired = {number: seconds for number, seconds in left.items() if seconds > 0}
         protected = named if folder.store.has_late_writes else ()
         kept = [number for number in self._summaries if number in unexpired or number in protected]
         self.retired = frozenset(kept).difference(unexpired)
@@ -158,6 +161,16 @@ class Pruner:
         for newest in summaries[-1:]:
             yield newest.number, math.inf
 
+    def _keeping_checked(self, left: dict[int, float]) -> dict[int, float]:
+        """A tenure's last manifest may have unnoticed damage, so it keeps its checked states."""
+        summaries = self._summaries.values()
+        by_moment = {max(each.time, each.owned_since): each.number for each in summaries}
+        for _, (*_, last) in groupby(summaries, lambda each: each.owned_since):
+            for moment in last.checked_at & by_moment.keys():
+                number = by_moment[moment]
+                left[number] = max(left[number], left[last.number])
+        return left
+
     def _summary_of(self, number: int) -> _Summary:
         if number in self._summaries:
             return self._summaries[number]
@@ -176,6 +189,7 @@ class Pruner:
             len(found.files),
             is_complete=not found.stale,
             names_predecessors=found.predecessors is not None,
+            checked_at=frozenset(it.checked_at for it in found.entries.values() if it.checked_at),
         )
 
     def _find_unused(self, listed: Listed, gaps: Sequence[tuple[int, int]]) -> set[str]:

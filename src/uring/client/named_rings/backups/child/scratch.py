@@ -11,7 +11,7 @@ import secrets
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from io import FileIO
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeAlias
 
 from uring.client.named_rings.backups.records import CHUNK_BYTES
 from uring.client.named_rings.folders.extents import find_extents
@@ -20,6 +20,8 @@ from uring.client.named_rings.folders.space import Reservation
 from uring.client.named_rings.folders.tree import SQLITE_SUFFIXES, remove_folder
 
 HEARTBEAT_SECONDS = 0.25
+Digests: TypeAlias = dict[tuple[int, int], str]
+"""The SHA-256 of chunks, by their offset and length."""
 
 
 class Heartbeat(Protocol):
@@ -37,6 +39,8 @@ class Copy(NamedTuple):
     size: int
     extents: list[tuple[int, int]]
     """The start and the end of each range that is not a hole."""
+    digests: Digests
+    """Those that are known so far.  Storing the copy adds the others."""
 
 
 def split_into_chunks(extents: Iterable[tuple[int, int]]) -> Iterator[tuple[int, int]]:
@@ -105,4 +109,4 @@ class Scratch:
                 before_chunk()
                 target.seek(offset)
                 target.write(os.pread(descriptor, length, offset))
-        return Copy(copy, size, extents)
+        return Copy(copy, size, extents, {})
