@@ -6,8 +6,11 @@
   it must find harm beside a worker of 0.13.0, which needs git's history.
 - ``copies``: copies beside busy, overlapping, vacuuming and killed writers must be intact, and have
   every earlier commit.  The same check must find planted bugs.
+- ``states``: the same for the states that passes make from a mirror, and for their manifests.
 - ``extensions``: virtual tables, custom functions, collations and newer syntax raise no false
   alarm, and are restored whole.  Real damage is named, and the last good state is kept.
+
+Except in ``copies``, every database has a mirror, however small it is.
 
 The applications use both versions of SQLite in ``libraries.py``, and the backup uses Python's.
 ``ledger.py`` is the database that ``application.py`` and ``writers.py`` use.  ``site.py`` starts

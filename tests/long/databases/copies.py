@@ -94,7 +94,7 @@ def find_faults(directory, kind, copies, counts):
 
 def _check_copies(path, connect, writers, copies, counts):
     for number in range(1, copies + 1):
-        scratch = Scratch(str(path.parent / "scratch"), _dawdling_heartbeat())
+        scratch = Scratch(str(path.parent / "scratch"), dawdling_heartbeat())
         scratch.clear()
         commits = writers.commits
         try:
@@ -122,7 +122,7 @@ def _copy(path, scratch, counts):
     raise KeepsChanging
 
 
-def _dawdling_heartbeat():
+def dawdling_heartbeat():
     """Give the writers time between reads, but only a few times, or a log would grow and grow."""
     pauses = [random.expovariate(1 / 0.002) for _ in range(5)]
 

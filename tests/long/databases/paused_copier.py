@@ -13,6 +13,7 @@ from unittest.mock import patch
 from tests.long.databases.writers import FORK
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.named_rings.backups.child import live_database
+from uring.client.named_rings.backups.child.mirrors import Mirror
 from uring.client.named_rings.backups.child.scratch import Scratch
 
 WHILE_READING = "while reading"
@@ -61,7 +62,8 @@ def _serve(pipe, folder):
     while pipe.poll(WAIT_SECONDS):
         path, failures, step = pipe.recv()
         scratch.clear()
-        pipe.send(_Tracer(pipe, failures, step).copy(path, scratch))
+        mirror = Mirror(scratch.new_path())
+        pipe.send(_Tracer(pipe, failures, step).copy(path, scratch, mirror))
 
 
 class _Tracer:
@@ -71,7 +73,7 @@ class _Tracer:
         self._pause_at = step
         self._steps = []
 
-    def copy(self, path, scratch):
+    def copy(self, path, scratch, mirror):
         run = live_database._Attempt.run
 
         def run_or_fail(attempt):
@@ -83,7 +85,7 @@ class _Tracer:
         with patch.object(live_database._Attempt, "run", run_or_fail):
             sys.settrace(self._trace)
             try:
-                copy = live_database.copy_database(path, scratch).path
+                copy = live_database.copy_database(path, scratch, mirror=mirror).path
             except (OSError, sqlite3.Error):
                 copy = None
             finally:
@@ -96,7 +98,7 @@ class _Tracer:
         if event == "line" and not self._failures:
             step = tuple(line for each, line in traceback.walk_stack(frame) if _is_traced(each))
             self._steps.append(step)
-            is_reading = frame.f_back.f_code is Scratch.copy_content.__code__
+            is_reading = frame.f_back.f_code is Mirror.compare.__code__
             if self._pause_at == step or (self._pause_at == WHILE_READING and is_reading):
                 self._pipe.send(None)
                 self._pause_at = self._pipe.recv() if self._pipe.poll(WAIT_SECONDS) else None

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import mkdtemp
 
+from tests.long.backups.edits import Edit, edited_source
 from tests.long.databases import RING
 from tests.long.deployment import Deployment
 from tests.long.rings.operations import uring
@@ -14,6 +15,8 @@ from tests.support.nodes import running_nodes
 from tests.support.programs import python
 from tests.support.waiting import wait_until
 from uring.core.recipes.worker_reports import REPORT_SECONDS
+
+ALWAYS_MIRRORS = Edit("child/mirrors.py", "BYTES_MIN = ", "BYTES_MIN = 0  # ")
 
 
 class Site(Deployment):
@@ -58,8 +61,8 @@ class Site(Deployment):
 @contextmanager
 def running_site(directory, source=None):
     """``source`` is a folder from which the worker and the commands import uring."""
+    source = source or edited_source(directory, [ALWAYS_MIRRORS])
     with running_nodes(directory, 1) as nodes, Site(directory, nodes) as site:
-        if source is not None:
-            os.environ["PYTHONPATH"] = f"{source}{os.pathsep}{os.environ['PYTHONPATH']}"
+        os.environ["PYTHONPATH"] = f"{source}{os.pathsep}{os.environ['PYTHONPATH']}"
         site.start_worker()
         yield site

@@ -1,6 +1,7 @@
 """Processes that write to a ledger, each kind in its own way."""
 
 import multiprocessing
+import os
 import random
 import signal
 import time
@@ -17,6 +18,10 @@ SPILLING = ("cache_size = 1",)
 UNSYNCED = (*SPILLING, "synchronous = OFF")
 SHORT_LOG = ("wal_autocheckpoint = 20",)
 TRUNCATE_LOG = "PRAGMA wal_checkpoint(TRUNCATE)"
+RESIZING = (
+    "CREATE TABLE IF NOT EXISTS more AS SELECT * FROM accounts",
+    "DROP TABLE IF EXISTS more",
+)
 
 
 class Kind(NamedTuple):
@@ -32,6 +37,8 @@ class Kind(NamedTuple):
     chores: tuple = ()
     """Statements, one of which follows every third transaction."""
     is_killed: bool = False
+    replaces_file: bool = False
+    """Whether each connection ends with a compacted copy taking the file's place."""
 
 
 KINDS = {
@@ -43,6 +50,9 @@ KINDS = {
     "WAL, pool": Kind("WAL", SHORT_LOG + SPILLING, processes=3),
     "WAL, exclusive": Kind("WAL", ("locking_mode = EXCLUSIVE",)),
     "WAL, vacuuming": Kind("WAL", transactions=20, chores=("VACUUM", TRUNCATE_LOG)),
+    "WAL, spilling": Kind("WAL", UNSYNCED, duration=0.03),
+    "WAL, resizing": Kind("WAL", ("wal_autocheckpoint = 5000",), chores=(*RESIZING, "VACUUM")),
+    "WAL, replacing": Kind("WAL", transactions=30, replaces_file=True),
     "WAL, killed": Kind("WAL", SHORT_LOG + SPILLING, is_killed=True),
     "WAL, overlapping and killed": Kind("WAL", SHORT_LOG + UNSYNCED, processes=2, is_killed=True),
     "DELETE, overlapping": Kind("DELETE", SPILLING, processes=2, transactions=1, pause=0.015),
@@ -108,6 +118,7 @@ class Writers:
             signal.setitimer(signal.ITIMER_REAL, random.uniform(0.001, 0.06))
         # A lone writer with WAL has nothing to wait for, unless the copier is in its way.
         timeout = 0 if kind.mode == "WAL" and kind.processes == 1 else WAIT_SECONDS
+        replacement = f"{self._path}.part"
         while not self._must_stop():
             with self._connect(self._path, timeout) as db:
                 for pragma in (*kind.pragmas, f"journal_mode = {kind.mode}"):
@@ -118,6 +129,10 @@ class Writers:
                         return
                     _sleep_about(kind.pause)
                     self._transact(db)
+                if kind.replaces_file:
+                    run(db, "VACUUM INTO ?", replacement)
+            if kind.replaces_file:
+                os.replace(replacement, self._path)
             _sleep_about(kind.pause)
 
     def _transact(self, db):

@@ -12,6 +12,10 @@ from tests.support.older_release import older_source
 from tests.support.shared_folders import built_once
 
 WAITS = {
+    "client/named_rings/backups/child/mirrors.py": {
+        "COMPARISON_SECONDS": 5,
+        "DATABASE_BYTES_MIN": 0,
+    },
     "client/named_rings/backups/reading/silence.py": {"SILENT_SECONDS": 3},
     "client/named_rings/backups/records.py": {"PROGRESS_SECONDS": 1},
     "client/named_rings/backups/worker/peer_check.py": {"BEHIND_SECONDS": 4},
@@ -25,7 +29,7 @@ WAITS = {
         "RESCAN_SECONDS": 1,
     },
 }
-"""Nothing else differs from the source."""
+"""Nothing else differs from the source.  The one size gives every database a mirror."""
 
 
 class Product(NamedTuple):
