@@ -19,6 +19,7 @@ from uring.raft_node.store.fixed_files import FixedFiles
 from uring.raft_node.store.leveldb import (
     MIB,
     Cursor,
+    CursorReusingSnapshot,
     LevelDB,
     Readable,
     open_cursor,
@@ -115,7 +116,7 @@ class Database:
 
         At the latest, the snapshot is closed with the database, or when ``owner`` is collected.
         """
-        snapshot = self.db.snapshot()
+        snapshot = CursorReusingSnapshot(self.db.snapshot())
         release = weakref.finalize(owner, snapshot.close)
         release.atexit = False
         self._releases = [each for each in self._releases if each.alive]

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import Protocol
+
+from attrs import define, field
 
 from uring.raft_node.store.file_permissions import DIRECTORY_MODE
 from uring.raft_node.store.leveldb_binding import plyvel
@@ -66,6 +68,39 @@ class LevelDB(Readable, Protocol):
     def snapshot(self) -> Readable: ...
     def compact_range(self, *, start: bytes, stop: bytes) -> None: ...
     def approximate_size(self, start: bytes, stop: bytes, /) -> int: ...
+
+
+@define(eq=False)
+class CursorReusingSnapshot:
+    """A LevelDB snapshot that reuses its cursors, and keeps them open until it is closed.
+
+    A new cursor's first seek reads one block of each level: the block with the next key, however
+    far away that key is.  If the block holds a large value, the seek takes a millisecond instead of
+    microseconds.  A cursor that seeks again keeps the blocks that it already has.
+    """
+
+    _snapshot: Readable
+    _idle: list[Cursor] = field(factory=list, init=False)
+    _opened: ExitStack = field(factory=ExitStack, init=False)
+
+    def get(self, key: bytes, /, *, verify_checksums: bool) -> bytes | None:
+        return self._snapshot.get(key, verify_checksums=verify_checksums)
+
+    @contextmanager
+    def raw_iterator(self, **options: bool) -> Iterator[Cursor]:
+        """Lend a cursor, which may be at any position.  ``options`` apply only to a new cursor."""
+        if self._idle:
+            cursor = self._idle.pop()
+        else:
+            cursor = self._opened.enter_context(self._snapshot.raw_iterator(**options))
+        try:
+            yield cursor
+        finally:
+            self._idle.append(cursor)
+
+    def close(self) -> None:
+        self._opened.close()
+        self._snapshot.close()
 
 
 def open_database(path: Path, *, create: bool = False) -> LevelDB:
