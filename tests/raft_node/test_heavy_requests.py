@@ -13,6 +13,7 @@ from uring.core.keyspace import idempotency, omitted_values, state_machine, txn
 from uring.core.keyspace.commands import (
     Compact,
     DeleteRange,
+    GetLeases,
     Grant,
     Once,
     Put,
@@ -224,6 +225,21 @@ class ReadTests(LeaderTestCase):
     def test_short_list(self):
         """It needs no thread, which may be busy with writing large changes."""
         self.assertEqual(self.harness.query(ALL, stale=True)[0].count, 4)
+
+    def test_a_long_list_of_leases_runs_in_a_thread(self):
+        """It seeks once for each lease, and in the reactor each seek needs a new cursor."""
+        leases = range(1, queries.QUICK_KEYS)
+        self.do(*(Grant(60_000, each) for each in leases))
+        self.do(*(put(f"held/{each}", "", each) for each in leases))
+        answers = self.harness.query(GetLeases(0, queries.QUICK_KEYS), stale=True)
+        self.assertEqual((len(answers), self.harness.reader.pending), (0, 1))
+        self.harness.settle()
+        self.assertEqual([each.lease.id for each in answers[0].items], list(leases))
+
+    def test_a_short_list_of_leases_needs_no_thread(self):
+        self.do(Grant(60_000, 1))
+        (page,) = self.harness.query(GetLeases(0, 1000), stale=True)
+        self.assertEqual(len(page.items), 1)
 
     def test_count_of_large_values(self):
         """The disk reads the values of keys that are counted, so they count for the reactor."""

@@ -121,6 +121,8 @@ def _is_open_ended(query: Query | Op) -> bool:
     """Return whether a query may visit many keys, depending on how many exist in its range."""
     if type(query) is Txn:
         return any(map(_is_open_ended, (*query.then, *query.otherwise)))
+    if type(query) is GetLeases:
+        return query.count > 1  # it seeks once for each lease, which costs more than visiting a key
     if type(query) is not Range or not query.end:
         return False
     return not 0 < query.limit <= QUICK_KEYS or query.count_all or query.count_only
