@@ -1,6 +1,7 @@
 """A ring's progress and problems, in its summary, its findings, the metrics and the node's log."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 from prometheus_client.parser import text_string_to_metric_families
@@ -8,6 +9,7 @@ from twisted.logger import Logger, LogLevel, formatEvent
 
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
+from uring.core.diagnosis import named_rings
 from uring.core.diagnosis.findings import ordered
 from uring.core.diagnosis.job_findings import check_work
 from uring.core.diagnosis.named_rings import check_named_ring
@@ -192,6 +194,14 @@ class RingProblemTests(SiteTestCase):
         await self.store()
         await log.check()
         self.assertEqual([each["log_level"] for each in events], [LogLevel.info])
+
+    async def test_the_log_computes_findings_and_notices_once_per_check(self):
+        await self.store(running="a")
+        self.patch(named_rings, "check_orders", Mock(wraps=named_rings.check_orders))
+        self.patch(named_rings, "order_notices", Mock(wraps=named_rings.order_notices))
+        await ProblemLog(self.engine, lambda: True).check()
+        self.assertEqual(named_rings.check_orders.call_count, 1)
+        self.assertEqual(named_rings.order_notices.call_count, 1)
 
     async def test_a_dead_target_is_reported(self):
         await self.store([(8, Vnode(1, "begun", A, B))], running="a")

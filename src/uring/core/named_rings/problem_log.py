@@ -10,9 +10,8 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from uring.core.diagnosis.findings import Finding, Kind
-from uring.core.diagnosis.named_rings import check_named_ring, ring_notices
 from uring.core.engine.interface import Engine
-from uring.core.named_rings.summary import read_summaries
+from uring.core.named_rings.summary import check_rings
 from uring.core.recipes.rings import RESERVED_NAME
 from uring.errors import UringError
 
@@ -50,9 +49,9 @@ class ProblemLog:
             self._log_changes({each.identity: each for each in findings})
 
     async def _read_findings(self) -> list[Finding]:
-        rings = await read_summaries(self._engine, stale=True)
-        findings = [finding for ring in rings for finding in check_named_ring(ring)]
-        findings += (notice for ring in rings for notice in ring_notices(ring))
+        rings = await check_rings(self._engine, stale=True)
+        findings = [finding for ring in rings for finding in ring.findings]
+        findings += (notice for ring in rings for notice in ring.notices)
         if count := self._engine.measures.unserved_vnodes:
             text = f"{count} vnodes are not served: their process has exited"
             advice = ["uring doctor  # names the workers to start or abandon"]

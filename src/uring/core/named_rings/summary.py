@@ -5,8 +5,9 @@ from __future__ import annotations
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from typing import Any, Literal, TypeAlias, TypedDict
+from typing import Any, Literal, NamedTuple, TypeAlias, TypedDict
 
+from uring.core.diagnosis.findings import Finding
 from uring.core.diagnosis.named_rings import check_named_ring, ring_notices
 from uring.core.diagnosis.routers import routing_notices
 from uring.core.diagnosis.routing_figures import (
@@ -130,10 +131,24 @@ class Summary(TypedDict):
     notices: list[dict[str, Any]]
 
 
+class CheckedRing(NamedTuple):
+    summary: Summary
+    findings: list[Finding]
+    notices: list[Finding]
+    """Unlike the summary's notices, these leave out the notices about routing."""
+
+
 async def read_summaries(
     engine: Engine, stale: bool = False, name: str | None = None
 ) -> list[Summary]:
-    """Return a summary of each named ring, or only of the ring ``name``.
+    """Return only the summaries from :func:`check_rings`."""
+    return [each.summary for each in await check_rings(engine, stale, name)]
+
+
+async def check_rings(
+    engine: Engine, stale: bool = False, name: str | None = None
+) -> list[CheckedRing]:
+    """Summarize and check each named ring, or only the ring ``name``.
 
     A damaged ring has an "error" and no vnodes, but if it is requested by name, Conflict is raised.
     """
@@ -145,21 +160,26 @@ async def read_summaries(
         damaged = [_damaged(*each) for each in errors.items()]
     reports = await read_reports(engine, states)
 
-    def summarize() -> list[Summary]:
+    def summarize() -> list[CheckedRing]:
         summaries = [*(_summarize_safely(each, reports) for each in states), *damaged]
-        for summary in summaries:
-            summary["findings"] = [each.json() for each in check_named_ring(summary)]
-            notices = *ring_notices(summary), *routing_notices("ring", summary)
-            summary["notices"] = [each.json() for each in notices]
-            summary["routing"] = total_figures(summary)
-        return sorted(summaries, key=lambda each: each["name"])
+        return list(map(_check, sorted(summaries, key=lambda each: each["name"])))
 
     entries = sum(len(each.record.runs) + len(each.record.members) for each in states)
     reporting = sum(len(each.by_lease) for each in reports.folders.values())
     found = await compute(engine, summarize, entries > FEW_ENTRIES or reporting > FEW_WORKERS)
-    if name is not None and found[0]["error"]:
-        raise Conflict(found[0]["error"])
+    if name is not None and (error := found[0].summary["error"]):
+        raise Conflict(error)
     return found
+
+
+def _check(summary: Summary) -> CheckedRing:
+    """Complete ``summary`` with the fields that are derived from its other fields."""
+    findings = list(check_named_ring(summary))
+    notices = list(ring_notices(summary))
+    summary["findings"] = [each.json() for each in findings]
+    summary["notices"] = [each.json() for each in (*notices, *routing_notices("ring", summary))]
+    summary["routing"] = total_figures(summary)
+    return CheckedRing(summary, findings, notices)
 
 
 def _summarize_safely(state: RingState, reports: Reports) -> Summary:
