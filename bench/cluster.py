@@ -56,6 +56,17 @@ def exact_cpu_seconds_of(process: int) -> float:
     return time.clock_gettime(~process << 3 | 2)  # Linux's result of clock_getcpuclockid(3)
 
 
+def written_bytes_of(process: int | None, field: str = "write_bytes") -> int:
+    """Return the bytes that a process has written to files, in whole pages.
+
+    A page counts when it becomes dirty, even if its file is deleted before it reaches the disk.
+    Files in a tmpfs do not count.  Linux may cache a file in folios of up to 2 MB, and then counts
+    the whole folio for a small write.  The field "wchar" has the exact bytes of all write calls
+    instead, including those to pipes, but nothing that is written through mmap.
+    """
+    return int(re.findall(rf"{field}: (\d+)", Path(f"/proc/{process}/io").read_text())[0])
+
+
 def megabytes_of(process: int | None, field: str) -> float:
     """Return a process's current memory for the field "VmRSS", or its peak for "VmHWM"."""
     status = Path(f"/proc/{process}/status").read_text()
@@ -221,10 +232,7 @@ class Cluster:
 
     def file_writes(self) -> dict[int, int]:
         """Return the bytes that the process of each node has written to files, in whole pages."""
-        return {
-            node: int(re.findall(r"write_bytes: (\d+)", Path(f"/proc/{it.pid}/io").read_text())[0])
-            for node, it in self.processes.items()
-        }
+        return {node: written_bytes_of(it.pid) for node, it in self.processes.items()}
 
     def metric(self, node: int, name: str, **labels: str) -> float:
         """Return one value of /metrics, or 0 if it does not exist.  Raises OSError."""

@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import os
+import shutil
 import sqlite3
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
-from bench.cluster import ClusterFailed, cpu_seconds_of, megabytes_of
+from bench.cluster import (
+    ClusterFailed,
+    cpu_seconds_of,
+    exact_cpu_seconds_of,
+    megabytes_of,
+    written_bytes_of,
+)
 from bench.ring.tenants import INTERVAL_SECONDS, ROW_BYTES
 from bench.ring.workers import MOVE_SECONDS_MAX, Library
 from bench.routing.servers import Server, Servers
@@ -30,7 +38,9 @@ QUIET_ROWS = 10
 JOURNAL_MODES = ("wal", "delete")
 WRITE_INTERVAL_SECONDS = 0.2
 """The time between two requests of one busy tenant."""
-LOAD_SECONDS = 4 * INTERVAL_SECONDS
+WARM_UP_SECONDS = 2 * INTERVAL_SECONDS
+STEADY_SECONDS = 6 * INTERVAL_SECONDS
+"""A multiple of the interval, so that it always has the same number of rounds."""
 PLAIN_LOAD_SECONDS = 2 * INTERVAL_SECONDS
 IDLE_SECONDS = 2 * INTERVAL_SECONDS
 """A multiple of the interval, so that it always has the same number of rounds."""
@@ -100,6 +110,25 @@ def _idle_percent(seconds: float, *processes: int) -> float:
     return 100 * (sum(map(cpu_seconds_of, processes)) - before) / seconds
 
 
+def _counters(process: int) -> Figures:
+    return {
+        "backup_cpu_seconds": exact_cpu_seconds_of(process),
+        "backup_written_mb": written_bytes_of(process) / 10**6,
+        "backup_wchar_mb": written_bytes_of(process, "wchar") / 10**6,
+    }
+
+
+@contextmanager
+def steady_cost(process: int, figures: Figures) -> Iterator[None]:
+    """Store a process's cost per minute.  The block is extended to ``STEADY_SECONDS``."""
+    began = time.monotonic()
+    before = _counters(process)
+    yield
+    time.sleep(max(0.0, began + STEADY_SECONDS - time.monotonic()))
+    minutes = (time.monotonic() - began) / 60
+    figures |= {name: (now - before[name]) / minutes for name, now in _counters(process).items()}
+
+
 class Site(ExitStack):
     """A new ring, and the files of its only worker."""
 
@@ -108,9 +137,11 @@ class Site(ExitStack):
     ) -> None:
         super().__init__()
         self._interval = interval
+        self._query = ""
         self._reconnects = reconnects
         self._cluster = library.cluster
         place = self.enter_context(tempfile.TemporaryDirectory(dir=self._cluster.directory))
+        self.place = Path(place)
         self._folder = Path(place, "a")
         self._backup = Path(place, "backup")
         self._location = str(self._backup)
@@ -126,6 +157,22 @@ class Site(ExitStack):
             is_busy = number < busy
             self._add_tenant(number, busy_rows if is_busy else QUIET_ROWS, is_busy)
         os.sync()
+
+    def fill_large(self, megabytes: int, keys: int) -> Path:
+        """Add one busy tenant with WAL.  Its database is created once for the whole run."""
+        rows = megabytes * 10**6 // ROW_BYTES * keys // DEFAULT_KEYS
+        template = self._cluster.directory.with_name(f"{rows}-rows.sqlite3")
+        if not template.exists():
+            create_database(template, rows, "wal")
+        self.fill(quiet=0, busy=0)
+        path = self._add_tenant(0, QUIET_ROWS, is_busy=True)
+        shutil.copyfile(template, path)
+        os.sync()
+        return path
+
+    def set_load(self, interval: float, appends: bool) -> None:
+        self._interval = interval
+        self._query = "?append" if appends else ""
 
     def _add_tenant(self, number: int, rows: int, is_busy: bool) -> Path:
         vnode = self._ring.number(str(number))
@@ -162,11 +209,9 @@ class Site(ExitStack):
         end = began + seconds
         step = self._interval / len(self._busy)
         with ThreadPoolExecutor(len(self._busy)) as pool:
+            send = partial(pool.submit, _send_writes, worker)
             sending = [
-                (
-                    mode,
-                    pool.submit(_send_writes, worker, path, began + n * step, end, self._interval),
-                )
+                (mode, send(path + self._query, began + n * step, end, self._interval))
                 for n, (mode, path) in enumerate(self._busy)
             ]
             yield
@@ -215,20 +260,20 @@ def peak_megabytes(worker: Server, child: int) -> float:
     return megabytes_of(child, "VmHWM")
 
 
-def _is_measured(library: Library) -> bool:
+def has_backups(library: Library) -> bool:
     package = "uring.client.named_rings.backups"
     return library.kind == "asyncio" and library.can_import(package, "options")
 
 
-def back_up_large(library: Library, rows: int, *, megabytes: int, reconnects: bool) -> Figures:
-    """One database with WAL.  If ``reconnects``, each request opens and closes it."""
-    if not _is_measured(library):
+def back_up_reconnecting(library: Library, rows: int, *, megabytes: int) -> Figures:
+    """One large database with WAL, which each request opens and closes."""
+    if not has_backups(library):
         return {}
     seconds = LARGE_LOAD_SECONDS[megabytes]
     plain_ms: dict[str, float] = {}
     backup_ms: dict[str, float] = {}
-    with Site(library, LARGE_WRITE_INTERVAL_SECONDS, reconnects) as site:
-        site.fill(quiet=0, busy=1, busy_rows=megabytes * 10**6 // ROW_BYTES * rows // DEFAULT_KEYS)
+    with Site(library, LARGE_WRITE_INTERVAL_SECONDS, reconnects=True) as site:
+        site.fill_large(megabytes, rows)
         with (
             site.running(has_backup=False) as worker,
             site.writing(worker, LARGE_PLAIN_SECONDS, plain_ms),
@@ -251,11 +296,12 @@ def back_up_large(library: Library, rows: int, *, megabytes: int, reconnects: bo
 
 
 def back_up_many(library: Library, rows: int) -> Figures:
-    if not _is_measured(library):
+    if not has_backups(library):
         return {}
     databases = rows // KEYS_PER_DATABASE
     busy = max(len(JOURNAL_MODES), databases // DATABASES_PER_BUSY)
     quiet = max(0, databases - busy)
+    cost: Figures = {}
     plain_ms: dict[str, float] = {}
     backup_ms: dict[str, float] = {}
     with Site(library) as site:
@@ -267,8 +313,10 @@ def back_up_many(library: Library, rows: int) -> Figures:
         with site.running(has_backup=True) as worker:
             first_seconds = site.wait_for_first_backup()
             child = find_child(worker)
-            with site.writing(worker, LOAD_SECONDS, backup_ms):
-                age, _ = site.watch_age(LOAD_SECONDS)
+            with site.writing(worker, WARM_UP_SECONDS, {}):
+                pass
+            with steady_cost(child, cost), site.writing(worker, STEADY_SECONDS, backup_ms):
+                age, _ = site.watch_age(STEADY_SECONDS)
             idle_percent = _idle_cost(worker, plain_percent)
             child_mb = peak_megabytes(worker, child)
     with Site(library) as site:
@@ -279,6 +327,7 @@ def back_up_many(library: Library, rows: int) -> Figures:
     return {
         "backup_age_seconds": age,
         "backup_child_mb": child_mb,
+        **cost,
         "backup_idle_percent": idle_percent,
         "backup_idle_growth": large_percent / idle_percent,
         "backup_first_seconds": first_seconds,

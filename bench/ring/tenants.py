@@ -1,4 +1,4 @@
-"""A ``RingRouter`` with one SQLite database for each tenant.  Each request rewrites one row."""
+"""A ``RingRouter`` with one SQLite database for each tenant.  Each request writes one row."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ _UPDATE = f"""
 UPDATE notes SET text = randomblob({ROW_BYTES})
 WHERE rowid = 1 + abs(random()) % (SELECT max(rowid) FROM notes)
 """
+_APPEND = f"INSERT INTO notes VALUES (randomblob({ROW_BYTES}))"
 
 
 def _connect(path: Path) -> sqlite3.Connection:
@@ -33,18 +34,19 @@ def application() -> RingRouter:
     reconnects = bool(os.environ["RECONNECTS"])
     kept_connection = cache(_connect)
 
-    def write(vnode: int, tenant: str) -> None:
+    def write(vnode: int, tenant: str, statement: str) -> None:
         path = storage.path(vnode) / f"{tenant}.sqlite3"
         if reconnects:
             with closing(_connect(path)) as connection:
-                connection.execute(_UPDATE)
+                connection.execute(statement)
         else:
-            kept_connection(path).execute(_UPDATE)
+            kept_connection(path).execute(statement)
 
     async def serve(scope, receive, send):
         if scope["type"] == "http" and scope["path"].startswith("/tenants/"):
             tenant, vnode = scope["path"].split("/")[2:]
-            await asyncio.to_thread(write, int(vnode), tenant)
+            statement = _APPEND if scope["query_string"] == b"append" else _UPDATE
+            await asyncio.to_thread(write, int(vnode), tenant, statement)
         await plain(scope, receive, send)
 
     return RingRouter(

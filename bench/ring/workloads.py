@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 
 from bench.cluster import ClusterFailed, forget_peak_of, megabytes_of
-from bench.ring.backups import back_up_large, back_up_many
+from bench.ring.backups import back_up_many, back_up_reconnecting
 from bench.ring.bucket_backups import back_up_to_bucket
 from bench.ring.bucket_loading import load_from_bucket
 from bench.ring.files import move_files
@@ -153,10 +153,8 @@ def join(library: Library, rows: int) -> Figures:
 
 BACKUP_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
     "ring-backup-many": back_up_many,
-    "ring-backup-200mb": partial(back_up_large, megabytes=200, reconnects=False),
-    "ring-backup-200mb-reconnect": partial(back_up_large, megabytes=200, reconnects=True),
-    "ring-backup-2gb": partial(back_up_large, megabytes=2000, reconnects=False),
-    "ring-backup-2gb-reconnect": partial(back_up_large, megabytes=2000, reconnects=True),
+    "ring-backup-200mb-reconnect": partial(back_up_reconnecting, megabytes=200),
+    "ring-backup-2gb-reconnect": partial(back_up_reconnecting, megabytes=2000),
 }
 RING_WORKLOADS: dict[str, Callable[[Library, int], Figures]] = {
     "ring-move": move,
