@@ -2,6 +2,7 @@
 
     bench/run                                          all but "snapshot" and "monitoring"
     bench/run put-1 put-64 put-1024 --baseline DIR     puts, also with the uring of another checkout
+    bench/run put-64 --python VENV/bin/python          also with nodes on another interpreter
     bench/run clients                                  all measurements of the Python clients
     bench/run timers                                   all measurements of timers
     bench/run jobs --baseline DIR --no-procrastinate   the short ones among them
@@ -10,6 +11,7 @@
     bench/run ring                                     a ring's moves, beside Redis and Valkey
     bench/run ring-move ring-join --baseline DIR       some of them, also with another checkout
     bench/run ring-backup --rounds 1 --shared-disk     the age and the cost of a ring's backup
+    bench/run ring-backup-steady --together            its large databases, beside Litestream
     bench/run ring-recovery --shared-disk              a lost worker's recovery, beside a restore
     bench/run ring-bucket --shared-disk                a backup in SeaweedFS, with 50 ms of latency
     bench/run ring-bucket-load --shared-disk           loading from it, beside rclone copy
@@ -20,6 +22,10 @@
 
 The clusters run at the same time.  In each round, every workload is measured with one cluster after
 the other.  The tables are written to the standard output.
+
+In ring-backup-200mb and ring-backup-2gb, 20 random rows are updated per second.  With "-append",
+rows are added instead, and with "-slow", there is one write per second.  These cases also measure
+Litestream 0.5 (conda-forge: litestream) if it is on the PATH.
 """
 
 from __future__ import annotations
@@ -44,9 +50,11 @@ from bench.cluster import ClusterFailed
 from bench.etcd import Etcd, program
 from bench.fleet import FLEET_WORKLOADS
 from bench.go_workloads import GO_WORKLOADS, has_go
+from bench.interpreters import describe_python
 from bench.report import Results, number, report
-from bench.ring import redis_cluster
+from bench.ring import litestream, redis_cluster
 from bench.ring.program import SERVICES
+from bench.ring.steady_backups import STEADY_CASES, Subject, measure_steady
 from bench.ring.valkey_cluster import Valkey
 from bench.ring.workers import Library
 from bench.ring.workloads import BACKUP_WORKLOADS, MOVED_VNODES, RING_WORKLOADS, measure_ring
@@ -85,6 +93,7 @@ NAMES = (
     *QUEUE_WORKLOADS,
     *ALL_SCENARIOS,
     *RING_WORKLOADS,
+    *STEADY_CASES,
     *ROUTING_WORKLOADS,
     *GROWTH_WORKLOADS,
 )
@@ -95,6 +104,7 @@ GROUPS = (
     "tenants",
     "ring",
     "ring-backup",
+    "ring-backup-steady",
     "routing",
     "routing-growth",
 )
@@ -113,6 +123,25 @@ def parser() -> argparse.ArgumentParser:
     )
     found.add_argument("workload", nargs="*", help=f"any of {', '.join((*GROUPS, *NAMES))}")
     found.add_argument("--baseline", type=Path, help="another checkout of uring")
+    found.add_argument(
+        "--baseline-only",
+        action="append",
+        choices=(*RING_WORKLOADS, *STEADY_CASES),
+        metavar="WORKLOAD",
+        help="a ring's workload in which the baseline is measured, may be repeated [all]",
+    )
+    found.add_argument(
+        "--python",
+        help="another interpreter with uring's dependencies, for one more cluster in the nodes' "
+        "workloads, such as put-64",
+    )
+    found.add_argument(
+        "--together",
+        action="store_true",
+        help="measure the backup and Litestream at the same time, which halves the duration, but "
+        "lets each affect the other's response times",
+    )
+    found.add_argument("--no-litestream", action="store_true", help="leave out Litestream")
     found.add_argument("--no-etcd", action="store_true", help="leave out etcd and aetcd")
     found.add_argument("--no-zookeeper", action="store_true", help="leave out ZooKeeper and kazoo")
     found.add_argument("--no-apscheduler", action="store_true", help="leave out APScheduler")
@@ -168,6 +197,13 @@ def parse_options() -> argparse.Namespace:
         names = [*names, *BACKUP_WORKLOADS]
     options.of_rings = [name for name in RING_WORKLOADS if {name, "ring"} & set(names)]
     options.of_rings = [name for name in options.of_rings if can_run(name, options.workload)]
+    steady = {"ring", "ring-backup", "ring-backup-steady"}
+    options.of_steady = [name for name in STEADY_CASES if {name, *steady} & set(names)]
+    options.no_litestream = options.no_litestream or not options.of_steady or not has_litestream()
+    if options.python and not options.of_nodes:
+        parser().error("--python needs one of the nodes' workloads, such as put-64")
+    if options.python and not shutil.which(options.python):
+        parser().error(f"--python: {options.python} is not a program")
     options.of_routing = [name for name in ROUTING_WORKLOADS if {name, "routing"} & set(names)]
     options.of_growth = [name for name in GROWTH_WORKLOADS if {name, "routing-growth"} & set(names)]
     options.no_redis |= "ring-move" not in options.of_rings
@@ -195,6 +231,16 @@ def can_run(workload: str, named: Sequence[str]) -> bool:
         if workload in named:
             parser().error(text)
         print(text, file=sys.stderr)
+        return False
+    return True
+
+
+def has_litestream() -> bool:
+    try:
+        find(litestream.NAME)
+    except SkipTest as problem:
+        if not sandbox.is_inside():  # the outer process has reported it
+            note(f"Litestream is left out (conda-forge: litestream): {problem}")
         return False
     return True
 
@@ -264,6 +310,11 @@ def clusters(options: argparse.Namespace, disk: type[disks.Folder]) -> list[Syst
     found: list[System] = [Uring(place / "uring", disk)]
     if options.baseline:
         found.append(Uring(place / "baseline", disk, options.baseline.absolute()))
+    if options.python:
+        other = Uring(place / "other-python", disk)
+        other.name = "other Python"
+        other.python = os.path.abspath(shutil.which(options.python))  # a venv's link must stay
+        found.append(other)
     for cluster in found:
         if isinstance(cluster, Uring):
             cluster.serves_etcd = options.uses_go
@@ -288,10 +339,13 @@ def in_rounds(
         ordered = (*subjects[first:], *subjects[:first])
         for workload in workloads:
             for subject, figures in zip(ordered, measure(workload, ordered, seed), strict=True):
-                results[subject.name].setdefault(workload, []).append(figures)
-                shown = ", ".join(f"{name} {number(value)}" for name, value in figures.items())
-                if shown:
-                    note(f"round {seed + 1}, {workload}, {subject.name}: {shown}")
+                record(results, subject.name, workload, seed, figures)
+
+
+def record(results: Results, subject: str, workload: str, seed: int, figures: Figures) -> None:
+    results.setdefault(subject, {}).setdefault(workload, []).append(figures)
+    if shown := ", ".join(f"{name} {number(value)}" for name, value in figures.items()):
+        note(f"round {seed + 1}, {workload}, {subject}: {shown}")
 
 
 def measure_nodes(systems: list[System], options: argparse.Namespace, results: Results) -> None:
@@ -405,9 +459,29 @@ def measure_rings(own: list[Uring], options: argparse.Namespace, results: Result
         subjects.append(Valkey(options.valkey, MOVED_VNODES, options.directory))
 
     def measure(workload: str, ordered: Sequence[Any], seed: int) -> Iterable[Figures]:
-        return (measure_ring(workload, subject, options.keys) for subject in ordered)
+        for subject in ordered:
+            is_skipped = subject.name.startswith("baseline") and not has_baseline(workload, options)
+            yield {} if is_skipped else measure_ring(workload, subject, options.keys)
 
     in_rounds(options.rounds, options.of_rings, subjects, measure, results)
+
+
+def has_baseline(workload: str, options: argparse.Namespace) -> bool:
+    return not options.baseline_only or workload in options.baseline_only
+
+
+def measure_backups(own: list[Uring], options: argparse.Namespace, results: Results) -> None:
+    library, *baselines = (Library("asyncio", cluster) for cluster in own)
+    subjects = [Subject(library.cluster.name, library, options.of_steady)]
+    if not options.no_litestream:
+        subjects.append(Subject(litestream.NAME, library, options.of_steady))
+    groups = [subjects] if options.together else [[each] for each in subjects]
+    cases = [name for name in options.of_steady if has_baseline(name, options)]
+    groups += [[Subject(each.cluster.name, each, cases)] for each in baselines]
+    for seed in range(options.rounds):
+        for group in groups:
+            for subject, case, figures in measure_steady(group, options.keys):
+                record(results, subject.name, case, seed, figures)
 
 
 def measure_routers(own: Sequence[Uring], options: argparse.Namespace, results: Results) -> None:
@@ -448,9 +522,16 @@ def describe_versions(systems: list[System], options: argparse.Namespace) -> str
         versions.append(f"Redis {redis_cluster.version(redis_cluster.SERVER)}")
     if not options.no_valkey:
         versions.append(f"Valkey {redis_cluster.version(options.valkey)}")
+    if not options.no_litestream:
+        versions.append(f"Litestream {litestream.version()}")
     if options.of_routing or options.of_growth:
         versions.append(f"uvicorn {version('uvicorn')}")
     return ", ".join(versions)
+
+
+def describe_pythons(options: argparse.Namespace) -> str:
+    other = f"; other Python: {describe_python(options.python)}" if options.python else ""
+    return describe_python(sys.executable) + other
 
 
 def run(options: argparse.Namespace, disk: type[disks.Folder]) -> None:
@@ -463,25 +544,29 @@ def run(options: argparse.Namespace, disk: type[disks.Folder]) -> None:
     of_scenarios: Results = {}
     of_rings: Results = {}
     of_routing: Results = {}
-    own = [cluster for cluster in systems if isinstance(cluster, Uring)]
+    of_steady: Results = {}
+    usual = [each for each in systems if not (isinstance(each, Uring) and each.python)]
+    own = [cluster for cluster in usual if isinstance(cluster, Uring)]
     try:
         for cluster in systems:
             cluster.directory.mkdir()
             cluster.start()
         if options.of_clients:  # first, while the clusters are empty
-            measure_clients(systems, options, of_clients)
+            measure_clients(usual, options, of_clients)
         if options.of_queues:
             measure_queues(own, options, disk, of_queues)
         if options.of_scenarios:
             measure_scenarios(own, options, of_scenarios)
         if options.of_rings:
             measure_rings(own, options, of_rings)
+        if options.of_steady:
+            measure_backups(own, options, of_steady)
         if options.of_routing or options.of_growth:
             measure_routers(own, options, of_routing)
         if options.of_nodes:
             measure_nodes(systems, options, of_nodes)
         if options.of_timers:
-            measure_timers(systems, options, of_timers)
+            measure_timers(usual, options, of_timers)
     except ClusterFailed as problem:
         sys.exit(f"bench: {problem}")
     finally:
@@ -493,11 +578,11 @@ def run(options: argparse.Namespace, disk: type[disks.Folder]) -> None:
         print(
             f"{versions}; {where}{keys}; {options.rounds} rounds of "
             f"{options.seconds:g} s; {os.cpu_count()} processors, {platform.system()} "
-            f"{platform.release()}, Python {platform.python_version()}\n"
+            f"{platform.release()}, {describe_pythons(options)}\n"
         )
         print(report(of_nodes), report(of_clients, PEERS), report(of_timers), sep="\n")
         print(report_queues(of_queues), report(of_scenarios), sep="\n")
-        print(report_rings(of_rings), report(of_routing), sep="\n")
+        print(report_rings(of_rings), report(of_steady), report(of_routing), sep="\n")
 
 
 def main() -> None:

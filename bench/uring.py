@@ -18,6 +18,9 @@ from contrib.disks import Folder
 from uring.cli.local_cluster import node as launcher
 from uring.cli.local_cluster.server import NodeStopped
 
+_EXEC = "import os, sys; os.execvp(sys.argv[1], sys.argv[1:])"
+"""A local node always starts with ``sys.executable``.  This replaces it and keeps the PID."""
+
 
 class Uring(Cluster):
     """A cluster of the checkout ``root``; the libraries in its folder ``.venv`` are used, too."""
@@ -27,6 +30,8 @@ class Uring(Cluster):
     sync_metric = "uring_log_write_seconds"
     serves_etcd = False
     """Whether the nodes get a port for etcd's clients, which the first release does not have."""
+    python: str | None = None
+    """Another interpreter for the nodes."""
 
     def __init__(
         self, directory: Path, disk: type[Folder], root: Path = ROOT, nodes: int = NODES
@@ -63,6 +68,10 @@ class Uring(Cluster):
         found.server.environment = self.environment()
         # By path, because a baseline may keep this module under another name.
         found.server.launcher = ("-P", launcher.__file__)
+        if self.python:
+            # A local node inherits our sys.path, whose libraries are for another version.
+            command = ("env", f"PYTHONPATH={self._root / 'src'}", self.python)
+            found.server.launcher = ("-c", _EXEC, *command, *found.server.launcher)
         if self.serves_etcd:
             found.server.options = [f"--etcd=127.0.0.1:{self.etcd_port(node)}"]
         return found

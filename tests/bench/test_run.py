@@ -57,6 +57,15 @@ class RunTests(TestCase):
         self.assertRegex(output, r"\| put-1( \| [0-9.,]+){2} \|")
 
     @slow
+    async def test_another_interpreter_is_compared_and_named(self) -> None:
+        output, errors, code = await self.bench(
+            "put-1", f"--python={sys.executable}", "--rounds=1", "--seconds=0.2", "--keys=10"
+        )
+        self.assertEqual(code, 0, errors)
+        self.assertIn("| uring / other Python |", output)
+        self.assertRegex(output, r"other Python: Python 3\S+ \(sysconfig: .*PGO, .*LTO\)")
+
+    @slow
     async def test_clients(self) -> None:
         """Each class of the client is measured, with tasks and with several processes."""
         workloads = ("client-get-1", "client-put-64", "client-lock-8", "client-start")
