@@ -1,5 +1,6 @@
 """Each mistake with a bucket gets a message that names its cause, and that repeats no secret."""
 
+import json
 import os
 import traceback
 from datetime import timedelta
@@ -79,6 +80,40 @@ class ReplyTests(MessageTestCase):
         self.assert_names("s3:ListBucket", "list")
         self.assert_names("s3:PutObject", "write", b"")
         self.assert_names("s3:DeleteObject", "delete")
+
+    def test_a_refusal_by_kms_names_the_keys_permission_and_not_the_buckets(self):
+        for status, code, message in (
+            (403, "AccessDenied", "User: app is not authorized to perform: kms:{} on resource: k"),
+            (403, "AccessDenied", "The ciphertext refers to a customer master key that is gone"),
+            (400, "KMS.AccessDeniedException", ""),
+            (403, "kms:NotAuthorized", ""),
+        ):
+            for action, *call in (("GenerateDataKey", "write", b""), ("Decrypt", "read")):
+                self.refuse(status, code, f"<Message>{message.format(action)}</Message>")
+                self.assertNotIn("s3:P", str(self.assert_names(f"kms:{action}", *call)))
+
+    def test_an_unusable_kms_key_is_named_for_writes_and_reads(self):
+        for cause, status, code in (
+            ("KMS key is disabled; enable it", 400, "KMS.DisabledException"),
+            ("KMS key is disabled; enable it", 403, "KMS.DisabledException"),
+            ("cancel its deletion", 400, "KMS.KMSInvalidStateException"),
+            ("KMS key does not exist", 400, "KMS.NotFoundException"),
+            ("a symmetric key", 400, "KMS.InvalidKeyUsageException"),
+        ):
+            self.refuse(status, code)
+            for call in (["read"], ["write", b""], ["create", b""]):
+                self.assertFalse(self.assert_names(cause, *call).is_temporary)
+
+    def test_an_overloaded_kms_is_temporary(self):
+        for reply in ((400, "KMS.ThrottlingException"), (500, "KMS.KMSInternalException")):
+            self.refuse(*reply)
+            self.assertTrue(self.assert_names("KMS is failing or overloaded").is_temporary)
+
+    def test_a_refusal_without_a_reason_mentions_kms_only_for_an_objects_content(self):
+        self.refuse(403, "AccessDenied", "<Message>role/kms-admin may not use kms:x</Message>")
+        self.assert_names("s3:PutObject (with SSE-KMS, also kms:GenerateDataKey)", "write", b"")
+        self.assert_names("s3:ListBucket (with SSE-KMS, also kms:Decrypt)")
+        self.assertNotIn("kms", str(self.assert_names("s3:DeleteObject", "delete")))
 
     def test_a_404_from_something_other_than_a_store_is_no_missing_object(self):
         self.proxy.handle = lambda request: Reply(404, {}, b"404 page not found")
@@ -185,6 +220,65 @@ class SettingTests(MessageTestCase):
         self.proxy.handle = lambda it: seen.update(it.headers) or refusal(404, "NoSuchKey")
         self.assertRaises(FileNotFoundError, open_store(URL).read, "name")
         self.assertNotIn("x-amz-security-token", seen)
+
+
+class RoleTests(MessageTestCase):
+    """The proxy is also the source of the keys, and stands in for the machine's metadata."""
+
+    def setUp(self):
+        super().setUp()
+        del os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"]
+        os.environ["AWS_METADATA_ENDPOINT"] = self.proxy.endpoint.url
+        os.environ["AWS_CONTAINER_CREDENTIALS_FULL_URI"] = f"{self.proxy.endpoint.url}/keys"
+        self.token_file = self.base / "token"
+        self.token_file.write_text(TOKEN)
+
+    def test_a_containers_address_without_a_token_file_is_refused(self):
+        for variables in (
+            {},
+            {"AWS_CONTAINER_AUTHORIZATION_TOKEN": TOKEN},
+            {"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": ""},
+            {"AWS_EC2_METADATA_DISABLED": "true"},
+        ):
+            os.environ.update(variables)
+            text = "only together with AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"
+            self.assert_no_secret(str(self.assert_fails(BucketError, text, read_client_options)))
+
+    def test_a_web_identity_without_its_role_is_refused(self):
+        del os.environ["AWS_CONTAINER_CREDENTIALS_FULL_URI"]
+        os.environ["AWS_WEB_IDENTITY_TOKEN_FILE"] = str(self.token_file)
+        self.assert_fails(BucketError, "only together with AWS_ROLE_ARN", read_client_options)
+
+    def test_keys_make_an_incomplete_role_harmless(self):
+        os.environ.update(self.proxy.endpoint.variables())
+        self.assertRaises(FileNotFoundError, open_store(URL).read, "name")
+
+    def test_an_empty_variable_selects_no_role(self):
+        os.environ["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] = str(self.token_file)
+        os.environ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"] = ""
+        read_client_options()
+        self.assertNotIn("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", list(os.environ))
+
+    def test_a_containers_address_with_a_token_file_provides_the_keys(self):
+        os.environ["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] = str(self.token_file)
+        keys = {"AccessKeyId": "of-the-role", "SecretAccessKey": SECRET_KEY, "Token": TOKEN}
+        body = json.dumps(keys | {"Expiration": "2999-01-01T00:00:00Z"}).encode()
+        seen = {}
+
+        def handle(request):
+            seen[request.path] = request.headers["authorization"]
+            return Reply(200, {}, body) if request.path == "/keys" else refusal(404, "NoSuchKey")
+
+        self.proxy.handle = handle
+        self.assertRaises(FileNotFoundError, open_store(URL).read, "name")
+        self.assertEqual(seen["/keys"], TOKEN)
+        self.assertIn("of-the-role", seen["/bucket/prefix/name"])
+
+    def test_a_role_that_provides_no_keys_is_named_and_is_no_missing_object(self):
+        os.environ["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] = str(self.token_file)
+        for reply in (refusal(403, "AccessDenied"), refusal(404, "NoSuchKey")):
+            self.proxy.handle = lambda request, reply=reply: reply
+            self.assert_names("the role has provided no keys; check AWS_CONTAINER_CREDENTIALS_FULL")
 
 
 class UrlTests(MessageTestCase):

@@ -56,7 +56,8 @@ class BucketClient:
     def get(self, name: str) -> tuple[bytes, float]:
         """Return the content, and the time of the upload."""
         # Without the second permission, S3 answers for a missing object with 403.
-        with self._needing("s3:GetObject, and s3:ListBucket", can_be_missing=True):
+        permission = "s3:GetObject, and s3:ListBucket (with SSE-KMS, also kms:Decrypt)"
+        with self._needing(permission, can_be_missing=True):
             reply = self._s3.get(name)
             # That would otherwise look like a damaged object.
             if not reply.meta["e_tag"] and "html" in reply.attributes.get("Content-Type", ""):
@@ -67,7 +68,7 @@ class BucketClient:
             return bytes(reply.bytes()), modified_at
 
     def put(self, name: str, data: bytes, mode: Literal["create", "overwrite"]) -> None:
-        with self._needing("s3:PutObject"):
+        with self._needing("s3:PutObject (with SSE-KMS, also kms:GenerateDataKey)"):
             connection = self._s3 if len(data) <= SMALL_BYTES else self._s3_for_uploads
             connection.put(name, data, mode=mode, use_multipart=False)
 

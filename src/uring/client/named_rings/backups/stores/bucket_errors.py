@@ -6,6 +6,7 @@ the status, the error's code, a region and a foreign object's name from them.
 
 from __future__ import annotations
 
+import os
 import re
 from http import HTTPStatus
 
@@ -13,6 +14,7 @@ from uring.client.named_rings.backups.stores.bucket_settings import (
     SET_KEYS,
     endpoint_variable,
     has_keys,
+    role_variables,
 )
 from uring.client.named_rings.errors import BucketError
 from uring.client.named_rings.folders.tree import shown
@@ -42,6 +44,20 @@ _BY_CODE = {
     "XMinioAdminBucketQuotaExceeded": _FULL,
     "XMinioStorageFull": _FULL,
 }
+_BY_KMS_CODE = {
+    "Disabled": "its KMS key is disabled; enable it",
+    "InvalidState": "its KMS key is unavailable; cancel its deletion if one is pending, and "
+    "enable it",
+    "NotFound": "its KMS key does not exist; check the key's ID and region in the bucket's "
+    "encryption settings",
+    "InvalidKeyUsage": "its KMS key cannot encrypt objects; give the bucket a symmetric key",
+}
+_KMS_DENIED = (
+    "KMS refuses the use of its encryption key; check that this key is enabled, and allow "
+    "kms:GenerateDataKey for writes and kms:Decrypt for reads, in the key's own policy too"
+)
+_KMS_FAILING = "KMS is failing or overloaded; an S3 Bucket Key reduces the requests to it"
+_DENIED_BY_KMS = re.compile(r"\bkms:(GenerateDataKey|Decrypt|Encrypt)|ciphertext refers to")
 _BY_REJECTION = {
     "API port": CONSOLE,
     "Content-MD5": "it needs checksums, as for Object Lock; set AWS_CHECKSUM_ALGORITHM=SHA256",
@@ -65,14 +81,17 @@ _FETCHING_KEYS = re.compile(r"/latest/(api|meta-data)/|/v[12]/credentials|Assume
 def explain(error: Exception, location: str, permission: str) -> BucketError:
     text = str(error)
     status = int(_find(r"status code: (\d{3})", text) or 0)
-    code = _find(r"<Code>([A-Za-z]{1,50})</Code>", text)
+    code = _find(r"<Code>((?:KMS\.|kms:)?[A-Za-z]{1,50})</Code>", text)
     is_temporary = False
-    if not has_keys() and _FETCHING_KEYS.search(text):
-        cause = f"no keys were found, and ~/.aws is not read; {SET_KEYS}"
+    if cause := _explain_missing_keys(text):
+        code = ""  # it is not the store's
     elif code in _BY_CODE:
         cause = _BY_CODE[code]
         if cause == _REGION and (region := _find(r"<Region>([a-z0-9-]{1,30})</Region>", text)):
             cause += f" to {region}"
+    elif code.lower().startswith("kms") or _DENIED_BY_KMS.search(text):
+        is_temporary = _is_temporary(status, code)
+        cause = _KMS_FAILING if is_temporary else _look_up(_BY_KMS_CODE, code) or _KMS_DENIED
     elif status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
         cause = f"access is denied; check the keys, and give them the permission {permission}"
     elif _is_temporary(status, code):
@@ -94,11 +113,20 @@ def explain(error: Exception, location: str, permission: str) -> BucketError:
     return BucketError(message, status, code, is_temporary)
 
 
+def _explain_missing_keys(text: str) -> str:
+    address = os.environ.get("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+    if has_keys() or not (_FETCHING_KEYS.search(text) or (address and f"GET {address}" in text)):
+        return ""
+    if names := role_variables():
+        return f"the role has provided no keys; check {' and '.join(names)}"
+    return f"no keys were found, and ~/.aws is not read; {SET_KEYS}"
+
+
 def _is_temporary(status: int, code: str) -> bool:
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         return status != HTTPStatus.NOT_IMPLEMENTED
     busy = HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.CONFLICT, HTTPStatus.TOO_MANY_REQUESTS
-    return status in busy or code == "RequestTimeout"
+    return status in busy or code in ("RequestTimeout", "KMS.ThrottlingException")
 
 
 def _find(pattern: str, text: str) -> str:

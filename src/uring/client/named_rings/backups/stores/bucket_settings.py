@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -18,16 +19,17 @@ _REGIONS = ("AWS_REGION", "AWS_DEFAULT_REGION")
 _ENDPOINTS = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT")
 _OTHERS = ("AWS_SESSION_TOKEN", "AWS_ALLOW_HTTP", "AWS_CA_BUNDLE")
 _ROLES = (
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"),
+    ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",),
+    ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
 )
+"""obstore uses the first role that has all of its variables, and otherwise the machine's."""
 SET_KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
 
 
 def read_client_options() -> ClientConfig:
     """Raises BucketError.  With any option, obstore ignores all of those in the environment."""
-    for name in (*_KEYS, *_REGIONS, *_ENDPOINTS, *_OTHERS):
+    for name in (*_KEYS, *_REGIONS, *_ENDPOINTS, *_OTHERS, *chain(*_ROLES)):
         _check_text(name)
     _check_keys()
     allows_http = _is_true("AWS_ALLOW_HTTP")
@@ -49,6 +51,11 @@ def endpoint_variable() -> str:
 
 def has_keys() -> bool:
     return all(map(os.environ.get, _KEYS))
+
+
+def role_variables() -> tuple[str, ...]:
+    """Return the names that select the role, or none for the machine's own role."""
+    return next((names for names in _ROLES if all(map(os.environ.get, names))), ())
 
 
 def _is_true(name: str) -> bool:
@@ -75,7 +82,15 @@ def _check_keys() -> None:
             f"a backup does not read AWS_PROFILE; {SET_KEYS}.  This prints a profile's keys: aws "
             "configure export-credentials --format env"
         )
-    if _is_true("AWS_EC2_METADATA_DISABLED") and not any(map(os.environ.get, _ROLES)):
+    if role_variables():
+        return
+    for name, *others in _ROLES:
+        if name in os.environ:  # obstore would silently use the machine's role instead
+            raise BucketError(
+                f"a backup reads {name} only together with {others[0]}; set that too, or set "
+                f"{' and '.join(_KEYS)}.  To use the machine's own role, unset {name}"
+            )
+    if _is_true("AWS_EC2_METADATA_DISABLED"):
         raise BucketError(f"there are no keys for the backup's bucket; {SET_KEYS}")
 
 
