@@ -2,7 +2,6 @@
 
 import json
 import os
-import traceback
 from datetime import timedelta
 from pathlib import Path
 from threading import Event
@@ -10,45 +9,20 @@ from threading import Event
 from click.testing import CliRunner
 
 from contrib.cluster import free_ports
-from tests.client.named_rings.folders.support import FolderTestCase
+from tests.client.named_rings.backups.bucket_support import TOKEN, URL, MessageTestCase
 from tests.support.buckets.endpoints import ACCESS_KEY, SECRET_KEY, Endpoint
 from tests.support.buckets.faults import SLOW_DOWN, refusal
 from tests.support.buckets.proxy import Reply, running_proxy
 from uring.cli import exit_codes
 from uring.cli.main import main
 from uring.client.named_rings.backups.options import backup_of
-from uring.client.named_rings.backups.stores import bucket, bucket_client, location
+from uring.client.named_rings.backups.stores import bucket_client, location
 from uring.client.named_rings.backups.stores.bucket_errors import explain
 from uring.client.named_rings.backups.stores.bucket_settings import read_client_options
 from uring.client.named_rings.backups.stores.location import open_store
 from uring.client.named_rings.errors import BucketError
 from uring.client.sync import FolderStorage
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage
-
-URL = "s3://bucket/prefix"
-TOKEN = "dummy-session-token"
-
-
-class MessageTestCase(FolderTestCase):
-    """There is no store behind the proxy."""
-
-    def setUp(self):
-        super().setUp()
-        self.proxy = self.enterContext(running_proxy(None))
-        self.proxy.handle = lambda request: refusal(404, "NoSuchKey")
-        self.enterContext(self.proxy.endpoint.selected())
-        os.environ["AWS_SESSION_TOKEN"] = TOKEN
-        self.patch(bucket, "PAUSES", ())
-        self.patch(bucket_client, "RETRIES", {**bucket_client.RETRIES, "max_retries": 0})
-
-    def assert_no_secret(self, text):
-        self.assertEqual([it for it in (ACCESS_KEY, SECRET_KEY, TOKEN) if it in text], [])
-
-    def assert_names(self, cause, method="read", *arguments):
-        call = getattr(open_store(URL), method)
-        error = self.assert_fails(BucketError, cause, call, "name", *arguments)
-        self.assert_no_secret("".join(traceback.format_exception(error)))
-        return error
 
 
 class ReplyTests(MessageTestCase):

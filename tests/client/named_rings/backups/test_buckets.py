@@ -9,12 +9,11 @@ from unittest.mock import Mock
 
 from msgspec.structs import replace
 
-from tests.client.named_rings.backups.both_stores import InBucket
+from tests.client.named_rings.backups.bucket_support import DENIED, BucketTestCase
 from tests.client.named_rings.backups.support import (
     DAY,
     HOUR,
     SIZE,
-    BackupTestCase,
     Machine,
     notes,
 )
@@ -29,47 +28,6 @@ from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.swapping import PREFETCHED_NAME, Swap
 from uring.client.named_rings.orders.source import Load
 from uring.core.recipes.rings import Order
-
-DENIED = refusal(403, "AccessDenied")
-
-
-class BucketTestCase(InBucket, BackupTestCase):
-    def setUp(self):
-        self.prune_in_the_calling_thread()
-        super().setUp()
-
-    def intercept(self, matches, reply):
-        """Keep the matching requests from the store, and return the list that collects them."""
-        caught = []
-
-        def handle(request):
-            if not matches(request):
-                return self.proxy.forward(request)
-            caught.append(request)
-            return reply
-
-        self.proxy.handle = handle
-        return caught
-
-    def record(self):
-        requests = []
-        self.proxy.handle = lambda it: requests.append(it) or self.proxy.forward(it)
-        return requests
-
-    def change_and_prune(self, machine):
-        """The first pruning retires the expired states, and the second one deletes them."""
-        for _ in range(2):
-            self.clock.advance(PRUNE_SECONDS)
-            machine.back_up({"x": os.urandom(8)})
-
-    def listed_states(self):
-        return [each.number for each in self.reader().list_states(1)[0]]
-
-    def run_round(self, machine, vnodes=range(SIZE)):
-        machine.open(owners=dict.fromkeys(vnodes, machine.owner))
-        for vnode in vnodes:
-            if machine.stage(vnode).is_new:
-                machine.publish()
 
 
 @slow
