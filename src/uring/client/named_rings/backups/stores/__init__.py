@@ -2,5 +2,6 @@
 
 Start with ``base.py``, the interface that ``folder.py`` and ``bucket.py`` implement.
 ``location.py`` chooses between them.  ``bucket_client.py`` makes the requests, with
-``bucket_settings.py`` and ``bucket_errors.py``, and ``pool.py`` runs them in parallel.
+``bucket_settings.py`` and ``bucket_errors.py``, and ``pool.py`` runs them in parallel, as far as
+``bucket_window.py`` finds room on the link.
 """

@@ -6,13 +6,15 @@ import time
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
 
+from uring.client.named_rings.backups.records import CHUNK_BYTES
 from uring.client.named_rings.backups.stores.base import Staging, Store
 from uring.client.named_rings.backups.stores.bucket_client import BucketClient
+from uring.client.named_rings.backups.stores.bucket_window import NARROWEST_BYTES, Stalled, Window
 from uring.client.named_rings.errors import BucketError, Overtaken
 from uring.client.named_rings.folders.tree import shown
 
@@ -22,6 +24,7 @@ REMEMBER_SECONDS = 3600
 THREADS = 16
 PAUSES = (0.05, 0.1, 0.2, 0.4, 0.8)
 RETRY_SECONDS = 3.0
+STALLED_RETRIES = 2
 PROBE_NAME = ".probe"
 _EXISTS = (HTTPStatus.PRECONDITION_FAILED, HTTPStatus.NOT_MODIFIED)
 
@@ -36,23 +39,32 @@ class BucketStore(Store):
         self.prune_seconds = PRUNE_SECONDS
         self.remember_seconds = REMEMBER_SECONDS
         self._client = BucketClient(location)
+        # An upload shows no progress, so too many of them would be noticed only after a minute.
+        self._uploads = Window(NARROWEST_BYTES)
+        self._downloads = Window(THREADS * CHUNK_BYTES)
         self._is_probed = False
 
     def list(self, folder: str = "") -> list[str]:
         return _retry(lambda: self._client.list(folder))
 
     def read(self, name: str) -> bytes:
-        return _retry(lambda: self._client.get(name))[0]
+        # A whole restore would fail, whereas the next pass continues after a stalled upload.
+        for _ in range(STALLED_RETRIES):
+            with suppress(Stalled):
+                return self._download(name)
+        return self._download(name)
 
     def modified_at(self, name: str) -> float:
         return _retry(lambda: self._client.get(name))[1]
 
     def write(self, name: str, data: bytes) -> None:
-        _retry(lambda: self._client.put(name, data, "overwrite"))
+        with _in_turn(self._uploads, name, len(data)) as rate:
+            _retry(lambda: self._client.put(name, data, "overwrite", rate))
 
     def create(self, name: str, data: bytes) -> bool:
-        # obstore does not repeat a conditional PUT after a timeout.
-        return _retry(partial(self._try_create, name, data), seconds=5 * RETRY_SECONDS)
+        with _in_turn(self._uploads, name, len(data)) as rate:
+            # obstore does not repeat a conditional PUT after a timeout.
+            return _retry(partial(self._try_create, name, data, rate), seconds=5 * RETRY_SECONDS)
 
     def delete(self, name: str) -> None:
         with suppress(FileNotFoundError):
@@ -70,9 +82,13 @@ class BucketStore(Store):
             raise self._lacks_conditional_put("ignores")
         self._is_probed = True
 
-    def _try_create(self, name: str, data: bytes) -> bool:
+    def _download(self, name: str) -> bytes:
+        with _in_turn(self._downloads, name, CHUNK_BYTES):  # its real size is still unknown
+            return _retry(lambda: self._client.get(name))[0]
+
+    def _try_create(self, name: str, data: bytes, rate: float) -> bool:
         try:
-            self._client.put(name, data, "create")
+            self._client.put(name, data, "create", rate)
         except BucketError as error:
             # The reply may be lost, and even a 412 can answer a repetition of our own PUT.
             with suppress(FileNotFoundError):
@@ -130,6 +146,11 @@ class BucketStaging:
     def discard(self) -> None:
         for upload in self._uploads:
             upload.cancel()
+
+
+def _in_turn(window: Window, name: str, size: int) -> AbstractContextManager[float]:
+    """The header and the progress files never wait, as the child sends no heartbeats meanwhile."""
+    return window.transferring(size) if "/" in name else nullcontext(0)
 
 
 def _retry(call: Callable[[], T], seconds: float = RETRY_SECONDS) -> T:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import errno
+import math
 import os
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
-from functools import cached_property
 from typing import TYPE_CHECKING, Literal
 
 from obstore.store import S3Store
@@ -26,9 +27,14 @@ if TYPE_CHECKING:
 SILENCE_SECONDS = 10
 """Two such timeouts must end before a worker takes its child for hanging."""
 UPLOAD_SECONDS = 60
-"""A store sends nothing during an upload, and all parallel uploads share the link."""
+"""A store sends nothing during an upload, so its timeout is a multiple of this, by its size."""
 SMALL_BYTES = 1 << 16
-TRANSFER_SECONDS = 300
+SLOWEST_RATE = 9000
+"""In bytes per second.  A chunk gets two minutes."""
+SLOWDOWN = 16
+"""An upload may be this much slower than the link has recently been."""
+TRANSFER_SECONDS = 3600
+"""This only ends a download that trickles forever."""
 RETRIES: RetryConfig = {
     "max_retries": 8,
     "retry_timeout": timedelta(seconds=12),
@@ -45,6 +51,9 @@ class BucketClient:
 
     def __init__(self, location: str) -> None:
         self._location = location
+        self._connections: dict[float, S3Store] = {}
+        """By their timeout, which obstore cannot set for a single request."""
+        self._lock = threading.Lock()
 
     def list(self, folder: str) -> list[str]:
         with self._needing("s3:ListBucket"):
@@ -67,28 +76,34 @@ class BucketClient:
             modified_at = reply.meta["last_modified"].timestamp()
             return bytes(reply.bytes()), modified_at
 
-    def put(self, name: str, data: bytes, mode: Literal["create", "overwrite"]) -> None:
+    def put(
+        self, name: str, data: bytes, mode: Literal["create", "overwrite"], rate: float = 0
+    ) -> None:
+        """``rate`` is the link's recent bytes per second, if they are known."""
         with self._needing("s3:PutObject (with SSE-KMS, also kms:GenerateDataKey)"):
-            connection = self._s3 if len(data) <= SMALL_BYTES else self._s3_for_uploads
+            connection = self._s3_with_timeout(_upload_seconds(len(data), rate))
             connection.put(name, data, mode=mode, use_multipart=False)
 
     def delete(self, name: str) -> None:
         with self._needing("s3:DeleteObject", can_be_missing=True):
             self._s3.delete(name)
 
-    @cached_property
+    @property
     def _s3(self) -> S3Store:
-        return self._connect(SILENCE_SECONDS)
+        return self._s3_with_timeout(SILENCE_SECONDS)
 
-    @cached_property
-    def _s3_for_uploads(self) -> S3Store:
-        return self._connect(UPLOAD_SECONDS)
+    def _s3_with_timeout(self, silence: float) -> S3Store:
+        with self._lock:
+            if silence not in self._connections:
+                self._connections[silence] = self._connect(silence)
+            return self._connections[silence]
 
     def _connect(self, silence: float) -> S3Store:
         bucket, _, prefix = self._location.partition("//")[2].partition("/")
         options = read_client_options()
         options["read_timeout"] = timedelta(seconds=silence)
-        options["timeout"] = timedelta(seconds=TRANSFER_SECONDS)
+        options["connect_timeout"] = timedelta(seconds=SILENCE_SECONDS)
+        options["timeout"] = timedelta(seconds=max(silence, TRANSFER_SECONDS))
         endpoint = os.environ.get(endpoint_variable())
         return S3Store(
             bucket,
@@ -111,3 +126,11 @@ class BucketClient:
             if can_be_missing and explained.code == "NoSuchKey":
                 raise FileNotFoundError(errno.ENOENT, "No such object") from None
             raise explained from None
+
+
+def _upload_seconds(size: int, rate: float) -> float:
+    """The timeouts double, so that there are only a few different ones."""
+    if size <= SMALL_BYTES:
+        return SILENCE_SECONDS
+    needed = size / max(SLOWEST_RATE, rate / SLOWDOWN)
+    return UPLOAD_SECONDS * 2.0 ** max(0, math.ceil(math.log2(needed / UPLOAD_SECONDS)))
