@@ -4,14 +4,16 @@
 - ``worker-HASH.json``: a worker's :class:`Progress`.
 - ``VNODE/N.json``: a :class:`Manifest`.  The one with the highest number counts.
 - ``VNODE/N-SHA256``: a chunk, which was first stored for the manifest N.
-- ``VNODE/N-*.tmp``: a staged chunk or manifest, only in a folder.
+- ``VNODE/N-*.tmp``: a staged chunk or manifest in a folder, or a :class:`Fence` in a bucket.
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
+import secrets
 from collections.abc import Iterable
+from itertools import groupby
 from typing import NamedTuple
 
 import msgspec
@@ -76,12 +78,27 @@ def check_ring(backup: str, header: Header, ring: str) -> None:
         )
 
 
+class Fence(NamedTuple):
+    """An empty object with a staged file's name, which pruning deletes before it frees a number.
+
+    So while it exists, no number above the highest in a later listing has been freed.
+    """
+
+    name: str
+    stored_at: float
+    """A late duplicate of its PUT brings it back with another time."""
+
+
 class Listed(NamedTuple):
     """The content of a vnode's folder.  ``chunks`` and ``staged`` map names to numbers."""
 
     manifests: list[int]
     chunks: dict[str, int]
     staged: dict[str, int]
+    length: int = 0
+    """How many names the listing had."""
+    fence: Fence | None = None
+    """It was stored before the listing began."""
 
     @property
     def newest(self) -> int:
@@ -97,8 +114,9 @@ class VnodeFolder:
         self.path = backup.store.path_of(str(vnode))
 
     def list(self) -> Listed:
-        listed = Listed([], {}, {})
-        for found in filter(None, map(_NUMBERED.fullmatch, self.store.list(str(self.vnode)))):
+        names = self.store.list(str(self.vnode))
+        listed = Listed([], {}, {}, len(names))
+        for found in filter(None, map(_NUMBERED.fullmatch, names)):
             if found[2]:
                 listed.manifests.append(int(found[1]))
             else:
@@ -107,8 +125,24 @@ class VnodeFolder:
         return listed
 
     def delete(self, names: Iterable[str]) -> None:
-        for _ in self.store.transfers.map(self.store.delete, map(self._name_of, names)):
-            pass
+        """Deletions run in parallel, but none begins before the staged files are gone."""
+        for _, group in groupby(sorted(names, key=_is_staged, reverse=True), _is_staged):
+            for _ in self.store.transfers.map(self.store.delete, map(self._name_of, group)):
+                pass
+
+    def store_fence(self, number: int) -> Fence:
+        name = self._name_of(f"{number}-{secrets.token_hex(8)}.tmp")
+        self.store.write(name, b"")
+        try:
+            return Fence(name, self.store.modified_at(name))
+        except FileNotFoundError:  # a pruning was faster
+            return Fence(name, -1)
+
+    def has_fence(self, fence: Fence) -> bool:
+        try:
+            return self.store.modified_at(fence.name) == fence.stored_at
+        except FileNotFoundError:
+            return False
 
     def sync(self) -> None:
         self.store.sync(str(self.vnode))
@@ -176,6 +210,10 @@ class BackupFolder:
         except FileNotFoundError:
             return None
         return progress if progress is not None and progress.backup == self.header.id else None
+
+
+def _is_staged(name: str) -> bool:
+    return name.endswith(".tmp")
 
 
 def _progress_name(worker: str) -> str:

@@ -20,10 +20,14 @@ class Basis(NamedTuple):
     newest: Manifest | None
     damage: str = ""
     """Why the newest manifest is unusable.  The next one then stores every file again."""
+    is_inferred: bool = False
+    """Whether ``listed`` is only an earlier listing, plus what its owner has published since."""
 
 
 def read_basis(folder: VnodeFolder) -> Basis:
     listed = folder.list()
+    if folder.store.is_remote:  # fences are left to pruning, so that a pass needs no deletion
+        listed.staged.clear()
     try:
         return Basis(listed, folder.read_manifest(listed.newest) if listed.newest else None)
     except DamagedBackup as error:
@@ -46,7 +50,7 @@ class BasisCache:
 
     @property
     def is_valid(self) -> bool:
-        return time.monotonic() < self._expires_at
+        return bool(self._packed) and time.monotonic() < self._expires_at
 
     def read(self) -> Basis:
         if self.is_valid:
@@ -65,9 +69,14 @@ class BasisCache:
             for name, number in listed.chunks.items()
             if name in used or number > listed.newest
         }
-        basis = basis._replace(listed=Listed(listed.manifests, usable, {}))
+        basis = basis._replace(listed=listed._replace(chunks=usable, staged={}))
         self._packed = zlib.compress(msgspec.json.encode(basis), zlib.Z_BEST_SPEED)
-        self._expires_at = next_look_at(self._folder)
+        if not basis.is_inferred:  # only a listing shows that the chunks still exist
+            self._expires_at = next_look_at(self._folder)
+
+    def clear(self) -> None:
+        """Unlike after :meth:`forget`, a basis that is inferred from this one can replace it."""
+        self._packed = b""
 
     def forget(self) -> None:
         self._expires_at = -math.inf

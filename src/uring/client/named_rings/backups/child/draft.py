@@ -97,7 +97,16 @@ class Draft:
     def publish(self) -> Basis:
         """Make the staged manifest the backup.  Raises Overtaken if another worker was faster."""
         self._staging.publish()
-        listed = self._list_expecting(self.number)
+        folder = self.folder
+        known = self._listed
+        if known.fence is not None and folder.has_fence(known.fence):
+            # Nobody has used this number before, so the manifest is no stray.
+            chunks = known.chunks | dict.fromkeys(self._new, self.number)
+            listed = known._replace(manifests=[*known.manifests, self.number], chunks=chunks)
+            return Basis(listed, self.manifest, is_inferred=True)
+        has_pages = known.length + len(self._new) >= folder.store.page_names
+        fence = folder.store_fence(self.number) if has_pages else None
+        listed = self._list_expecting(self.number)._replace(fence=fence)
         if (self.manifest.chunks & self._listed.chunks.keys()) - listed.chunks.keys():
             raise BackupError(
                 "something has deleted chunks from its backup, so the next pass stores them again; "

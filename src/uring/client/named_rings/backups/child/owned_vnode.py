@@ -61,7 +61,7 @@ class OwnedVnode:
         return draft
 
     def publish(self, draft: Draft) -> None:
-        self.cache.forget()
+        self.cache.clear()
         try:
             self._check_identity()
             self._check_disk()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Protocol
@@ -38,6 +39,8 @@ class Store(ABC):
     """How long a vnode's owner may rely on what it has read."""
     prune_seconds = 0.0
     """How often a vnode that keeps changing is pruned."""
+    page_names = math.inf
+    """How many names one request of a listing returns."""
     advice: str
     """The remedy that a message suggests if the backup is not there."""
 

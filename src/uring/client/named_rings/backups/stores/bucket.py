@@ -32,6 +32,7 @@ _EXISTS = (HTTPStatus.PRECONDITION_FAILED, HTTPStatus.NOT_MODIFIED)
 class BucketStore(Store):
     is_remote = True
     has_late_writes = True
+    page_names = 1000
     advice = "check the URL and AWS_ENDPOINT_URL"
 
     def __init__(self, location: str, heartbeat: Callable[[], None]) -> None:
