@@ -1,14 +1,18 @@
 """The guide's policy allows exactly what a backup needs, and S3's schema accepts its rule."""
 
 import json
+import os
 from fnmatch import fnmatchcase
 
+import boto3
 import botocore.session
 from botocore.validate import validate_parameters
 
 from tests.client.named_rings.backups.both_stores import InBucket
 from tests.client.named_rings.backups.support import DAY, BackupTestCase
+from tests.client.named_rings.folders.support import FolderTestCase
 from tests.selection import slow
+from tests.support.buckets.endpoints import ACCESS_KEY, Endpoint
 
 POLICY = """\
 {
@@ -39,6 +43,13 @@ LIFECYCLE = """\
     }
   ]
 }
+"""
+OWN_CLIENT = """\
+import boto3
+from botocore.config import Config
+
+session = boto3.Session(profile_name="app", region_name="eu-west-1")
+s3 = session.client("s3", config=Config(ignore_configured_endpoint_urls=True), verify=True)
 """
 ACTIONS = {"GET": "s3:GetObject", "PUT": "s3:PutObject", "DELETE": "s3:DeleteObject"}
 
@@ -88,3 +99,34 @@ class GuideTests(InBucket, BackupTestCase):
         validate_parameters(configuration, model.shape_for("BucketLifecycleConfiguration"))
         (rule,) = configuration["Rules"]
         self.assertEqual(rule["Expiration"], {"ExpiredObjectDeleteMarker": True})
+
+
+@slow
+class OwnClientTests(FolderTestCase):
+    """The clients only sign a URL, which makes no request."""
+
+    def setUp(self):
+        super().setUp()
+        self.endpoint = Endpoint(1, self.base / "private-ca")
+        keys = self.base / "credentials"
+        keys.write_text("[app]\naws_access_key_id = of-the-app\naws_secret_access_key = dummy\n")
+        self.enterContext(self.endpoint.selected())
+        os.environ["AWS_SHARED_CREDENTIALS_FILE"] = str(keys)
+        os.environ["AWS_CONFIG_FILE"] = os.devnull
+        os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+
+    def url_of(self, client):
+        return client.generate_presigned_url("get_object", {"Bucket": "photos", "Key": "x"})
+
+    def test_a_default_client_gets_the_backups_address_and_keys(self):
+        url = self.url_of(boto3.Session().client("s3"))
+        self.assertIn(self.endpoint.url, url)
+        self.assertIn(ACCESS_KEY, url)
+
+    def test_the_guides_client_keeps_its_own_address_keys_and_certificates(self):
+        names = {}
+        exec(OWN_CLIENT, names)
+        url = self.url_of(names["s3"])
+        self.assertIn(".amazonaws.com/", url)
+        self.assertIn("of-the-app", url)
+        self.assertIs(names["s3"]._endpoint.http_session._verify, True)
