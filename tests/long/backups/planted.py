@@ -96,8 +96,8 @@ BUGS = {
         [
             Edit(
                 "child/databases.py",
-                "self._last_resort.copy(name, path, contents.scratch)",
-                "contents.scratch.copy_file(path)",
+                "self._copy(database, None)",
+                "self._contents.scratch.copy_file(database.path)",
             )
         ],
     ),

@@ -19,6 +19,9 @@ from tests.client.named_rings.backups.support import (
     failing,
     overwrite,
 )
+from tests.client.named_rings.backups.worker_support import WorkerTestCase
+from tests.client.named_rings.folders.support import fill
+from tests.support.waiting import wait_until
 from uring.client.named_rings.backups.child import databases, live_database, mirrors, scratch
 from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.child.mirrors import COMPARISON_SECONDS, Mirror
@@ -495,3 +498,34 @@ class CacheTests(MirrorTestCase):
         patch.restore()
         self.assert_backs_up("SELECT 1", [1, 20])
         self.assertEqual(self.mirrors(), before)
+
+
+class WorkerTests(WorkerTestCase):
+    def mirrors(self):
+        return list(self.base.glob(f"a/ring/{MIRRORS_NAME}/*"))
+
+    def back_up_large_database(self, joined):
+        self.write(joined, 1, "x" * mirrors.DATABASE_BYTES_MIN)
+        wait_until(lambda: sum(map(os.path.getsize, self.mirrors())), "a mirror", ignoring=OSError)
+
+    def test_a_stopping_worker_deletes_its_mirrors(self):
+        with self.join("a") as a:
+            self.back_up_large_database(a)
+        self.assertEqual(self.mirrors(), [])
+
+    def test_a_worker_without_a_backup_deletes_the_mirrors_that_a_killed_one_has_left(self):
+        with self.join("a", backup=None):
+            pass
+        fill(self.base / "a/ring", {f"{MIRRORS_NAME}/mirror": b"old"})
+        with self.join("a", backup=None):
+            self.assertEqual(self.mirrors(), [])
+
+    def test_a_workers_mirrors_give_way_to_its_own_reservations(self):
+        self.patch(space, "_caches", set())
+        with self.join("a", backup=None):
+            fill(self.base / "a/ring", {f"{MIRRORS_NAME}/mirror": b"x" * PAGE})
+            full = SimpleNamespace(f_bavail=0, f_frsize=1, f_blocks=1, f_files=0)
+            patch = self.patch(os, "statvfs", lambda path: full)
+            Reservation(str(self.base / "a/vnodes"), is_exact=True).require(PAGE, 1)
+            patch.restore()
+            self.assertEqual(self.mirrors(), [])

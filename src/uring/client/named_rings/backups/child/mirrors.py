@@ -156,11 +156,12 @@ class Mirror:
             with self._writing():
                 file.truncate(size)
             self._forget_end()
+            # Allocating these for each chunk can take several times as long as reading them.
+            old, new = bytearray(), bytearray()
             for offset, length in split_into_chunks([(0, size)]):
                 yield offset
-                # If the file has shrunk meanwhile, a new copy would have a hole.
-                new = os.pread(source.fileno(), length, offset).ljust(length, b"\0")
-                old = os.pread(file.fileno(), length, offset)
+                _read_into(new, source, offset, length)
+                _read_into(old, file, offset, length)
                 if new == old:
                     continue
                 self._forget(offset, offset + length)
@@ -258,7 +259,16 @@ def _is_large_and_busy(database: str) -> bool:
     return any(abs(time.time() - each) < IDLE_SECONDS for each in times)
 
 
-def _write_differences(file: FileIO, offset: int, old: bytes, new: bytes) -> None:
+def _read_into(buffer: bytearray, file: FileIO, offset: int, length: int) -> None:
+    """If the file has shrunk meanwhile, the rest is zeros, like the hole in a new copy."""
+    if len(buffer) != length:
+        buffer[:] = bytes(length)
+    file.seek(offset)
+    count = file.readinto(buffer) or 0
+    buffer[count:] = bytes(length - count)
+
+
+def _write_differences(file: FileIO, offset: int, old: bytearray, new: bytearray) -> None:
     for start in range(0, len(new), BLOCK_BYTES):
         block = new[start : start + BLOCK_BYTES]
         if block == old[start : start + BLOCK_BYTES]:

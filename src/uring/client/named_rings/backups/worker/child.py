@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Callable
-from contextlib import suppress
 from typing import IO, TypeVar
 
 import msgspec
@@ -18,11 +17,11 @@ from uring.client.named_rings.backups.messages import (
     Request,
     Working,
 )
-from uring.client.named_rings.backups.options import MIRRORS_NAME, BackupOptions
+from uring.client.named_rings.backups.options import BackupOptions
 from uring.client.named_rings.backups.stores.location import is_bucket
 from uring.client.named_rings.backups.worker.process import Process
 from uring.client.named_rings.errors import BackupError
-from uring.client.named_rings.folders.tree import remove_folder, shown
+from uring.client.named_rings.folders.tree import shown
 
 R = TypeVar("R", bound=Message)
 PROGRAM = "uring.client.named_rings.backups.copier"
@@ -105,11 +104,6 @@ class Child:
         self._socket_and_replies = None
         if self._process is not None:
             self._process.wait(EXIT_SECONDS)
-
-    def delete_mirrors(self) -> None:
-        """Call it after :meth:`close`.  No later process can use them."""
-        with suppress(OSError):
-            remove_folder(os.path.join(self._directory, MIRRORS_NAME))
 
     def _has_process(self) -> bool:
         return self._process is not None and not self._process.has_exited()

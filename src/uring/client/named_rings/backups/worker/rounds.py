@@ -145,7 +145,6 @@ class Rounds:
                 self.run_round(self._take_changed_first())
         finally:
             self._child.close()
-            self._child.delete_mirrors()
 
     def _take_changed_first(self) -> list[int]:
         """Order the vnodes for a long first round, or for a last one that can be cut off."""

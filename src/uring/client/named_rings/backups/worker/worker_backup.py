@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import shlex
 import time
 from contextlib import suppress
@@ -11,7 +12,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from uring.client.named_rings.backups.messages import Open
-from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.options import MIRRORS_NAME, BackupOptions
 from uring.client.named_rings.backups.stores.location import is_bucket
 from uring.client.named_rings.backups.worker.child import Child
 from uring.client.named_rings.backups.worker.folder_source import FolderSource
@@ -20,6 +21,7 @@ from uring.client.named_rings.backups.worker.rounds import Rounds
 from uring.client.named_rings.backups.worker.status import PeerRecord, Status
 from uring.client.named_rings.backups.worker.stored_verdict import find_verdict
 from uring.client.named_rings.folders.root import forget_sequences
+from uring.client.named_rings.folders.tree import remove_folder
 from uring.client.named_rings.membership.membership import Membership
 from uring.client.named_rings.membership.session import Session
 from uring.client.named_rings.resources import Resources
@@ -45,6 +47,7 @@ class WorkerBackup:
         self._resources = resources
         self._membership = membership
         self._options = options
+        self._mirrors = os.path.join(resources.options.directory, MIRRORS_NAME)
         self._reports = resources.reports
         # Nodes before 0.13.0 ignore the report, but their doctor shows this.
         self._problem = Problem(
@@ -97,6 +100,8 @@ class WorkerBackup:
         self._rounds.stop()
         self._problem.withdraw()
         await self._wait_for_thread(None)
+        with suppress(OSError):  # no later child can use them
+            await self._resources.runtime.to_thread(partial(remove_folder, self._mirrors))
         if self._membership.has_left:  # it may return after another machine has had its name
             with suppress(OSError):
                 forget = partial(forget_sequences, self._options.root)
