@@ -8,7 +8,7 @@ directly to the server, so that they see more states.
   their earlier chunks are pruned.  A late duplicate of a PUT must not bring a pruned state back.
 - ``drill``: the folders' drill on moto.  The proxy delays each request by 50 ms, and adds 503s,
   409s, lost replies, late PUTs and short pages.  Each kind must occur, some late PUTs must leave
-  strays, and each seed must prune.
+  strays, and each seed must prune.  With an odd seed, even small vnodes use fences.
 - ``recoveries``: with the same faults and three nodes, one command recovers a machine, a tenant, a
   vnode and the site.
 - ``seaweedfs``: the drill on a real SeaweedFS, and its first seed over TLS.  It needs conda-forge's

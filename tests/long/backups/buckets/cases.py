@@ -7,7 +7,7 @@ from tests.long.backups import LONG_TTL_SECONDS
 from tests.long.backups.buckets.disturbance import FAULTS, PRUNED, check_counts, disturbed
 from tests.long.backups.buckets.outage import Outages
 from tests.long.backups.buckets.planted import BUGS
-from tests.long.backups.buckets.site import running_bucket_site
+from tests.long.backups.buckets.site import ALWAYS_FENCES, running_bucket_site
 from tests.long.backups.buckets.situations import SITUATIONS
 from tests.long.backups.drill import Drill, describe
 from tests.long.backups.orders import cases as order_cases
@@ -41,9 +41,10 @@ def run_seed(report, seed, server=running_moto, tls_seed=None):
     began = time.monotonic()
     totals = Counter()
     uses_tls = seed == tls_seed
+    edits = [ALWAYS_FENCES] if seed % 2 else []
     with (
         report.scenario(f"seed-{seed}{'-tls' if uses_tls else ''}") as directory,
-        running_bucket_site(directory, server, uses_tls, ttl=TTL_SECONDS) as site,
+        running_bucket_site(directory, server, uses_tls, edits, ttl=TTL_SECONDS) as site,
         disturbed(site.proxy, seed) as counts,
     ):
         drill = Drill(site, seed)

@@ -10,6 +10,7 @@ from tests.support.buckets.servers import running_moto
 from uring.client.named_rings.backups.stores.bucket import PRUNE_SECONDS
 
 FREQUENT_PRUNING = Edit("stores/bucket.py", f"PRUNE_SECONDS = {PRUNE_SECONDS}", "PRUNE_SECONDS = 3")
+ALWAYS_FENCES = Edit("stores/bucket.py", "page_names = 1000", "page_names = 1")
 
 
 class BucketSite(Site):
