@@ -51,6 +51,10 @@ def page_of(row):
     return (row + 1) * PAGE
 
 
+def raise_changed(attempt):
+    raise scratch.Changed
+
+
 def changed_rows(path):
     with closing(sqlite3.connect(path)) as db:
         assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
@@ -168,6 +172,14 @@ class ComparisonTests(MirrorTestCase):
         (mirror,) = self.a.copier._mirrors._mirrors.values()
         self.assertEqual(max(map(sum, mirror.digests)), mirror.size)
 
+    def test_a_file_that_shrinks_during_a_comparison_leaves_zeros_as_in_a_new_copy(self):
+        source = self.base / "source"
+        source.write_bytes(b"x" * 3 * CHUNK)
+        mirror = Mirror(str(self.base / "mirror"))
+        with scratch.open_live(str(source)) as file:
+            mirror.compare(file, lambda: os.truncate(source, CHUNK + 1))
+        self.assertEqual(Path(mirror.path).read_bytes(), b"x" * (CHUNK + 1) + bytes(2 * CHUNK - 1))
+
     def test_a_chunk_that_the_backup_has_lost_is_stored_again(self):
         for chunk in self.chunks():
             chunk.unlink()
@@ -212,6 +224,18 @@ class LogTests(MirrorTestCase):
         self.application = Application(self, self.path)
         self.assert_backs_up(update(20), [20])
 
+    def test_an_unchanged_file_without_its_log_is_compared_with_the_same_mirror(self):
+        before = self.mirrors()
+        for has_journal in (False, True):
+            self.back_up(update(20))
+            self.application.kill()
+            self.log.unlink()
+            if has_journal:
+                Path(f"{self.path}-journal").write_bytes(b"junk")
+            self.a.back_up()
+            self.assertEqual((changed_rows(self.restored() / "db"), self.mirrors()), ([], before))
+            self.application = Application(self, self.path)
+
     def test_a_log_that_was_damaged_after_it_was_applied_gives_no_mixed_state(self):
         self.back_up(f"{update(10)}; {update(20)}")
         overwrite(self.log, self.log.stat().st_size - PAGE - 100, b"damage")
@@ -243,14 +267,11 @@ class LogTests(MirrorTestCase):
 
     def test_a_comparison_that_was_cut_off_is_finished_and_checked(self):
         self.clock.advance(COMPARISON_SECONDS)
-        patch = self.patch(live_database._Attempt, "recover", self.raise_changed)
+        patch = self.patch(live_database._Attempt, "recover", raise_changed)
         self.assertNotEqual(self.back_up(update(10)).stale, "")
         patch.restore()
         self.assert_backs_up(update(20), [1, 10, 20])
         self.assertEqual(self.work[:2], ["compare", "check"])
-
-    def raise_changed(self):
-        raise scratch.Changed
 
     def test_a_database_that_the_backup_lacks_is_checked(self):
         self.empty(self.backup / "1")
@@ -305,6 +326,13 @@ class OwedCheckTests(MirrorTestCase):
             self.assertEqual(self.back_up(update(20)).damage, "")
         self.clock.advance(COMPARISON_SECONDS / 6)
         self.assert_names_the_checked_state(self.back_up(update(20)))
+
+    def test_a_comparison_that_fails_does_not_postpone_the_check(self):
+        self.clock.advance(COMPARISON_SECONDS)
+        patch = self.patch(live_database._Attempt, "recover", raise_changed)
+        self.assertNotEqual(self.back_up().stale, "")
+        patch.restore()
+        self.assert_names_the_checked_state(self.back_up())
 
     def test_a_new_child_checks_it_immediately(self):
         self.a.restart()
@@ -482,6 +510,15 @@ class CacheTests(MirrorTestCase):
         for row in (20, 20):
             self.assert_backs_up(f"{RESTART}; {update(row)}", [1, 20])
             self.assertEqual(self.mirrors(), [])
+
+    def test_a_partial_write_to_it_costs_only_time(self):
+        self.patch(os, "pwrite", lambda descriptor, data, offset: 1)
+        self.assert_backs_up(f"{update(20)}; CLOSE", [1, 20])
+
+    def test_it_outlasts_a_pass_in_which_the_database_is_locked(self):
+        before = self.mirrors()
+        self.assertIn("locked", self.back_up(f"PRAGMA journal_mode = memory; {SPILL}").stale)
+        self.assertEqual(self.mirrors(), before)
 
     def test_a_file_in_place_of_its_folder_costs_only_time(self):
         shutil.rmtree(self.a.directory / MIRRORS_NAME)
