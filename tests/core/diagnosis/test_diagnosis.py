@@ -268,6 +268,7 @@ class StrangerTests(SynchronousTestCase):
         told = problem("instance", 3, where="10.0.0.9:8080")
         (found,) = findings([answer(1, peer_problems=[told])])
         self.assertEqual((found.kind, found.subject), (Kind.ID_TAKEN, "the node at 10.0.0.9:8080"))
+        self.assertIn("or if it is a clone of an earlier node 3, just stop it", found.next)
 
     def test_a_refusal_from_before_a_member_was_added_again_is_no_taken_id(self) -> None:
         told = [problem("instance", 3)]

@@ -136,7 +136,10 @@ class RefusedNodes:
                 f"the node at {address}",
                 f"its ID {member.id} already belongs to {member.name}",
                 (reason, f"{cluster.name} knows node {member.id} at {member.address}"),
-                [f"start the node at {address} with a new --id and a new --data-dir"],
+                [
+                    f"start the node at {address} with a new --id and a new --data-dir",
+                    f"or if it is a clone of an earlier node {member.id}, just stop it",
+                ],
             )
         else:
             self._wiped(cluster, member, why, address)
