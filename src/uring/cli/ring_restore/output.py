@@ -117,6 +117,12 @@ def show_outcome(
             f"only the checksums were verified for {unchecked:,} of the databases, because "
             "SQLite's own check would need an extension or a newer version"
         )
+    pending_checks = sum(each.pending_checks for each in choices.values())
+    if pending_checks:
+        lines.append(
+            f"SQLite has not checked the last changes of {pending_checks:,} of the databases.  A "
+            "running worker does that within ten minutes; after a restore, run PRAGMA quick_check"
+        )
     result = {
         "ring": selection.ring,
         "target": None if target is None else str(target).encode(errors="replace").decode(),
@@ -131,6 +137,7 @@ def show_outcome(
             f"{vnode}/{name}" for vnode, it in choices.items() for name in it.damaged_databases
         ],
         "unchecked": unchecked,
+        "pending_checks": pending_checks,
         "recover": recover,
         "next": steps,
     }

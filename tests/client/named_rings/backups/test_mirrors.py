@@ -1,6 +1,7 @@
 """A mirror gives the same backup as a new copy, and whatever happens to it costs only time."""
 
 import errno
+import json
 import os
 import shutil
 import sqlite3
@@ -10,10 +11,13 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
+from click.testing import CliRunner
+
 from tests.client.named_rings.backups.both_stores import for_both_stores
 from tests.client.named_rings.backups.support import (
     DAY,
     HOUR,
+    RING,
     Application,
     BackupTestCase,
     failing,
@@ -22,6 +26,7 @@ from tests.client.named_rings.backups.support import (
 from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import fill
 from tests.support.waiting import wait_until
+from uring.cli.main import main
 from uring.client.named_rings.backups.child import databases, live_database, mirrors, scratch
 from uring.client.named_rings.backups.child.draft import Draft
 from uring.client.named_rings.backups.child.mirrors import COMPARISON_SECONDS, Mirror
@@ -334,6 +339,12 @@ class OwedCheckTests(MirrorTestCase):
         patch.restore()
         self.assert_names_the_checked_state(self.back_up())
 
+    def test_the_commands_say_that_the_check_is_pending(self):
+        for target in ("--check", str(self.base / "target")):
+            words = ["ring", "restore", str(self.backup), target, "--ring", RING, "--vnode", "1"]
+            result = json.loads(CliRunner().invoke(main, ["--json", *words]).stdout)
+            self.assertEqual(result["pending_checks"], 1)
+
     def test_a_new_child_checks_it_immediately(self):
         self.a.restart()
         self.assert_names_the_checked_state(self.back_up())
@@ -472,6 +483,12 @@ class CacheTests(MirrorTestCase):
         self.assertEqual(len(self.mirrors()), 1)
         self.a.open(owners={1: self.a.owner})
         self.assertEqual(self.mirrors(), [])
+
+    def test_a_copy_of_it_that_was_put_beside_it_is_deleted(self):
+        (mirror,) = self.mirrors()
+        shutil.copy(mirror, mirror.with_name("older"))
+        self.back_up()
+        self.assertEqual(self.mirrors(), [mirror])
 
     def test_mirrors_take_at_most_a_quarter_of_the_free_space(self):
         size = self.path.stat().st_size

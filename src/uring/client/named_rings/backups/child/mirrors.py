@@ -34,7 +34,6 @@ from uring.client.named_rings.backups.child.scratch import (
 from uring.client.named_rings.backups.records import CHUNK_BYTES
 from uring.client.named_rings.folders.snapshot import version_of
 from uring.client.named_rings.folders.space import available_bytes
-from uring.client.named_rings.folders.tree import remove_folder
 
 DATABASE_BYTES_MIN = 8 << 20
 """A smaller database's log can be as large as its file, so a mirror would save little."""
@@ -212,9 +211,11 @@ class Mirrors:
         with suppress(OSError):
             while self._mirrors and not self._has_room(0):
                 self.discard(next(reversed(self._mirrors)))
-        if not self._mirrors:
-            with suppress(OSError):  # also those of an earlier child
-                remove_folder(self._folder)
+        own = {each.path for each in self._mirrors.values()}
+        with suppress(OSError):
+            for name in os.listdir(self._folder):
+                if (path := os.path.join(self._folder, name)) not in own:
+                    self._delete(path)  # such as an earlier child's
 
     def get(self, database: str, size: int) -> Mirror | None:
         """Return a database's mirror, and create it if that is worthwhile.  Raises OSError."""
@@ -236,9 +237,12 @@ class Mirrors:
 
     def discard(self, database: str) -> None:
         if (mirror := self._mirrors.pop(database, None)) is not None:
-            with suppress(OSError):
-                os.unlink(mirror.path)
-            self._scratch.heartbeat()
+            self._delete(mirror.path)
+
+    def _delete(self, path: str) -> None:
+        with suppress(OSError):
+            os.unlink(path)
+        self._scratch.heartbeat()
 
     def _has_room(self, growth: int) -> bool:
         total = sum(each.size for each in self._mirrors.values()) + growth

@@ -50,6 +50,8 @@ class Choice(NamedTuple):
     moment: float
     damaged_databases: dict[str, Damage]
     unchecked_databases: int
+    pending_checks: int
+    """How many databases have changes that their worker had not checked yet."""
 
 
 def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
@@ -212,4 +214,5 @@ def _describe(
         manifest.moment,
         manifest.damaged,
         sum(entry.is_unchecked for entry in entries.values()),
+        sum(entry.checked_at is not None for entry in entries.values()),
     )
