@@ -15,9 +15,10 @@ from itertools import permutations
 
 from bench.clients.base import LOCK_TTL
 from uring.client.asyncio import Client
-from uring.client.lease_renewal import RENEWALS
 from uring.utils.system.open_files import raise_limit
 
+RENEWALS = 3
+"""In each TTL.  It is not imported, because a baseline can have it in another module."""
 AT_ONCE = 32
 """The clients that start or end at the same time."""
 

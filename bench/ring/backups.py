@@ -25,8 +25,8 @@ from bench.ring.tenants import INTERVAL_SECONDS, ROW_BYTES
 from bench.ring.workers import MOVE_SECONDS_MAX, Library
 from bench.routing.servers import Server, Servers
 from bench.workloads import Figures
-from uring.client.named_rings.backups.layout import HEADER_NAME
-from uring.client.named_rings.backups.worker.child import PROGRAM
+from uring.client.named_rings.backups.shared.format import HEADER_NAME
+from uring.client.named_rings.backups.worker_process.child_connection import PROGRAM
 from uring.client.sync import Client
 
 VNODES = 256
@@ -262,7 +262,7 @@ def peak_megabytes(worker: Server, child: int) -> float:
 
 def has_backups(library: Library) -> bool:
     package = "uring.client.named_rings.backups"
-    return library.kind == "asyncio" and library.can_import(package, "options")
+    return library.kind == "asyncio" and library.can_import(package, "copier")
 
 
 def back_up_reconnecting(library: Library, rows: int, *, megabytes: int) -> Figures:

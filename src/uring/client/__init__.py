@@ -32,7 +32,7 @@ _MODULES = {
     "locks.lock": ("Lock",),
     "named_rings.errors": ("NotOwner",),
     "named_rings.ring": ("Ring",),
-    "named_rings.storage.storage": ("VnodeStorage",),
+    "named_rings.storage": ("VnodeStorage",),
     "named_rings.worker": ("RingWorker",),
     "partitions.partition": ("Partition",),
     "partitions.partitions": ("Partitions",),

@@ -15,7 +15,7 @@ from uring.client.locks.errors import LockTimeout as LockTimeout
 from uring.client.locks.errors import LockUnavailable as LockUnavailable
 from uring.client.locks.errors import SelfDeadlock as SelfDeadlock
 from uring.client.named_rings.errors import NotOwner as NotOwner
-from uring.client.named_rings.storage.storage import VnodeStorage as VnodeStorage
+from uring.client.named_rings.storage import VnodeStorage as VnodeStorage
 from uring.client.public_errors import *  # noqa: F403
 from uring.client.rate_limits.errors import RateLimited as RateLimited
 from uring.client.results import Item as Item

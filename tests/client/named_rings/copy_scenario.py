@@ -6,8 +6,8 @@ import re
 from twisted.internet.defer import Deferred
 
 from tests.client.named_rings.scenario import SIZE, Scenario
-from uring.client.named_rings.copies.reconciler import Reconciler
-from uring.client.named_rings.directory import state_file
+from uring.client.named_rings import state_file
+from uring.client.named_rings.copies import Reconciler
 from uring.errors import Conflict
 
 

@@ -7,12 +7,11 @@ from tests.client.named_rings.copy_scenario import CopyScenario
 from tests.client.named_rings.scenario import SIZE, enter
 from tests.long.sim.rings.machine import TTL
 from tests.selection import slow
+from uring.client.named_rings import membership
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.directory.directory import Directory
-from uring.client.named_rings.membership import joining
-from uring.client.named_rings.storage.storage import Storage
-from uring.client.named_rings.transfers.handoffs import Handoffs
-from uring.client.named_rings.transfers.sender import Transfer
+from uring.client.named_rings.sending import Handoffs, Transfer
+from uring.client.named_rings.storage import Storage
+from uring.client.named_rings.stored_state import Directory
 from uring.client.workers.errors import StepFailed
 from uring.core.named_rings.store import NamedRing
 from uring.core.recipes.rings import Mark
@@ -253,7 +252,7 @@ class DirectoryTests(CopyScenario):
         backup = self.outdate()
         self.exit(self.a)
         self.restore(self.a, backup)
-        self.patch(joining, "ATTEMPTS_KEPT", 2)
+        self.patch(membership, "ATTEMPTS_KEPT", 2)
         refusals = set()
         for _ in range(8):
             refusals.add(self.refusal(self.a))
@@ -401,7 +400,7 @@ class UpgradeTests(CopyScenario):
         self.enter(self.b)
         self.settle()
         self.old_nodes.restore()
-        self.patch(joining.Joining, "record", lambda *_: Deferred())
+        self.patch(membership.Joining, "record", lambda *_: Deferred())
         self.result(self.ring.upgrade())
         self.b.process.crash(loses_power=False)
         aborted = Mark("received", self.state().vnodes[0].generation, self.a.instance, "1")
@@ -445,7 +444,7 @@ class UpgradeTests(CopyScenario):
         async def read_too_early(joining):
             too_early.restore()
 
-        too_early = self.patch(joining.Joining, "_read", read_too_early)
+        too_early = self.patch(membership.Joining, "_read", read_too_early)
         self.enter(self.a)
         self.assertIn("a", self.state().processes)
 

@@ -8,7 +8,7 @@ from tests.client.named_rings.scenario import SIZE, enter
 from tests.long.sim.rings.storage import Storage
 from tests.selection import slow
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.membership.joining import Joining
+from uring.client.named_rings.membership import Joining
 from uring.core.named_rings import recovery
 from uring.core.named_rings.store import NamedRing
 from uring.errors import NotFound, Unavailable

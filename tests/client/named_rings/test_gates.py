@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.named_rings.serving.blocks import BlockingBlock
-from uring.client.named_rings.serving.gates import Gates
+from uring.client.named_rings.gates import Gates
+from uring.client.named_rings.serving import BlockingBlock
 
 
 class GateTests(SynchronousTestCase):

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 from tests.client.named_rings.scenario import SIZE, Scenario, enter
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.orders.source import BackupSource
+from uring.client.named_rings.storage import BackupSource
 from uring.errors import Unavailable
 
 

@@ -8,8 +8,8 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.named_rings.directory import state_file
-from uring.client.named_rings.directory.state_file import NAME, StateFile
+from uring.client.named_rings import state_file
+from uring.client.named_rings.state_file import NAME, StateFile
 
 RESERVE = 1000
 FULL_SYNC = 51

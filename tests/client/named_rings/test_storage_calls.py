@@ -2,9 +2,9 @@
 
 from tests.client.named_rings.scenario import Scenario
 from tests.selection import slow
-from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.errors import FilesInUse, StorageRefused
-from uring.client.named_rings.transfers.restarts import SHORT_SECONDS
+from uring.client.named_rings.sending import SHORT_SECONDS
+from uring.client.named_rings.stored_state import Directory
 from uring.core.recipes.rings import Mark
 
 SIZE = 8

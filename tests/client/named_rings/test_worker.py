@@ -10,10 +10,10 @@ from tests.client.named_rings.scenario import SIZE, Scenario, enter
 from tests.long.sim.rings.machine import PORT, TTL
 from tests.selection import slow
 from uring.client import NotOwner
+from uring.client.named_rings import state_file
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.directory import state_file
-from uring.client.named_rings.directory.directory import Directory
-from uring.client.named_rings.serving.gates import Gates
+from uring.client.named_rings.gates import Gates
+from uring.client.named_rings.stored_state import Directory
 from uring.client.transport.rest_operations import ROUTES
 from uring.client.workers.channel import Channel
 from uring.client.workers.errors import StepFailed

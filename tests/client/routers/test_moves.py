@@ -8,8 +8,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from tests.client.routers.table_scenario import GRACE, MOMENT, TIMEOUT, TableScenario
-from uring.client.named_rings.serving.gates import Gates
-from uring.client.named_rings.transfers.drains import FIRST_SECONDS
+from uring.client.named_rings.gates import FIRST_SECONDS, Gates
 from uring.client.routers.endings import LASTING_SECONDS
 from uring.client.routers.moves import Moves
 from uring.utils.runtime.base import Condition

@@ -31,10 +31,10 @@ from tests.support.servers import HOST
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.asyncio import Client
-from uring.client.named_rings.directory import directory
+from uring.client.named_rings import stored_state
 from uring.client.named_rings.errors import JoinRefused
-from uring.client.named_rings.membership.membership import Membership
-from uring.client.named_rings.transfers.sender import Transfer
+from uring.client.named_rings.membership import Membership
+from uring.client.named_rings.sending import Transfer
 from uring.client.routers import endings, moves, ring_owners
 from uring.client.routers.links import SILENCE_SECONDS
 from uring.client.workers.channel import Channel, Hello
@@ -418,13 +418,13 @@ class StartupTests(RingRouterTestCase):
 
     async def test_a_directory_in_use_fails_the_startup_and_names_the_option(self):
         worker = await self.worker("a")
-        self.patch(directory, "LOCK_SECONDS", 0.2)
+        self.patch(stored_state, "LOCK_SECONDS", 0.2)
         impatient = {"shutdown_timeout": 0, "timeout": 0.01}
         self.assertIn("not --workers 2", await self.failure("a", **impatient))
         self.assertEqual((await worker.request(PATH)).text, "a")
 
     async def test_a_new_worker_waits_for_as_long_as_the_previous_one_may_take_to_stop(self):
-        self.patch(directory, "LOCK_SECONDS", 0)
+        self.patch(stored_state, "LOCK_SECONDS", 0)
         previous = await self.worker("a")
         starting = asyncio.create_task(self.worker("a"))
         await eventually(lambda: "to release the directory" in self.log)

@@ -3,20 +3,14 @@
 The first worker that reaches the step takes the file that asks for it, and so no other one pauses.
 """
 
+import re
 import signal
 from contextlib import suppress
+from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 
-from uring.client.named_rings.backups.messages import Publish, Stage
-from uring.client.named_rings.copies.reconciler import Reconciler
-from uring.client.named_rings.folders.loading import Loader
-from uring.client.named_rings.transfers.sender import Transfer
-
-try:
-    from uring.client.named_rings.backups.worker.child import Child
-except ImportError:  # 0.13.0
-    from uring.client.named_rings.backups.child import Child
+from uring.client import named_rings
 
 IN_A_PASS = ("stage", "publish")
 """After the first look at the ownership, and after the second."""
@@ -32,29 +26,38 @@ def request_file(directory, step):
 
 
 def install():
-    _break_before(Child, "call", "stage", lambda request, kind: isinstance(request, Stage))
-    _break_before(Child, "call", "publish", lambda request, kind: isinstance(request, Publish))
-    _break_before(Loader, "load", "load")
-    _break_before(Transfer, "commit", "commit")
-    _break_before(Reconciler, "_serve", "serve")
+    child, stage, publish = map(_find_class, ("Child", "Stage", "Publish"))
+    _break_before(child, "call", "stage", lambda request, kind: isinstance(request, stage))
+    _break_before(child, "call", "publish", lambda request, kind: isinstance(request, publish))
+    _break_before(_find_class("Loader"), "load", "load")
+    _break_before(_find_class("Transfer"), "commit", "commit")
+    _break_before(_find_class("Reconciler"), "_serve", "serve")
     if find_spec("uring.client.named_rings.orders"):  # 0.13.0 has none
         _install_in_orders()
 
 
 def _install_in_orders():
-    from uring.client.named_rings.backups.worker.folder_source import FolderSource
     from uring.client.named_rings.calls import RingCalls
     from uring.client.named_rings.folders import swapping
-    from uring.client.named_rings.orders.loads import Loads
 
-    _break_before(FolderSource, "download", "download")
-    _break_before(FolderSource, "begin_swap", "swap")
-    _break_before(FolderSource, "finish_swap", "set-aside")
+    source = _find_class("FolderSource")
+    _break_before(source, "download", "download")
+    _break_before(source, "begin_swap", "swap")
+    _break_before(source, "finish_swap", "set-aside")
     _break_before(swapping, "_merge", "merge")
-    _break_before(Loads, "_commit", "mark", lambda session, done: done)
+    _break_before(_find_class("Loads"), "_commit", "mark", lambda session, done: done)
     _break_before(RingCalls, "step", "report", lambda operation: operation == "CommitLoads")
-    _break_before(Reconciler, "_drop", "drop", lambda session, vnodes: vnodes)
+    _break_before(_find_class("Reconciler"), "_drop", "drop", lambda session, vnodes: vnodes)
     _break_before(RingCalls, "step", "list", lambda operation: operation == "UpdateCopies")
+
+
+def _find_class(name):
+    """The worker can be of an earlier release, which has the class in another module."""
+    package = Path(named_rings.__file__).parent
+    definition = re.compile(rf"(?m)^class {name}\b")
+    (path,) = (each for each in package.rglob("*.py") if definition.search(each.read_text()))
+    module = ".".join(path.relative_to(package).with_suffix("").parts)
+    return getattr(import_module(f"{named_rings.__name__}.{module}"), name)
 
 
 def _break_before(owner, name, step, applies=None):

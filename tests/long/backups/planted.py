@@ -88,14 +88,20 @@ BUGS = {
     "ownership": Bug(
         "a pass does not check its ownership again",
         replaced_owner_wakes_up,
-        [Edit("worker/rounds.py", "if self._ownership(vnode) is not ownership:", "if False:")],
+        [
+            Edit(
+                "worker_process/rounds.py",
+                "if self._ownership(vnode) is not ownership:",
+                "if False:",
+            )
+        ],
     ),
     "sqlite": Bug(
         "a database is copied like any other file",
         long_read,
         [
             Edit(
-                "child/databases.py",
+                "child_process/capture.py",
                 "self._copy(database, None)",
                 "self._contents.scratch.copy_file(database.path)",
             )
@@ -106,7 +112,7 @@ BUGS = {
         long_read,
         [
             Edit(
-                "child/contents.py",
+                "child_process/capture.py",
                 "(entry.status, entry.log) != (status_text(status), log)",
                 "entry.status != status_text(status)",
             )
@@ -117,7 +123,7 @@ BUGS = {
         mistaken_abandon,
         [
             Edit(
-                "child/pruning.py",
+                "child_process/pruning.py",
                 "candidates[number] - manifest.chunks",
                 "candidates[number] - self._folder.read_manifest(listed.newest).chunks",
             )
@@ -126,11 +132,11 @@ BUGS = {
     "mistake": Bug(
         "a previous owner's last manifest stays only for backup_keep",
         mistaken_abandon,
-        [Edit("child/pruning.py", "max(keep, TENURE_KEEP_SECONDS)", "keep")],
+        [Edit("child_process/pruning.py", "max(keep, TENURE_KEEP_SECONDS)", "keep")],
     ),
     "set": Bug(
         "a set of files is stored although it has changed during the copy",
         busy_set,
-        [Edit("child/file_set.py", "before.find_change(after)", "None")],
+        [Edit("child_process/capture.py", "before.find_change(after)", "None")],
     ),
 }

@@ -14,10 +14,13 @@ from tests.long.databases import ledger
 from tests.long.databases.libraries import ERRORS, LIBRARIES, run
 from tests.long.databases.writers import KINDS, Writers
 from tests.long.runner import none_of
-from uring.client.named_rings.backups.child import live_database
-from uring.client.named_rings.backups.child.live_database import KeepsChanging, copy_database
-from uring.client.named_rings.backups.child.scratch import Changed, Scratch
-from uring.client.named_rings.backups.child.sqlite_locks import Lock
+from uring.client.named_rings.backups.child_process import sqlite_copies
+from uring.client.named_rings.backups.child_process.scratch import Changed, Scratch
+from uring.client.named_rings.backups.child_process.sqlite_copies import (
+    KeepsChanging,
+    Lock,
+    copy_database,
+)
 
 SIZE = 400_000
 CHUNK_BYTES = 100_000
@@ -31,15 +34,15 @@ BUG_COPIES = 2000
 BUGS = {
     "a log that starts again goes unnoticed": (
         "WAL, short log",
-        patch.object(live_database, "_header_of", cache(live_database._header_of)),
+        patch.object(sqlite_copies, "_header_of", cache(sqlite_copies._header_of)),
     ),
     "a deleted log goes unnoticed": (
         "WAL, overlapping",
-        patch.object(live_database, "_is_at", lambda file, path: True),
+        patch.object(sqlite_copies, "_is_at", lambda file, path: True),
     ),
     "a changed file goes unnoticed": (
         "TRUNCATE, busy",
-        patch.object(live_database._Attempt, "_has_changed", lambda attempt: False),
+        patch.object(sqlite_copies._Attempt, "_has_changed", lambda attempt: False),
     ),
     "a writer's lock goes unnoticed": (
         "MEMORY",
@@ -47,7 +50,7 @@ BUGS = {
     ),
     "a hot journal is left out": (
         "DELETE, unsynced and killed",
-        patch.object(live_database, "_open_if_exists", lambda path: None),
+        patch.object(sqlite_copies, "_open_if_exists", lambda path: None),
     ),
 }
 """The kind of writer that reveals each bug, and the bug."""

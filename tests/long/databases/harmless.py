@@ -16,7 +16,7 @@ from tests.long.databases.paused_copier import WHILE_READING, PausedCopier
 from tests.long.databases.site import running_site
 from tests.long.runner import none_of
 from tests.support.older_release import older_source
-from uring.client.named_rings.backups.child import live_database
+from uring.client.named_rings.backups.child_process import sqlite_copies
 
 SIZE = 10_000_000
 PAUSED_SIZE = 100_000
@@ -25,7 +25,7 @@ USES_PER_DATABASE = 10
 """Few, because the notice of the last resort excuses any harm to its database."""
 HARMFUL_RELEASE = "0.13.0"
 STATES = (("WAL", "open"), ("WAL", "closed"), ("DELETE", "closed"))
-FAILURES = (0, 1, live_database.ATTEMPTS_BEFORE_SHARED_LOCK)
+FAILURES = (0, 1, sqlite_copies.ATTEMPTS_BEFORE_SHARED_LOCK)
 """Attempts take other locks after each of these numbers of failures."""
 
 
@@ -61,7 +61,7 @@ def check_pauses(report):
             report.check([none_of(what, harm)])
     with (
         report.scenario("harmful-paused") as directory,
-        patch.object(live_database._Locks, "share_without_wal", live_database._Locks.share),
+        patch.object(sqlite_copies._Locks, "share_without_wal", sqlite_copies._Locks.share),
         PausedCopier(directory / "scratch") as copier,
     ):
         found = at_each_step(copier, directory / "live", STATES[0], FAILURES[-1], Counter())

@@ -12,9 +12,9 @@ from unittest.mock import patch
 
 from tests.long.databases.writers import FORK
 from tests.support.waiting import WAIT_SECONDS
-from uring.client.named_rings.backups.child import live_database
-from uring.client.named_rings.backups.child.mirrors import Mirror
-from uring.client.named_rings.backups.child.scratch import Scratch
+from uring.client.named_rings.backups.child_process import sqlite_copies
+from uring.client.named_rings.backups.child_process.scratch import Scratch
+from uring.client.named_rings.backups.child_process.sqlite_mirrors import Mirror
 
 WHILE_READING = "while reading"
 """The step before any chunk is read.  The attempt has all of its locks by then."""
@@ -74,18 +74,18 @@ class _Tracer:
         self._steps = []
 
     def copy(self, path, scratch, mirror):
-        run = live_database._Attempt.run
+        run = sqlite_copies._Attempt.run
 
         def run_or_fail(attempt):
             if self._failures:
                 self._failures -= 1
-                raise live_database._Retry
+                raise sqlite_copies._Retry
             run(attempt)
 
-        with patch.object(live_database._Attempt, "run", run_or_fail):
+        with patch.object(sqlite_copies._Attempt, "run", run_or_fail):
             sys.settrace(self._trace)
             try:
-                copy = live_database.copy_database(path, scratch, mirror=mirror).path
+                copy = sqlite_copies.copy_database(path, scratch, mirror=mirror).path
             except (OSError, sqlite3.Error):
                 copy = None
             finally:
@@ -106,4 +106,4 @@ class _Tracer:
 
 
 def _is_traced(frame):
-    return frame.f_globals is vars(live_database)
+    return frame.f_globals is vars(sqlite_copies)

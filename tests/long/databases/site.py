@@ -16,7 +16,7 @@ from tests.support.programs import python
 from tests.support.waiting import wait_until
 from uring.core.recipes.worker_reports import REPORT_SECONDS
 
-ALWAYS_MIRRORS = Edit("child/mirrors.py", "BYTES_MIN = ", "BYTES_MIN = 0  # ")
+ALWAYS_MIRRORS = Edit("child_process/sqlite_mirrors.py", "BYTES_MIN = ", "BYTES_MIN = 0  # ")
 
 
 class Site(Deployment):

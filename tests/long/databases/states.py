@@ -20,15 +20,13 @@ from tests.long.databases.copies import FAILURES_MAX, LAYOUTS, dawdling_heartbea
 from tests.long.databases.libraries import LIBRARIES, run
 from tests.long.databases.writers import FORK, KINDS, Writers
 from tests.long.runner import none_of
-from uring.client.named_rings.backups.child import mirrors, scratch, write_ahead_log
-from uring.client.named_rings.backups.child.mirrors import Mirror
-from uring.client.named_rings.backups.copier import Copier
-from uring.client.named_rings.backups.layout import BackupFolder, read_header
-from uring.client.named_rings.backups.messages import Failed, Open, Publish, Stage
-from uring.client.named_rings.backups.options import MIRRORS_NAME
-from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.records import Owner
-from uring.client.named_rings.backups.stores.location import open_store
+from uring.client.named_rings.backups.child_process import scratch, sqlite_mirrors, sqlite_recovery
+from uring.client.named_rings.backups.child_process.main import Copier
+from uring.client.named_rings.backups.child_process.sqlite_mirrors import Mirror
+from uring.client.named_rings.backups.shared.format import BackupFolder, Owner, read_header
+from uring.client.named_rings.backups.shared.location import open_store
+from uring.client.named_rings.backups.shared.messages import Failed, Open, Publish, Stage
+from uring.client.named_rings.backups.shared.options import MIRRORS_NAME, Patterns
 from uring.client.named_rings.folders.root import RECORD_NAME
 
 SIZE = 800_000
@@ -42,12 +40,12 @@ OWNER = Owner("a", 1, 1)
 OPEN = Open(RING, 1, "a", 1, Patterns(("*.part*",)), frozenset([1]), "cluster", owners={0: OWNER})
 
 
-def _without_last_page(log, start, read_changes=write_ahead_log.read_changes):
+def _without_last_page(log, start, read_changes=sqlite_recovery.read_changes):
     changes = read_changes(log, start)
     return changes._replace(ranges=set(sorted(changes.ranges)[:-1]))
 
 
-def _past_last_commit(log, start, read_changes=write_ahead_log.read_changes):
+def _past_last_commit(log, start, read_changes=sqlite_recovery.read_changes):
     return read_changes(log, start)._replace(end=Path(log).stat().st_size)
 
 
@@ -58,7 +56,7 @@ def _ignoring_the_file(mirror, version):
 BUGS = {
     "one page of a log stays outdated": (
         "WAL, busy",
-        [patch.object(write_ahead_log, "read_changes", _without_last_page)],
+        [patch.object(sqlite_recovery, "read_changes", _without_last_page)],
     ),
     "a comparison forgets no digest": (
         "PERSIST, unsynced",
@@ -66,7 +64,7 @@ BUGS = {
     ),
     "uncommitted frames count as applied": (
         "WAL, spilling",
-        [patch.object(write_ahead_log, "read_changes", _past_last_commit)],
+        [patch.object(sqlite_recovery, "read_changes", _past_last_commit)],
     ),
     "any log counts as the last one's continuation": (
         "WAL, short log",
@@ -79,8 +77,8 @@ BUGS = {
 """The kind of writer that reveals each bug, and the bug.  The ledger alone must show it."""
 
 
-@patch.object(mirrors, "DATABASE_BYTES_MIN", 0)
-@patch.object(mirrors, "CHUNK_BYTES", CHUNK_BYTES)
+@patch.object(sqlite_mirrors, "DATABASE_BYTES_MIN", 0)
+@patch.object(sqlite_mirrors, "CHUNK_BYTES", CHUNK_BYTES)
 @patch.object(scratch, "CHUNK_BYTES", CHUNK_BYTES)
 @patch("os.fsync", lambda descriptor: None)  # nothing here cuts the power
 def main(report, states):

@@ -12,13 +12,13 @@ from tests.support.older_release import older_source
 from tests.support.shared_folders import built_once
 
 WAITS = {
-    "client/named_rings/backups/child/mirrors.py": {
+    "client/named_rings/backups/**/*.py": {
         "COMPARISON_SECONDS": 5,
         "DATABASE_BYTES_MIN": 0,
+        "SILENT_SECONDS": 3,
+        "PROGRESS_SECONDS": 1,
+        "BEHIND_SECONDS": 4,
     },
-    "client/named_rings/backups/reading/silence.py": {"SILENT_SECONDS": 3},
-    "client/named_rings/backups/records.py": {"PROGRESS_SECONDS": 1},
-    "client/named_rings/backups/worker/peer_check.py": {"BEHIND_SECONDS": 4},
     "client/problems.py": {"LINGER_SECONDS": 1},
     "cli/ring_orders/waiting.py": {"RETRY_SECONDS": 3},
     "core/recipes/worker_reports.py": {"REPORT_SECONDS": 1, "OVERDUE_SECONDS_MIN": 6},
@@ -45,10 +45,8 @@ def product_of(release=None):
     def build(folder):
         source = older_source(release) if release else SOURCE
         shutil.copytree(source, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.pyc"))
-        for module, waits in WAITS.items():
-            path = folder / "uring" / module
-            if path.exists() or not release:
-                path.write_text(_shortened(path.read_text(), waits, is_exact=not release))
+        for pattern, waits in WAITS.items():
+            _shorten(list((folder / "uring").glob(pattern)), waits, is_exact=not release)
         compileall.compile_dir(folder, quiet=1)
         (folder / "bin").mkdir()
         (folder / "bin/uring").write_text(f'#!/bin/sh\nexec {sys.executable} -m uring "$@"\n')
@@ -57,8 +55,11 @@ def product_of(release=None):
     return Product(built_once(f"operators-{release or 'checkout'}", build), release)
 
 
-def _shortened(text, waits, is_exact):
+def _shorten(paths, waits, is_exact):
     for name, seconds in waits.items():
-        text, count = re.subn(f"(?m)^{name} = .*", f"{name} = {seconds:.1f}", text)
-        assert count == 1 or not is_exact, f"{name} has moved"
-    return text
+        found = 0
+        for path in paths:
+            text, count = re.subn(f"(?m)^{name} = .*", f"{name} = {seconds:.1f}", path.read_text())
+            path.write_text(text)
+            found += count
+        assert found == 1 or not is_exact, f"{name} has moved"

@@ -12,7 +12,7 @@ from uring.cli.parameter_types import Duration, Parsed, UserPath, parse_time
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 from uring.cli.with_ring import named_ring_option
-from uring.client.named_rings.backups.stores.location import locate
+from uring.client.named_rings.backups.shared.location import locate
 from uring.core.recipes.rings import SIZE_MAX
 
 _UNIX_TIME = re.compile(r"[0-9]{9,10}(\.[0-9]+)?")

@@ -8,9 +8,9 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
 from uring.cli.ring_orders.preview import Preview
-from uring.client.named_rings.backups.patterns import matches, parents_of
-from uring.client.named_rings.backups.selection import Tree
-from uring.client.named_rings.folders.tree import database_of
+from uring.client.named_rings.backups.shared.options import matches, parents_of
+from uring.client.named_rings.backups.shared.rollback_selection import Tree
+from uring.client.named_rings.folders.files import database_of
 from uring.client.sync import Client
 from uring.core.recipes.rings import RingState
 from uring.core.recipes.routers import ring_reports_prefix

@@ -13,8 +13,8 @@ import click
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.client.internal import change_ring, ring_state_of
-from uring.client.named_rings.backups.records import Header
-from uring.client.named_rings.membership.joining import EXPIRY_SECONDS
+from uring.client.named_rings.backups.shared.format import Header
+from uring.client.named_rings.membership import EXPIRY_SECONDS
 from uring.client.sync import Ring
 from uring.core.recipes.rings import ORDERS_NEEDED, RingState, ring_command
 from uring.errors import NotFound

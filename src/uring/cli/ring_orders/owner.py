@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from uring.cli.ring_orders.ordering import poll
-from uring.client.named_rings.backups.patterns import Patterns
+from uring.client.named_rings.backups.shared.options import Patterns
 from uring.client.sync import Client
 from uring.core.recipes.rings import RingState
 from uring.core.recipes.routers import report_key, ring_reports_prefix

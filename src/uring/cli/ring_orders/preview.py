@@ -12,11 +12,14 @@ from typing import NamedTuple
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.reading.history import Choice, read_states
-from uring.client.named_rings.backups.reading.restoring import Reader
-from uring.client.named_rings.backups.records import Entry, Manifest
-from uring.client.named_rings.backups.selection import Selection, Tree, entries_by_path, path_of
+from uring.client.named_rings.backups.shared.format import Entry, Manifest, path_of
+from uring.client.named_rings.backups.shared.options import Patterns
+from uring.client.named_rings.backups.shared.restoring import Choice, Reader, read_states
+from uring.client.named_rings.backups.shared.rollback_selection import (
+    Selection,
+    Tree,
+    entries_by_path,
+)
 from uring.client.named_rings.errors import BackupError
 from uring.core.recipes.rings import ring_command
 

@@ -24,8 +24,7 @@ from uring.cli.ring_restore.output import describe_gaps, describe_time
 from uring.cli.ring_status import read_summary
 from uring.cli.settings import Settings
 from uring.client.internal import change_ring
-from uring.client.named_rings.backups.reading.history import LAST_INTACT
-from uring.client.named_rings.backups.reading.restoring import Reader
+from uring.client.named_rings.backups.shared.restoring import LAST_INTACT, Reader
 from uring.client.sync import Client, Ring
 from uring.core.recipes.rings import Order, RingState, ring_command
 from uring.errors import BadRequest

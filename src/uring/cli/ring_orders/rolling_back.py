@@ -23,10 +23,8 @@ from uring.cli.ring_restore.output import describe_gaps, describe_time
 from uring.cli.ring_status import read_summary
 from uring.cli.settings import Settings
 from uring.client.internal import change_ring
-from uring.client.named_rings.backups.reading.history import before_argument
-from uring.client.named_rings.backups.reading.restoring import Reader
-from uring.client.named_rings.backups.records import Header
-from uring.client.named_rings.backups.selection import path_of
+from uring.client.named_rings.backups.shared.format import Header, path_of
+from uring.client.named_rings.backups.shared.restoring import Reader, before_argument
 from uring.client.named_rings.errors import BackupError
 from uring.client.sync import Client
 from uring.core.recipes.rings import ORDER_STEP, REPLACED_NAME, Order, RingState, ring_command

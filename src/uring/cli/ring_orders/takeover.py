@@ -8,10 +8,14 @@ import click
 from msgspec.structs import replace
 
 from uring.cli.progress import progress_bar
-from uring.client.named_rings.backups.layout import BackupFolder, read_header, write_header
-from uring.client.named_rings.backups.options import INTERVAL_SECONDS
-from uring.client.named_rings.backups.reading.silence import activity_of, silence_needed
-from uring.client.named_rings.backups.records import Header
+from uring.client.named_rings.backups.shared.format import (
+    BackupFolder,
+    Header,
+    read_header,
+    write_header,
+)
+from uring.client.named_rings.backups.shared.options import INTERVAL_SECONDS
+from uring.client.named_rings.backups.shared.restoring import activity_of, silence_needed
 from uring.client.named_rings.errors import BackupError
 from uring.core.recipes.rings import RingState
 

@@ -10,11 +10,10 @@ import click
 from uring.cli.progress import warn
 from uring.cli.ring_orders.preview import Rollback, escape
 from uring.cli.ring_restore.output import describe_time
-from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.reading.history import Choice, before_argument
-from uring.client.named_rings.backups.reading.restoring import Reader
-from uring.client.named_rings.backups.records import Manifest
-from uring.client.named_rings.backups.selection import Selection, Tree
+from uring.client.named_rings.backups.shared.format import Manifest
+from uring.client.named_rings.backups.shared.options import Patterns
+from uring.client.named_rings.backups.shared.restoring import Choice, Reader, before_argument
+from uring.client.named_rings.backups.shared.rollback_selection import Selection, Tree
 from uring.client.named_rings.errors import BackupError
 from uring.core.recipes.rings import REPLACED_NAME, Order, ring_command
 from uring.utils.inputs.escaping import printable

@@ -21,12 +21,11 @@ from uring.cli.ring_restore.output import (
     show_states,
     stop_for_faults,
 )
+from uring.cli.ring_restore.target import BadTarget, filling
 from uring.cli.settings import Settings
 from uring.client.internal import ring_state_of
-from uring.client.named_rings.backups.options import overlap
-from uring.client.named_rings.backups.reading.history import Choice
-from uring.client.named_rings.backups.reading.restoring import Reader
-from uring.client.named_rings.backups.reading.target import BadTarget, filling
+from uring.client.named_rings.backups.shared.options import overlap
+from uring.client.named_rings.backups.shared.restoring import Choice, Reader
 from uring.client.named_rings.errors import BackupError, BucketError
 from uring.core.recipes.rings import RingState
 from uring.core.recipes.worker_reports import overdue_seconds

@@ -17,12 +17,12 @@ from uring.cli.output import show, show_list
 from uring.cli.progress import warn
 from uring.cli.ring_output import describe_vnodes
 from uring.cli.settings import Settings
-from uring.client.named_rings.backups.reading.history import (
+from uring.client.named_rings.backups.shared.restoring import (
     Choice,
     before_argument,
     describe_damage,
 )
-from uring.client.named_rings.folders.tree import shown
+from uring.client.named_rings.folders.files import shown
 from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.diagnosis.ring_backups import TROUBLESHOOTING
 from uring.core.recipes.partitions import ranges

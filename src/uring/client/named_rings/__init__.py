@@ -1,17 +1,18 @@
 """``client.ring``: workers that store their own data, and hand vnodes over to each other.
 
-Start with ``ring.py`` and ``worker.py``, the public classes.  docs/internals/rings.md explains the
-protocol.
+The cluster records which worker owns each vnode, and which should own it next.  Each worker watches
+that state, compares it with its own copies, and serves, sends or drops them accordingly.
+docs/internals/rings.md explains the protocol.
 
-- ``rules.py`` decides what a worker does with a vnode, and whether it may delete a copy.
-  ``copies`` carries that out.
-- ``transfers`` moves vnodes, and ``serving`` keeps the program out of them meanwhile.
-- ``membership`` keeps the worker in the ring, and ``follower.py`` watches the ring's state.
-- ``directory`` has the worker's marks, and ``storage`` calls the program's storage.  ``folders`` is
-  a ready-made one, and ``backups`` backs its files up.  ``storage_watch.py`` reports a lost root or
-  a full disk.
-- ``orders`` loads vnodes from that backup.
-- ``router_hooks.py`` is how ``RingRouter`` plugs in.
+Start with ``ring.py`` and ``worker.py``, the public classes.  Then follow a worker's life:
 
-``RingMember``, the worker of the ring "mring", is in :mod:`uring.client.mring`.
+1. ``membership.py`` joins the ring, with the identity and the copies' states of
+   ``stored_state.py``.  ``follower.py`` watches the ring's state.
+2. ``rules.py`` decides what to do with each vnode, and ``copies.py`` starts ``tasks.py`` for that.
+3. ``serving.py`` lets the program use a vnode, while its gate in ``gates.py`` is open.
+4. ``sending.py`` and ``receiving.py`` move a vnode, through the program's ``storage.py``.
+5. ``orders.py`` loads a vnode from the backup, if an operator says so.
+
+``folders`` is a ready-made storage for files, and ``backups`` backs those up.  ``RingMember``, the
+worker of the ring "mring", is in :mod:`uring.client.mring`.
 """

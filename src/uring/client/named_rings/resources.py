@@ -1,30 +1,122 @@
-"""The parts of a worker that its tasks share.  Each part looks after its own state."""
+"""The state that a worker's tasks share.
+
+:class:`Resources` lasts as long as the worker, and each of its parts looks after its own state.  A
+:class:`Session` lasts as long as one lease.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, Protocol
 
+from attrs import define, field
+
+from uring.client.lease_renewal import HeldLease
 from uring.client.named_rings import rules
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.directory.directory import Directory
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.membership.session import Session
+from uring.client.named_rings.gates import DrainPolicy, Gates
 from uring.client.named_rings.options import JoinOptions
-from uring.client.named_rings.router_hooks import RouterHooks
-from uring.client.named_rings.serving.gates import Gates
-from uring.client.named_rings.storage.storage import Storage, VnodeStorage
-from uring.client.named_rings.tasks.changes import Changes
-from uring.client.named_rings.tasks.claims import Claims
+from uring.client.named_rings.rules import Situation
+from uring.client.named_rings.storage import Storage, VnodeStorage
+from uring.client.named_rings.stored_state import Directory
+from uring.client.named_rings.tasks import Changes, Claims
 from uring.client.problems import Problem, ProblemGroup
-from uring.client.workers.errors import StepFailed
+from uring.client.workers.channel import Hello
+from uring.client.workers.errors import SessionEnded, StepFailed
+from uring.client.workers.port import ConnectionHandler
 from uring.client.workers.reports import Reports
 from uring.core.recipes.problems import Topic, ring_worker_subject
-from uring.core.recipes.rings import Mark
+from uring.core.recipes.rings import Mark, Parties, RingState
 from uring.core.recipes.routers import ring_reports_prefix
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+
+
+@define(eq=False)
+class Session:
+    lease: HeldLease
+    secret: bytes
+    slot: int
+    state: RingState
+    """The newest state that has this session's lease."""
+    _follower: RingFollower
+    is_active: bool = field(default=True, init=False)
+    _observers: list[Callable[[], None]] = field(factory=list, init=False)
+    _received: dict[int, Parties] = field(factory=dict, init=False)
+    """The transfer that has brought each copy whose mark is "received"."""
+
+    def check(self) -> None:
+        if not self.is_active:
+            raise SessionEnded
+
+    async def read(self) -> RingState:
+        """Return a state that was read after this call began, or raise SessionEnded."""
+        self.check()
+        await self._follower.read()
+        self.check()
+        return self.state
+
+    def update(self, state: RingState) -> None:
+        self.state = state
+        self._notify()
+
+    def end(self) -> None:
+        self.is_active = False
+        self._notify()
+
+    def _notify(self) -> None:
+        for observer in list(self._observers):
+            observer()
+
+    @contextmanager
+    def observed_by(self, observer: Callable[[], None]) -> Iterator[None]:
+        """Call ``observer`` after each new state, and when the session ends."""
+        self._observers.append(observer)
+        try:
+            yield
+        finally:
+            self._observers.remove(observer)
+
+    def note_received(self, vnodes: Iterable[int], parties: Parties) -> None:
+        self._received.update(dict.fromkeys(vnodes, parties))
+
+    def situation(self, vnode: int, mark: Mark) -> Situation:
+        state = self.state
+        parties = self._received.get(vnode)
+        return Situation(
+            state.vnodes[vnode],
+            self.slot,
+            mark,
+            state.record.hold,
+            state.lists_copies,
+            state.is_waiting,
+            parties is not None and parties.are_alive(state),
+        )
+
+
+class RouterHooks(Protocol):
+    """Lets ``RingRouter`` use the worker's port, and end its keys before their vnode moves."""
+
+    reports: Reports
+    """The router shares the worker's one report with its backup."""
+
+    async def handler_for(self, hello: Hello) -> ConnectionHandler:
+        """Answer a connection for forwarding; see :data:`Service`."""
+
+    def note_opened(self) -> None:
+        """Called once the worker has its directory and its port, and needs only the cluster."""
+
+    def note_joined(self, resources: Any, membership: Any, admission: Any) -> None:
+        """Called after the first join, with the parts of the worker that serve requests."""
+
+    def create_drain_policy(self, resources: Any) -> DrainPolicy:
+        """Return the policy that ends the keys' blocks, given the worker's ``Resources``."""
+
+    def lose(self, vnode: int) -> None:
+        """Interrupt the requests, because this worker has lost the vnode."""
 
 
 class Resources:

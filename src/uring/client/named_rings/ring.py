@@ -21,7 +21,7 @@ from uring.client.errors import RETRY_SECONDS, InvalidValue, parsing
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.follower import OwnerTable, RingFollower
 from uring.client.named_rings.options import check_options, check_worker_name
-from uring.client.named_rings.storage.storage import VnodeStorage, check_storage
+from uring.client.named_rings.storage import VnodeStorage, check_storage
 from uring.client.named_rings.worker import RingWorker, vnode_of
 from uring.client.results import Owner
 from uring.core.recipes.partitions import partition_number

@@ -1,4 +1,7 @@
-"""Reports the faults of a worker's storage that no move or request would reveal."""
+"""Reports the faults of a worker's storage that no move or request would reveal.
+
+These are a lost or replaced root, denied access, a full disk, and a missing backup.
+"""
 
 from __future__ import annotations
 
@@ -6,13 +9,15 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 
-from uring.client.named_rings.backups.options import MEMORY_NAME
+from uring.client.named_rings.backups.shared.options import MEMORY_NAME
+from uring.client.named_rings.folders.files import shown
 from uring.client.named_rings.folders.space import find_shortage
-from uring.client.named_rings.folders.tree import shown
+from uring.client.named_rings.membership import Membership
 from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.storage.permissions import is_denied, permission_advice
+from uring.client.named_rings.storage import is_denied, permission_advice
 from uring.client.problems import Problem
 from uring.core.recipes.problems import FAILING_STEP, Topic
+from uring.utils.runtime.base import Task
 
 CHECK_SECONDS = 1.0
 VNODES_PER_CHECK = 64
@@ -109,3 +114,21 @@ class StorageWatch:
             "no longer makes a backup; pass backup= to its FolderStorage again.  To do without "
             f"one, delete {shown(memory)}"
         )
+
+
+REVIEW_SECONDS = 1.0
+
+
+def report_missing_backup(resources: Resources, membership: Membership) -> Task[None] | None:
+    """Return the task that publishes the report, unless the worker's router does that."""
+    resources.reports.note_missing_backup()
+    if resources.hooks is not None:
+        return None
+    return resources.runtime.start(_keep_publishing(resources, membership))
+
+
+async def _keep_publishing(resources: Resources, membership: Membership) -> None:
+    while not membership.has_left:
+        if (session := membership.session) is not None:
+            await resources.reports.publish(session.lease)
+        await resources.runtime.sleep(REVIEW_SECONDS)

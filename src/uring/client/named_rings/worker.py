@@ -20,18 +20,14 @@ from uring.client.argument_checks import check_number, check_seconds, check_text
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.lease_renewal import RELEASE_SECONDS
-from uring.client.named_rings.backups.worker.absence import report_missing_backup
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.membership.membership import Membership
-from uring.client.named_rings.membership.session import Session
+from uring.client.named_rings.membership import Membership
 from uring.client.named_rings.options import JoinOptions
-from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.router_hooks import RouterHooks
-from uring.client.named_rings.serving.blocks import Admission, AsyncBlock, BlockingBlock
-from uring.client.named_rings.storage.permissions import explaining_denial
-from uring.client.named_rings.storage.storage import Binding, VnodeStorage
-from uring.client.named_rings.transfers.receiver import Reception
+from uring.client.named_rings.receiving import Reception
+from uring.client.named_rings.resources import Resources, RouterHooks, Session
+from uring.client.named_rings.serving import Admission, AsyncBlock, BlockingBlock
+from uring.client.named_rings.storage import Binding, VnodeStorage, explaining_denial
 from uring.client.workers.errors import StepFailed
 from uring.client.workers.handshake import FORWARDING, TRANSFER
 from uring.client.workers.joining import join_once
@@ -42,7 +38,7 @@ from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-    from uring.client.named_rings.backups.worker.worker_backup import WorkerBackup
+    from uring.client.named_rings.backups.worker_process.worker_backup import WorkerBackup
 
 BLOCKS_SECONDS = 1.0
 """How long an exiting worker lets its open blocks finish, and then its storage's calls."""
@@ -322,10 +318,12 @@ class RingWorker:
 
     def _start_backup(self, membership: Membership) -> None:
         if (options := self._resources.storage.backup) is not None:
-            from uring.client.named_rings.backups.worker.worker_backup import WorkerBackup
+            from uring.client.named_rings.backups.worker_process.worker_backup import WorkerBackup
 
             self._backup = WorkerBackup(self._resources, membership, options)
         elif self._holds_files():
+            from uring.client.named_rings.storage_watch import report_missing_backup
+
             self._reporting = report_missing_backup(self._resources, membership)
 
     def _check_running(self) -> None:

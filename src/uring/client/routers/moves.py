@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
+from uring.client.named_rings.gates import FIRST_SECONDS
 from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.transfers.drains import FIRST_SECONDS
 from uring.client.routers.endings import (
     POLL_SECONDS,
     Move,
@@ -94,7 +94,7 @@ class RunningAttempt:
 
 
 class Moves:
-    """See :class:`uring.client.named_rings.transfers.drains.DrainPolicy`."""
+    """See :class:`uring.client.named_rings.gates.DrainPolicy`."""
 
     def __init__(self, table: KeyTable, resources: Resources) -> None:
         self._shared = table.shared

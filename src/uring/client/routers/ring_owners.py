@@ -11,11 +11,11 @@ from attrs import evolve
 from uring.client.lease_renewal import HeldLease
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
-from uring.client.named_rings.membership.membership import Membership
+from uring.client.named_rings.membership import Membership
 from uring.client.named_rings.options import JoinOptions
 from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.serving.blocks import Admission
-from uring.client.named_rings.storage.storage import VnodeStorage
+from uring.client.named_rings.serving import Admission
+from uring.client.named_rings.storage import VnodeStorage
 from uring.client.named_rings.worker import RingWorker
 from uring.client.problems import Problem
 from uring.client.routers.key_table import KeyTable

@@ -5,9 +5,9 @@ from __future__ import annotations
 from operator import attrgetter
 
 from uring.client.named_rings.errors import NotOwner
+from uring.client.named_rings.gates import Gates, Ownership
 from uring.client.named_rings.resources import Resources
-from uring.client.named_rings.serving.blocks import Admission
-from uring.client.named_rings.serving.gates import Gates, Ownership
+from uring.client.named_rings.serving import Admission
 from uring.client.routers.capacity import Capacity
 from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.key_table import KeyTable

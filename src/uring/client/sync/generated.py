@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from uring.client.locks.elections import Leadership as CoreLeadership
     from uring.client.locks.lock import Lock as CoreLock
     from uring.client.named_rings.ring import Ring as CoreRing
-    from uring.client.named_rings.storage.storage import BlockingStorage as VnodeStorage
+    from uring.client.named_rings.storage import BlockingStorage as VnodeStorage
     from uring.client.named_rings.worker import RingWorker as CoreRingWorker
     from uring.client.partitions.partition import Partition as CorePartition
     from uring.client.partitions.partitions import Partitions as CorePartitions

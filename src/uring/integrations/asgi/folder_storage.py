@@ -8,9 +8,9 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
-from uring.client.named_rings.backups.options import KEEP_SECONDS, backup_of
+from uring.client.named_rings.backups.shared.options import KEEP_SECONDS, backup_of
 from uring.client.named_rings.folders.storage import FolderStorage as BlockingFolderStorage
-from uring.client.named_rings.storage.storage import binder_of
+from uring.client.named_rings.storage import binder_of
 from uring.utils.runtime.asyncio import AsyncioRuntime
 from uring.utils.runtime.thread_pool import ReusedThreads
 

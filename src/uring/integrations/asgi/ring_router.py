@@ -11,7 +11,7 @@ from uring.client import VnodeStorage
 from uring.client.argument_checks import check_timeout
 from uring.client.asyncio import Client
 from uring.client.named_rings.options import check_worker_options
-from uring.client.named_rings.storage.storage import check_storage
+from uring.client.named_rings.storage import check_storage
 from uring.client.routers.options import check_forwarding_port, check_key_options
 from uring.client.routers.ring_owners import RingOwners
 from uring.integrations.asgi.interface import App

@@ -8,8 +8,8 @@ from pathlib import PurePosixPath
 from tests.selection import slow
 from tests.support.buckets.proxy import running_proxy
 from tests.support.buckets.servers import shared_moto
-from uring.client.named_rings.backups.stores import bucket, pool
-from uring.client.named_rings.backups.stores.bucket import BucketStaging, BucketStore
+from uring.client.named_rings.backups.shared import bucket, stores
+from uring.client.named_rings.backups.shared.bucket import BucketStaging, BucketStore
 
 
 class ObjectPath:
@@ -71,7 +71,9 @@ class InBucket:
         moto = shared_moto()
         self.proxy = self.enterContext(running_proxy(moto))
         self.enterContext(self.proxy.endpoint.selected())
-        self.patch(pool, "ThreadPoolExecutor", lambda it: self.enterContext(ThreadPoolExecutor(it)))
+        self.patch(
+            stores, "ThreadPoolExecutor", lambda it: self.enterContext(ThreadPoolExecutor(it))
+        )
         url = f"s3://{moto.create_bucket()}/backup"
         return ObjectPath(moto.objects(url), url)
 
@@ -80,7 +82,7 @@ class InBucket:
 
         def without_cleanup_threads(store, location, heartbeat):
             initialize(store, location, heartbeat)
-            store.cleanups = pool.Pool(0, heartbeat)
+            store.cleanups = stores.Pool(0, heartbeat)
 
         self.patch(BucketStore, "__init__", without_cleanup_threads)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.support.disk import directory_in_memory
-from uring.client.named_rings.backups.patterns import Patterns
+from uring.client.named_rings.backups.shared.options import Patterns
 
 SIDECARS = ("-wal", "-shm", "-journal")
 FAMILIES = (

@@ -15,22 +15,12 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.backups import copier
-from uring.client.named_rings.backups.child import (
-    backup_clock,
-    basis,
-    capture,
-    claim,
-    databases,
-    independent_files,
-    listing,
-    live_database,
-    owned_vnode,
-    pruning,
-    sequence,
-)
-from uring.client.named_rings.backups.copier import Copier
-from uring.client.named_rings.backups.messages import (
+from uring.client.named_rings.backups.child_process import capture, identity, pruning, sqlite_copies
+from uring.client.named_rings.backups.child_process import main as main_module
+from uring.client.named_rings.backups.child_process import manifests as manifests_module
+from uring.client.named_rings.backups.child_process.main import Copier
+from uring.client.named_rings.backups.shared.format import Owner, Pass, seal
+from uring.client.named_rings.backups.shared.messages import (
     Failed,
     Flush,
     Open,
@@ -38,13 +28,11 @@ from uring.client.named_rings.backups.messages import (
     Stage,
     StoreProgress,
 )
-from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.reading.restoring import Reader
-from uring.client.named_rings.backups.records import Owner, Pass, seal
+from uring.client.named_rings.backups.shared.options import Patterns
+from uring.client.named_rings.backups.shared.restoring import Reader
 from uring.client.named_rings.errors import BackupError
-from uring.client.named_rings.folders import snapshot
-from uring.client.named_rings.folders.restored import RESTORED_NAME
-from uring.client.named_rings.folders.root import RECORD_NAME
+from uring.client.named_rings.folders import files as files_module
+from uring.client.named_rings.folders.root import RECORD_NAME, RESTORED_NAME
 
 RING = "files"
 SIZE = 4
@@ -207,20 +195,20 @@ class BackupTestCase(FolderTestCase):
             sleep=self.clock.advance,
         )
         for module in (
-            backup_clock,
-            basis,
+            pruning,
+            manifests_module,
             capture,
-            claim,
-            copier,
-            databases,
-            independent_files,
-            listing,
-            live_database,
-            owned_vnode,
-            sequence,
+            identity,
+            main_module,
+            capture,
+            capture,
+            capture,
+            sqlite_copies,
+            manifests_module,
+            identity,
         ):
             self.patch(module, "time", fake_time)
-        self.patch(snapshot, "TICK_SECONDS", 0.005)
+        self.patch(files_module, "TICK_SECONDS", 0.005)
         self.backup = self.create_backup()
         self.a = Machine(self, "a", token=1)
         self.b = Machine(self, "b", token=2)

@@ -21,12 +21,12 @@ from tests.client.named_rings.folders.support import content, fill
 from tests.selection import slow
 from tests.support.buckets.faults import refusal
 from tests.support.buckets.proxy import Reply
-from uring.client.named_rings.backups.child.capture import Capture
-from uring.client.named_rings.backups.messages import Done, Download, Identify, StoreProgress
-from uring.client.named_rings.backups.stores.bucket import PRUNE_SECONDS
+from uring.client.named_rings.backups.child_process.capture import Capture
+from uring.client.named_rings.backups.shared.bucket import PRUNE_SECONDS
+from uring.client.named_rings.backups.shared.messages import Done, Download, Identify, StoreProgress
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.swapping import PREFETCHED_NAME, Swap
-from uring.client.named_rings.orders.source import Load
+from uring.client.named_rings.storage import Load
 from uring.core.recipes.rings import Order
 
 

@@ -16,19 +16,13 @@ from tests.client.named_rings.backups.support import (
     notes,
 )
 from tests.client.named_rings.folders.support import content, fill, write_sparse
-from uring.client.named_rings.backups.child import (
-    contents,
-    databases,
-    listing,
-    live_database,
-    scratch,
-)
-from uring.client.named_rings.backups.child.listing import Listing
-from uring.client.named_rings.backups.child.scratch import Scratch
-from uring.client.named_rings.backups.records import CHUNK_BYTES
+from uring.client.named_rings.backups.child_process import capture, scratch, sqlite_copies
+from uring.client.named_rings.backups.child_process.capture import Listing
+from uring.client.named_rings.backups.child_process.scratch import Scratch
+from uring.client.named_rings.backups.shared.format import CHUNK_BYTES
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import space
-from uring.client.named_rings.folders.extents import find_extents
+from uring.client.named_rings.folders.files import find_extents
 
 
 class FileTests(BackupTestCase):
@@ -126,7 +120,7 @@ class SkipTests(BackupTestCase):
         self.assertEqual(self.copies, [])
 
     def test_unchanged_files_are_not_even_opened(self):
-        self.patch(listing, "_read_start", self.fail)
+        self.patch(capture, "_read_start", self.fail)
         self.assertFalse(self.a.back_up().is_new)
 
     def test_a_log_whose_status_cannot_be_read_does_not_count_as_empty(self):
@@ -153,7 +147,7 @@ class SkipTests(BackupTestCase):
         self.assertEqual((notes(restored / "db"), (restored / "x").read_text()), (["one"], "1"))
 
     def test_a_file_whose_timestamp_had_not_settled_is_read_again(self):
-        self.patch(contents, "SETTLED_SECONDS", 10**6)
+        self.patch(capture, "SETTLED_SECONDS", 10**6)
         self.a.back_up({"x": b"22"})
         self.a.back_up()
         self.assertEqual(len(self.copies), 2)
@@ -306,7 +300,7 @@ class DatabaseTests(BackupTestCase):
         add_note(self.path, "one")
         self.a.back_up()
         complete_at = self.a.began
-        self.patch(live_database, "LOCK_SECONDS", 0.01)
+        self.patch(sqlite_copies, "LOCK_SECONDS", 0.01)
         Application(self, self.path).run("INSERT INTO notes VALUES ('two'); BEGIN EXCLUSIVE")
         self.assertIn("database is locked", self.a.back_up().stale)
         self.check_restores(["one"])
@@ -316,13 +310,13 @@ class DatabaseTests(BackupTestCase):
         application = Application(self, self.path)
         application.run("CREATE TABLE notes (text); BEGIN EXCLUSIVE")
         application.run("INSERT INTO notes VALUES ('one')")
-        self.after_first(live_database.time, "sleep", lambda: application.run("COMMIT"))
+        self.after_first(sqlite_copies.time, "sleep", lambda: application.run("COMMIT"))
         self.assertEqual(self.a.back_up().stale, "")
         self.check_restores(["one"])
 
     def test_a_file_that_only_begins_like_a_database_is_stored_as_it_is(self):
         waits = []
-        self.after_each(live_database.time, "sleep", lambda: waits.append(None))
+        self.after_each(sqlite_copies.time, "sleep", lambda: waits.append(None))
         add_note(self.path, bytes(9000))
         files = {"db": self.path.read_bytes()[:9000], "upload": b"SQLite format 3\0" + bytes(5000)}
         self.assertEqual(self.a.back_up(files).stale, "")
@@ -338,7 +332,7 @@ class DatabaseTests(BackupTestCase):
         self.check_restores([bytes(9000)])
 
     def test_a_locked_new_database_is_not_stored_as_a_plain_file(self):
-        self.patch(live_database, "LOCK_SECONDS", 0)
+        self.patch(sqlite_copies, "LOCK_SECONDS", 0)
         Application(self, self.path).run("CREATE TABLE notes (text); BEGIN EXCLUSIVE")
         self.assertIn("database is locked", self.a.back_up().stale)
         self.assert_restores({})
@@ -371,7 +365,7 @@ class DatabaseTests(BackupTestCase):
     def test_an_unexpected_error_makes_only_its_database_stale(self):
         for name in ("db", "other"):
             add_note(self.a.folder / name, "one")
-        self.after_first(databases, "check", lambda: b"\xff".decode())
+        self.after_first(capture, "check", lambda: b"\xff".decode())
         self.assertIn("db cannot be copied: 'utf-8' codec", self.a.back_up({"x": b"1"}).stale)
         self.assertEqual(sorted(os.listdir(self.restored())), ["other", "x"])
 
@@ -396,9 +390,9 @@ class DatabaseTests(BackupTestCase):
 
         def read_late(path):
             application.run("CLOSE")
-            return live_database.read_log_version(path)
+            return sqlite_copies.read_log_version(path)
 
-        self.patch(databases, "read_log_version", read_late)
+        self.patch(capture, "read_log_version", read_late)
         self.a.back_up()
         self.check_restores(["one", "two"])
 
@@ -440,7 +434,7 @@ class DatabaseTests(BackupTestCase):
             self.assertEqual(self.a.back_up(mapped=["db-journal"]).stale, "")
 
     def test_only_a_sidecars_name_is_tested_for_an_index(self):
-        files = {"x": b"1", "None-shm": listing._WAL_INDEX_HEADER, "None": b"2"}
+        files = {"x": b"1", "None-shm": capture._WAL_INDEX_HEADER, "None": b"2"}
         self.a.back_up(files)
         self.assert_restores(files)
 
@@ -453,7 +447,7 @@ class DatabaseTests(BackupTestCase):
 
     def test_the_backups_folder_is_not_touched_while_a_database_is_held(self):
         add_note(self.path, bytes(3 * CHUNK_BYTES))
-        self.patch(live_database, "ATTEMPTS_BEFORE_SHARED_LOCK", 0)
+        self.patch(sqlite_copies, "ATTEMPTS_BEFORE_SHARED_LOCK", 0)
         self.a.open()
         before = content(self.backup)
         held = []

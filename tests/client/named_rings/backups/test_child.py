@@ -18,17 +18,17 @@ from tests.client.named_rings.backups.support import (
 from tests.selection import real_starts, slow
 from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.named_rings.backups.copier import HEARTBEAT_SECONDS, _Heartbeat
-from uring.client.named_rings.backups.messages import Opened, Stage, Staged, Working
-from uring.client.named_rings.backups.options import BackupOptions
-from uring.client.named_rings.backups.worker import child
-from uring.client.named_rings.backups.worker.child import Child
+from uring.client.named_rings.backups.child_process.main import HEARTBEAT_SECONDS, _Heartbeat
+from uring.client.named_rings.backups.shared.messages import Opened, Stage, Staged, Working
+from uring.client.named_rings.backups.shared.options import BackupOptions
+from uring.client.named_rings.backups.worker_process import child_connection
+from uring.client.named_rings.backups.worker_process.child_connection import Child
 from uring.client.named_rings.errors import BackupError
 
 PARENT = """
 import os, sys, time
-from uring.client.named_rings.backups.worker.child import Child
-from uring.client.named_rings.backups.options import BackupOptions
+from uring.client.named_rings.backups.worker_process.child_connection import Child
+from uring.client.named_rings.backups.shared.options import BackupOptions
 child = Child(BackupOptions("/a", "/b", 1, 1), "/c")
 child.start()
 if os.fork():
@@ -93,7 +93,7 @@ class ChildTests(BackupTestCase):
         application = Application(self, self.a.folder / "db")
         application.run("CREATE TABLE notes (text); BEGIN EXCLUSIVE")
         # While it waits for the lock, its heartbeats are further apart than this.
-        self.patch(child, "DATABASE_SECONDS", 0.05)
+        self.patch(child_connection, "DATABASE_SECONDS", 0.05)
         self.assert_fails(BackupError, "has held a database for 0.05 s", self.stage)
         self.check_is_replaced()
         application.run("COMMIT")
@@ -101,7 +101,7 @@ class ChildTests(BackupTestCase):
 
     def test_a_child_that_hangs_elsewhere_is_killed(self):
         os.kill(self.process.pid, signal.SIGSTOP)
-        short = self.patch(child, "STALL_SECONDS", 0.2)
+        short = self.patch(child_connection, "STALL_SECONDS", 0.2)
         self.assert_fails(BackupError, "hangs; check the volume", self.stage)
         short.restore()
         self.check_is_replaced()
@@ -116,7 +116,7 @@ class ChildTests(BackupTestCase):
         self.addCleanup(self.process.wait, WAIT_SECONDS)
         self.addCleanup(self.process.kill)
         self.patch(self.process, "kill", lambda: None)
-        self.patch(child, "EXIT_SECONDS", 0.01)
+        self.patch(child_connection, "EXIT_SECONDS", 0.01)
         self.assert_fails(BackupError, "hangs", self.child.start)
 
     def test_the_child_does_not_keep_the_servers_socket_open(self):

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from tests.client.named_rings.backups.both_stores import for_both_stores
 from tests.client.named_rings.backups.support import HOUR, SIZE, BackupTestCase, Machine
 from tests.client.named_rings.folders.support import content, fill
-from uring.client.named_rings.backups.child.scratch import Scratch
-from uring.client.named_rings.backups.reading import silence
-from uring.client.named_rings.backups.records import Pass, Progress
+from uring.client.named_rings.backups.child_process.scratch import Scratch
+from uring.client.named_rings.backups.shared import restoring
+from uring.client.named_rings.backups.shared.format import Pass, Progress
 from uring.client.named_rings.errors import BackupError
 
 
@@ -102,7 +102,7 @@ class ClaimTests(BackupTestCase):
     def test_the_vnodes_are_read_only_at_first_and_once_in_each_silence(self):
         slow = self.add_slow_worker()
         reads = []
-        self.after_each(silence, "read_states", lambda: reads.append(1))
+        self.after_each(restoring, "read_states", lambda: reads.append(1))
         self.assert_refused()
         self.assertEqual(reads, [])  # all intervals are equal
         self.b.restart()

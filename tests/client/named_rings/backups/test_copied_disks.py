@@ -8,7 +8,7 @@ from tests.client.named_rings.backups.support import SIZE, notes
 from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.named_rings import worker
-from uring.client.named_rings.backups.worker import child, peer_check, worker_backup
+from uring.client.named_rings.backups.worker_process import child_connection, worker_backup
 from uring.client.wrappers import core_of
 
 
@@ -145,7 +145,7 @@ class OutdatedWorkerTests(OutdatedDiskTestCase):
     def test_a_backup_that_hangs_from_the_start_delays_moves_only_briefly(self):
         self.patch(worker_backup, "FIRST_LOOK_SECONDS", 0.2)
         self.patch(worker, "LAST_ROUND_SECONDS", 0)
-        self.patch(child, "STALL_SECONDS", 3600)
+        self.patch(child_connection, "STALL_SECONDS", 3600)
         (self.backup / "backup.json").unlink()
         os.mkfifo(self.backup / "backup.json")
         with self.join("a"), self.join("b", backup=None):
@@ -159,7 +159,7 @@ class OutdatedWorkerTests(OutdatedDiskTestCase):
 
 class SeveralWorkersTests(CopyTestCase):
     def test_a_worker_that_has_kept_the_original_of_a_moved_backup_is_reported(self):
-        self.patch(peer_check, "BEHIND_SECONDS", 0)
+        self.patch(worker_backup, "BEHIND_SECONDS", 0)
         with self.join("a"), self.join("b"):
             self.assertTrue(self.ring.wait(WAIT_SECONDS))
             self.wait_until_healthy("a", "b")

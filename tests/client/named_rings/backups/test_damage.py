@@ -17,7 +17,7 @@ from tests.client.named_rings.backups.support import (
     overwrite,
 )
 from tests.support.waiting import WAIT_SECONDS
-from uring.client.named_rings.backups.child import copied_database
+from uring.client.named_rings.backups.child_process import sqlite_recovery
 from uring.client.named_rings.errors import BackupError
 
 
@@ -108,6 +108,6 @@ class DamageTests(BackupTestCase):
 
     def test_a_long_check_sends_heartbeats(self):
         heartbeat = threading.Event()
-        self.patch(copied_database, "HEARTBEAT_SECONDS", 0.001)
-        self.patch(copied_database, "_check_size", lambda *_: heartbeat.wait(WAIT_SECONDS))
-        self.assertIs(copied_database.check(str(self.path), heartbeat.set), True)
+        self.patch(sqlite_recovery, "HEARTBEAT_SECONDS", 0.001)
+        self.patch(sqlite_recovery, "_check_size", lambda *_: heartbeat.wait(WAIT_SECONDS))
+        self.assertIs(sqlite_recovery.check(str(self.path), heartbeat.set), True)

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from tests.client.named_rings.backups.support import NO_SPACE, BackupTestCase
 from tests.client.named_rings.folders.support import content, fill
-from uring.client.named_rings.backups.reading import restoring
-from uring.client.named_rings.backups.reading.target import filling
-from uring.client.named_rings.folders import staging
+from uring.cli.ring_restore.target import filling
+from uring.client.named_rings.backups.shared import restoring
+from uring.client.named_rings.folders import loading
 from uring.core.recipes.rings import Order
 
 NOBODY = 65534
@@ -86,7 +86,7 @@ class FolderModeTests(BackupTestCase):
         self.assertEqual(content(self.target.path(1)), {})
 
     def test_a_move_that_fails_after_setting_the_modes_can_be_retried(self):
-        patch = self.patch(staging, "sync_directory", NO_SPACE)
+        patch = self.patch(loading, "sync_directory", NO_SPACE)
         self.assertRaises(OSError, self.load, self.pieces)
         patch.restore()
         self.target.drop(1)

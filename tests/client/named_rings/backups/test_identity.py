@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from tests.client.named_rings.backups.both_stores import folder_only, for_both_stores
 from tests.client.named_rings.backups.support import BackupTestCase, failing
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.backups.messages import StoreProgress
-from uring.client.named_rings.backups.options import backup_of
+from uring.client.named_rings.backups.shared.messages import StoreProgress
+from uring.client.named_rings.backups.shared.options import backup_of
 from uring.client.named_rings.errors import BackupError
 from uring.client.sync import Client, FolderStorage
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage

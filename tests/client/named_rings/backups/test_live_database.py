@@ -6,10 +6,13 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.client.named_rings.backups.support import Application, BackupTestCase, notes, overwrite
-from uring.client.named_rings.backups.child import live_database, scratch
-from uring.client.named_rings.backups.child.live_database import KeepsChanging, copy_database
-from uring.client.named_rings.backups.child.scratch import Changed, Scratch
-from uring.client.named_rings.backups.child.sqlite_locks import Lock
+from uring.client.named_rings.backups.child_process import scratch, sqlite_copies
+from uring.client.named_rings.backups.child_process.scratch import Changed, Scratch
+from uring.client.named_rings.backups.child_process.sqlite_copies import (
+    KeepsChanging,
+    Lock,
+    copy_database,
+)
 
 ROWS = 60
 CREATE = (
@@ -31,7 +34,7 @@ class LiveTestCase(BackupTestCase):
         self.chunks_read = 0
         self.midway = lambda: None
         self.patch(scratch, "split_into_chunks", self.split_in_half)
-        self.after_each(live_database._Attempt, "__init__", self.count_attempt)
+        self.after_each(sqlite_copies._Attempt, "__init__", self.count_attempt)
 
     def count_attempt(self):
         self.attempts += 1
@@ -91,7 +94,7 @@ class ConsistencyTests(LiveTestCase):
         def measure():
             sizes.extend(each.stat().st_size for each in self.base.glob("copies/*-wal"))
 
-        self.after_first(live_database._Attempt, "run", measure)
+        self.after_first(sqlite_copies._Attempt, "run", measure)
         self.assert_copies(13, attempts=1)
         self.assertEqual(sizes, [32 + ROWS * (24 + 4096)])
 
@@ -111,13 +114,13 @@ class ConsistencyTests(LiveTestCase):
         def update():
             self.application.run(UPDATE)
 
-        self.in_attempts(lambda: self.after_first(live_database._Attempt, "_has_changed", update))
+        self.in_attempts(lambda: self.after_first(sqlite_copies._Attempt, "_has_changed", update))
         self.assert_copies(11, attempts=2)
 
     def test_a_change_that_leaves_the_timestamps_equal_precedes_the_copy(self):
         self.create("delete")
-        self.patch(live_database, "version_of", lambda status: ())
-        self.after_first(live_database, "wait_for_next_tick", lambda: self.application.run(UPDATE))
+        self.patch(sqlite_copies, "version_of", lambda status: ())
+        self.after_first(sqlite_copies, "wait_for_next_tick", lambda: self.application.run(UPDATE))
         self.assert_copies(11, attempts=1)
 
     def test_a_half_written_file_without_a_journal_is_not_copied(self):
@@ -142,7 +145,7 @@ class ConsistencyTests(LiveTestCase):
 
     def test_an_attempt_ends_as_soon_as_it_cannot_count(self):
         self.create("delete")
-        self.patch(live_database, "ATTEMPTS", 1)
+        self.patch(sqlite_copies, "ATTEMPTS", 1)
         self.in_attempts(UPDATE)
         self.assertRaises(KeepsChanging, self.copy)
         self.assertEqual(self.chunks_read, 1)
@@ -160,7 +163,7 @@ class ConsistencyTests(LiveTestCase):
     def test_a_hot_journal_does_not_count_if_the_application_has_recovered_first(self):
         self.create("delete", SPILL)
         self.application.kill()
-        self.after_first(live_database._Attempt, "run", lambda: notes(self.path))
+        self.after_first(sqlite_copies._Attempt, "run", lambda: notes(self.path))
         self.assertRaises(Changed, self.copy)
 
     def test_a_database_with_wal_and_exclusive_locking_is_copied(self):
@@ -211,13 +214,13 @@ class LockTests(LiveTestCase):
         self.create("delete")
         errors = []
         self.midway = lambda: errors.append(self.application.error_of(UPDATE))
-        self.after_first(live_database._Locks, "__exit__", lambda: self.application.run(UPDATE))
+        self.after_first(sqlite_copies._Locks, "__exit__", lambda: self.application.run(UPDATE))
         self.assert_copies(13, attempts=4)
         self.assertEqual(errors, ["", "", "", "database is locked"])
 
     def test_the_shared_lock_is_released_if_the_mode_has_just_changed(self):
         self.create("delete")
-        self.patch(live_database, "ATTEMPTS_BEFORE_SHARED_LOCK", 0)
+        self.patch(sqlite_copies, "ATTEMPTS_BEFORE_SHARED_LOCK", 0)
 
         def switch_and_acquire(lock, file):
             patch.restore()
@@ -229,7 +232,7 @@ class LockTests(LiveTestCase):
         self.assert_copies(11, attempts=2)
 
     def test_the_last_resort_follows_two_failed_passes_for_as_long_as_it_is_needed(self):
-        self.patch(live_database, "ATTEMPTS", 2)
+        self.patch(sqlite_copies, "ATTEMPTS", 2)
         self.create("wal")
         passes = []
         for is_busy in (True, True, True, True, False, True):

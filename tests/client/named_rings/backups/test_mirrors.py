@@ -27,11 +27,16 @@ from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import fill
 from tests.support.waiting import wait_until
 from uring.cli.main import main
-from uring.client.named_rings.backups.child import databases, live_database, mirrors, scratch
-from uring.client.named_rings.backups.child.draft import Draft
-from uring.client.named_rings.backups.child.mirrors import COMPARISON_SECONDS, Mirror
-from uring.client.named_rings.backups.messages import Identify
-from uring.client.named_rings.backups.options import MIRRORS_NAME
+from uring.client.named_rings.backups.child_process import (
+    capture,
+    scratch,
+    sqlite_copies,
+    sqlite_mirrors,
+)
+from uring.client.named_rings.backups.child_process.manifests import Draft
+from uring.client.named_rings.backups.child_process.sqlite_mirrors import COMPARISON_SECONDS, Mirror
+from uring.client.named_rings.backups.shared.messages import Identify
+from uring.client.named_rings.backups.shared.options import MIRRORS_NAME
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import space
 from uring.client.named_rings.folders.space import NoSpace, Reservation
@@ -71,15 +76,17 @@ class MirrorTestCase(BackupTestCase):
 
     def setUp(self):
         super().setUp()
-        self.patch(mirrors, "DATABASE_BYTES_MIN", 1)
-        self.patch(mirrors, "time", SimpleNamespace(time=time.time, monotonic=self.clock.seconds))
-        for module in (mirrors, scratch):
+        self.patch(sqlite_mirrors, "DATABASE_BYTES_MIN", 1)
+        self.patch(
+            sqlite_mirrors, "time", SimpleNamespace(time=time.time, monotonic=self.clock.seconds)
+        )
+        for module in (sqlite_mirrors, scratch):
             self.patch(module, "CHUNK_BYTES", CHUNK)
         self.patch(space, "_caches", set())
         self.a.restart()
         self.work = []
         self.after_each(Mirror, "compare", lambda: self.work.append("compare"))
-        self.after_each(databases, "check", lambda: self.work.append("check"))
+        self.after_each(capture, "check", lambda: self.work.append("check"))
         self.after_each(Draft, "_add_chunk", lambda: self.work.append("hash"))
         self.path = self.a.folder / "db"
         self.log = self.a.folder / "db-wal"
@@ -124,7 +131,7 @@ class ComparisonTests(MirrorTestCase):
         self.assertEqual(self.work, ["compare", "check", "hash", "hash"])
 
     def test_only_the_blocks_that_differ_are_written(self):
-        self.patch(mirrors, "BLOCK_BYTES", PAGE)
+        self.patch(sqlite_mirrors, "BLOCK_BYTES", PAGE)
         written = []
 
         def pwrite(descriptor, data, offset, original=os.pwrite):
@@ -139,7 +146,7 @@ class ComparisonTests(MirrorTestCase):
         self.assert_backs_up(f"{RESTART}; {update(20)}", [1, 20])
 
     def test_a_page_that_spans_two_chunks_changes_both(self):
-        for module in (mirrors, scratch):
+        for module in (sqlite_mirrors, scratch):
             self.patch(module, "CHUNK_BYTES", 1000)
         self.back_up(update(2))
         self.assert_backs_up(update(20), [1, 2, 20])
@@ -253,14 +260,14 @@ class LogTests(MirrorTestCase):
             (copy,) = self.a.directory.glob("*/*-wal")
             overwrite(copy, 100, b"damage")
 
-        self.after_first(live_database._Attempt, "_copy_sidecar", damage_the_copy)
+        self.after_first(sqlite_copies._Attempt, "_copy_sidecar", damage_the_copy)
         self.assert_backs_up(update(30), [1, 10, 20, 30])
 
     def test_a_log_without_commits_does_not_vouch_for_its_successor(self):
         self.back_up(f"CLOSE; {SPILL}")
         replace_log = f"ROLLBACK; {update(10)}; CLOSE; {update(20)}"
         # That is after the attempt has noted the file's version, and before it opens the log.
-        self.after_first(live_database, "_uses_wal", lambda: self.application.run(replace_log))
+        self.after_first(sqlite_copies, "_uses_wal", lambda: self.application.run(replace_log))
         self.assert_backs_up("UPDATE notes SET text = 8", [1, 10, 20])
 
     def test_a_log_that_starts_again_during_the_attempt_is_not_applied_alone(self):
@@ -272,7 +279,7 @@ class LogTests(MirrorTestCase):
 
     def test_a_comparison_that_was_cut_off_is_finished_and_checked(self):
         self.clock.advance(COMPARISON_SECONDS)
-        patch = self.patch(live_database._Attempt, "recover", raise_changed)
+        patch = self.patch(sqlite_copies._Attempt, "recover", raise_changed)
         self.assertNotEqual(self.back_up(update(10)).stale, "")
         patch.restore()
         self.assert_backs_up(update(20), [1, 10, 20])
@@ -334,7 +341,7 @@ class OwedCheckTests(MirrorTestCase):
 
     def test_a_comparison_that_fails_does_not_postpone_the_check(self):
         self.clock.advance(COMPARISON_SECONDS)
-        patch = self.patch(live_database._Attempt, "recover", raise_changed)
+        patch = self.patch(sqlite_copies._Attempt, "recover", raise_changed)
         self.assertNotEqual(self.back_up().stale, "")
         patch.restore()
         self.assert_names_the_checked_state(self.back_up())
@@ -434,7 +441,7 @@ class OtherProgramTests(MirrorTestCase):
         self.check_harm_after(Mirror, "recover", "SELECT 1")
 
     def test_a_mirror_that_is_changed_during_a_comparison_is_not_stored(self):
-        self.check_harm_after(live_database._Attempt, "_check", RESTART)
+        self.check_harm_after(sqlite_copies._Attempt, "_check", RESTART)
 
     def test_damage_that_only_the_mirror_has_is_not_reported(self):
         self.patch(Mirror, "verify", lambda mirror: None)
@@ -449,7 +456,7 @@ class OtherProgramTests(MirrorTestCase):
 
 class CacheTests(MirrorTestCase):
     def test_a_small_database_has_no_mirror(self):
-        self.patch(mirrors, "DATABASE_BYTES_MIN", self.path.stat().st_size + 1)
+        self.patch(sqlite_mirrors, "DATABASE_BYTES_MIN", self.path.stat().st_size + 1)
         self.assert_backs_up(update(20), [1, 20])
         self.assertEqual(self.mirrors(), [])
 
@@ -547,7 +554,7 @@ class CacheTests(MirrorTestCase):
         patch = self.after_each(
             Mirror, "compare", lambda: self.application.run(f"{update(20)}; CLOSE")
         )
-        self.patch(live_database, "ATTEMPTS", 2)
+        self.patch(sqlite_copies, "ATTEMPTS", 2)
         self.assertIn("kept changing", self.back_up("CLOSE").stale)
         patch.restore()
         self.assert_backs_up("SELECT 1", [1, 20])
@@ -559,7 +566,7 @@ class WorkerTests(WorkerTestCase):
         return list(self.base.glob(f"a/ring/{MIRRORS_NAME}/*"))
 
     def back_up_large_database(self, joined):
-        self.write(joined, 1, "x" * mirrors.DATABASE_BYTES_MIN)
+        self.write(joined, 1, "x" * sqlite_mirrors.DATABASE_BYTES_MIN)
         wait_until(lambda: sum(map(os.path.getsize, self.mirrors())), "a mirror", ignoring=OSError)
 
     def test_a_stopping_worker_deletes_its_mirrors(self):

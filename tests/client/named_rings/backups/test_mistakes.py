@@ -9,7 +9,7 @@ from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import fill
 from tests.support.waiting import wait_until
 from uring.client.asyncio import Client as AsyncioClient
-from uring.client.named_rings.folders.restored import RESTORED_NAME
+from uring.client.named_rings.folders.root import RESTORED_NAME
 from uring.client.sync import Client
 from uring.errors import Conflict
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage

@@ -14,9 +14,9 @@ from tests.client.named_rings.backups.support import (
     overwrite,
 )
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.backups.child import databases, listing, scratch
-from uring.client.named_rings.backups.child.scratch import Scratch
-from uring.client.named_rings.backups.patterns import Patterns
+from uring.client.named_rings.backups.child_process import capture, scratch, sqlite_copies
+from uring.client.named_rings.backups.child_process.scratch import Scratch
+from uring.client.named_rings.backups.shared.options import Patterns
 from uring.client.sync import FolderStorage
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage
 
@@ -36,7 +36,7 @@ class PatternTests(BackupTestCase):
     def test_excluded_files_folders_and_sidecars_are_not_opened(self):
         (self.a.folder / "link.part").symlink_to("x")
         names = "uploads/x.part", "db.part", "db.part-wal", "db.part-shm", "cache/a/b", "my café"
-        for module in (listing, scratch):
+        for module in (capture, scratch):
             self.patch(module, "open_live", self.fail)
         self.assertEqual(self.a.back_up(dict.fromkeys(names, b"1"), mapped=names).stale, "")
         self.assertEqual(self.names(), [])
@@ -78,7 +78,7 @@ class PatternTests(BackupTestCase):
             add_note(self.a.folder / "uploads/db", "two")
 
         add_note(self.a.folder / "db", "one")
-        self.after_first(databases, "copy_database", change)
+        self.after_first(sqlite_copies, "copy_database", change)
         self.assertEqual(self.a.back_up({"old.jpg": b"1"}).stale, "")
         self.assertEqual(self.names(), ["db", "new.jpg", "old.jpg", "uploads/db"])
 

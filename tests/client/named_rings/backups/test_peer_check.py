@@ -6,8 +6,8 @@ from twisted.internet.defer import ensureDeferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.named_rings.backups.worker.peer_check import PeerCheck
-from uring.client.named_rings.backups.worker.status import PeerRecord
+from uring.client.named_rings.backups.worker_process.rounds import PeerRecord
+from uring.client.named_rings.backups.worker_process.worker_backup import PeerCheck
 from uring.core.recipes.worker_reports import BackupReport, WorkerReport
 from uring.errors import Unavailable
 

@@ -14,12 +14,12 @@ from tests.client.named_rings.backups.support import (
     failing,
 )
 from tests.client.named_rings.folders.support import content, fill
-from uring.client.named_rings.backups.child import pruning
-from uring.client.named_rings.backups.child.backup_clock import BackupClock
-from uring.client.named_rings.backups.child.capture import Capture
-from uring.client.named_rings.backups.layout import VnodeFolder
-from uring.client.named_rings.backups.stores import folder as folder_store
-from uring.client.named_rings.backups.stores.folder import FolderStaging
+from uring.client.named_rings.backups.child_process import pruning
+from uring.client.named_rings.backups.child_process.capture import Capture
+from uring.client.named_rings.backups.child_process.pruning import BackupClock
+from uring.client.named_rings.backups.shared import stores as folder_store
+from uring.client.named_rings.backups.shared.format import VnodeFolder
+from uring.client.named_rings.backups.shared.stores import FolderStaging
 from uring.client.named_rings.errors import BackupError
 
 OVERTAKEN = "another process has changed its backup"

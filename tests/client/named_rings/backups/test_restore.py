@@ -29,12 +29,11 @@ from tests.client.named_rings.backups.support import (
 from tests.client.named_rings.folders.support import content, fill
 from uring.cli import exit_codes
 from uring.cli.main import main
-from uring.cli.ring_restore import command
-from uring.client.named_rings.backups.layout import VnodeFolder
-from uring.client.named_rings.backups.reading import history, restoring, target
-from uring.client.named_rings.backups.reading.restoring import Reader
-from uring.client.named_rings.backups.records import Entry
-from uring.client.named_rings.storage.storage import Binding, binder_of
+from uring.cli.ring_restore import command, target
+from uring.client.named_rings.backups.shared import restoring
+from uring.client.named_rings.backups.shared.format import Entry, VnodeFolder
+from uring.client.named_rings.backups.shared.restoring import Reader
+from uring.client.named_rings.storage import Binding, binder_of
 from uring.client.sync import FolderStorage
 from uring.errors import Conflict
 
@@ -361,7 +360,7 @@ class PruningTests(CommandTestCase):
 
     def test_the_pruning_of_an_earlier_state_does_not_restart_the_choice(self):
         self.a.back_up({"x": b"later"})
-        self.patch(history, "ATTEMPTS", 1)
+        self.patch(restoring, "ATTEMPTS", 1)
         self.after_first(VnodeFolder, "list", (self.backup / "1/1.json").unlink)
         self.assert_restores({"x": b"later"})
 

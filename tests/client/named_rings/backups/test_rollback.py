@@ -19,9 +19,9 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli.exit_codes import CONFLICT, FAILED, INTERRUPTED, OK
 from uring.cli.ring_orders import ordering, owner, rolling_back, waiting
 from uring.client.internal import change_ring, ring_state_of
-from uring.client.named_rings.backups.reading.restoring import Reader
-from uring.client.named_rings.backups.records import seal
-from uring.client.named_rings.backups.worker.folder_source import FolderSource
+from uring.client.named_rings.backups.shared.format import seal
+from uring.client.named_rings.backups.shared.restoring import Reader
+from uring.client.named_rings.backups.worker_process.load_source import FolderSource
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import swapping
 from uring.client.workers.reports import Reports

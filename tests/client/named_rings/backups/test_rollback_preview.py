@@ -7,8 +7,8 @@ from tests.client.named_rings.backups.support import RING, BackupTestCase
 from uring.cli.exit_codes import Stop
 from uring.cli.ring_orders.preview import NAMED_MAX, Preview, Rollback
 from uring.cli.ring_orders.undoing import explain_undo
-from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.selection import Selection, Tree
+from uring.client.named_rings.backups.shared.options import Patterns
+from uring.client.named_rings.backups.shared.rollback_selection import Selection, Tree
 from uring.client.named_rings.errors import BackupError
 from uring.core.recipes.rings import Order
 

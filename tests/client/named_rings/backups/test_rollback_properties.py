@@ -27,11 +27,11 @@ from tests.client.named_rings.folders.crashes import crashing_at
 from uring.cli.exit_codes import Stop
 from uring.cli.ring_orders.preview import Preview, Rollback
 from uring.cli.ring_orders.undoing import explain_undo
-from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.records import Owner, decode_name
-from uring.client.named_rings.backups.selection import Selection
+from uring.client.named_rings.backups.shared.format import Owner, decode_name
+from uring.client.named_rings.backups.shared.options import Patterns
+from uring.client.named_rings.backups.shared.rollback_selection import Selection
 from uring.client.named_rings.errors import BackupError, LoadRefused
-from uring.client.named_rings.folders.staging import remove_leftovers
+from uring.client.named_rings.folders.loading import remove_leftovers
 from uring.client.named_rings.folders.swapping import Swap, finish_swaps
 from uring.core.recipes.rings import Order
 

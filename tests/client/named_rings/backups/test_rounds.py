@@ -16,13 +16,13 @@ from tests.client.named_rings.backups.support import (
 )
 from tests.client.named_rings.folders.support import fill
 from tests.platforms.features import needs_procfs
-from uring.client.named_rings.backups.child.draft import Draft
-from uring.client.named_rings.backups.messages import Open, Stage, StoreProgress
-from uring.client.named_rings.backups.options import BackupOptions
-from uring.client.named_rings.backups.worker import rounds
-from uring.client.named_rings.backups.worker.rounds import Rounds
+from uring.client.named_rings.backups.child_process.manifests import Draft
+from uring.client.named_rings.backups.shared.messages import Open, Stage, StoreProgress
+from uring.client.named_rings.backups.shared.options import BackupOptions
+from uring.client.named_rings.backups.worker_process import rounds
+from uring.client.named_rings.backups.worker_process.rounds import Rounds
 from uring.client.named_rings.errors import BackupError, StorageRefused
-from uring.client.named_rings.serving.gates import Gates
+from uring.client.named_rings.gates import Gates
 
 INTERVAL = 10
 

@@ -26,16 +26,15 @@ from tests.client.named_rings.folders.support import content, fill
 from tests.selection import slow
 from tests.support.older_release import older_source
 from tests.support.waiting import WAIT_SECONDS
-from uring.client.named_rings.backups.child import sequence
-from uring.client.named_rings.backups.layout import BackupFolder
-from uring.client.named_rings.backups.messages import Download, StoreProgress
-from uring.client.named_rings.backups.reading.silence import activity_of
-from uring.client.named_rings.backups.reading.target import filling
-from uring.client.named_rings.backups.records import Owner
+from uring.cli.ring_restore.target import filling
+from uring.client.named_rings.backups.child_process import identity
+from uring.client.named_rings.backups.shared.format import BackupFolder, Owner
+from uring.client.named_rings.backups.shared.messages import Download, StoreProgress
+from uring.client.named_rings.backups.shared.restoring import activity_of
 from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.named_rings.folders.root import RECORD_NAME, is_sequence_name
 from uring.client.named_rings.folders.swapping import Swap
-from uring.client.named_rings.orders.source import Load
+from uring.client.named_rings.storage import Load
 from uring.core.recipes.rings import Order
 from uring.core.recipes.worker_reports import BackupReport
 from uring.utils.inputs.local_time import local_time
@@ -139,7 +138,7 @@ class CopyTests(SequenceTestCase):
 
     def test_only_one_of_two_copies_continues_although_they_write_at_the_same_moments(self):
         steps = itertools.count(1)
-        self.patch(sequence.secrets, "randbelow", lambda limit: next(steps))
+        self.patch(identity.secrets, "randbelow", lambda limit: next(steps))
         copies = [self.a, self.copy_of(self.a)]
         held = []
         holding = self.patch(BackupFolder, "add_progress", lambda *call: held.append(call))
@@ -161,7 +160,7 @@ class CopyTests(SequenceTestCase):
         self.refusal_of(snapshot.open)
 
     def test_failing_writes_do_not_let_a_snapshot_catch_up(self):
-        self.patch(sequence.secrets, "randbelow", lambda limit: 0)
+        self.patch(identity.secrets, "randbelow", lambda limit: 0)
         snapshot = self.copy_of(self.a)
         full = self.patch(BackupFolder, "add_progress", NO_SPACE)
         snapshot.open()
@@ -309,7 +308,7 @@ class NoFalseAlarmTests(SequenceTestCase):
 
     def test_a_lost_machines_late_writes_do_not_stop_its_successor(self):
         earlier = self.record()
-        self.patch(sequence.secrets, "randbelow", lambda limit: limit - 1)
+        self.patch(identity.secrets, "randbelow", lambda limit: limit - 1)
         for _ in range(5):
             self.a.back_up()
         latest = self.record()
@@ -322,7 +321,7 @@ class NoFalseAlarmTests(SequenceTestCase):
             self.a.back_up()
         latest = self.record()
         self.put_record(replace(latest, sequence=0))
-        self.patch(sequence.secrets, "randbelow", lambda limit: 0)
+        self.patch(identity.secrets, "randbelow", lambda limit: 0)
         self.check_successor_outruns(latest)
 
     def check_successor_outruns(self, record):
@@ -402,7 +401,7 @@ class FaultTests(SequenceTestCase):
 
     def test_a_full_disk_repeats_the_last_number_until_it_has_room(self):
         before = self.record().sequence
-        full = self.patch(sequence, "replace_file", NO_SPACE)
+        full = self.patch(identity, "replace_file", NO_SPACE)
         self.assert_backs_up_with_notice("No space left on device")
         self.assertEqual(self.record().sequence, before)
         full.restore()
@@ -411,11 +410,14 @@ class FaultTests(SequenceTestCase):
 
     def test_a_snapshot_on_a_read_only_disk_is_refused(self):
         snapshot = self.outdated_copy()
-        self.patch(sequence, "replace_file", failing(errno.EROFS))
+        self.patch(identity, "replace_file", failing(errno.EROFS))
         self.refusal_of(snapshot.open)
 
     def test_a_root_that_cannot_get_its_first_number_is_backed_up(self):
-        self.patch(sequence, "replace_file", NO_SPACE)
+        def fill_the_root(path, content, replace_file=identity.replace_file):
+            (NO_SPACE if path.startswith(str(self.b.root)) else replace_file)(path, content)
+
+        self.patch(identity, "replace_file", fill_the_root)
         self.b.back_up({"x": b"newer"})
         self.assert_restores({"x": b"newer"})
         self.assertIn("No space left", self.notice_of(self.b))
@@ -470,7 +472,7 @@ class FaultTests(SequenceTestCase):
                 self.a.back_up()
             newest.append(number_file(self.a).read_bytes())
 
-        self.after_first(sequence, "_step", overtake)
+        self.after_first(identity, "_step", overtake)
         previous.answer(StoreProgress({}))
         self.assertEqual([number_file(self.a).read_bytes()], newest)
 

@@ -8,8 +8,8 @@ from twisted.internet.task import Clock
 from tests.client.named_rings.backups.both_stores import InBucket
 from tests.client.named_rings.folders.support import FolderTestCase
 from tests.support.buckets.faults import CONFLICT, SLOW_DOWN, refusal, with_short_page
-from uring.client.named_rings.backups.stores import bucket
-from uring.client.named_rings.backups.stores.location import open_store
+from uring.client.named_rings.backups.shared import bucket
+from uring.client.named_rings.backups.shared.location import open_store
 from uring.client.named_rings.errors import BackupError, Overtaken
 
 

@@ -34,7 +34,7 @@ from uring.cli.ring_restore import command
 from uring.client.asyncio import Client as AsyncioClient
 from uring.client.internal import ring_state_of
 from uring.client.named_rings import storage_watch, worker
-from uring.client.named_rings.backups.worker import worker_backup
+from uring.client.named_rings.backups.worker_process import worker_backup
 from uring.client.workers import reports
 from uring.client.wrappers import core_of
 from uring.core.recipes import worker_reports

@@ -15,9 +15,9 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli.main import main
 from uring.client.fencing import LockLost
 from uring.client.named_rings import storage_watch
-from uring.client.named_rings.backups.reading.restoring import Reader
+from uring.client.named_rings.backups.shared.restoring import Reader
 from uring.client.named_rings.errors import BackupError
-from uring.client.named_rings.folders.replacement import MARKER_NAME
+from uring.client.named_rings.folders.root import MARKER_NAME
 from uring.client.sync import Client
 from uring.client.wrappers import core_of
 from uring.errors import Conflict, Unavailable

@@ -16,7 +16,7 @@ from tests.selection import real_starts, slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli.main import main
 from uring.client.named_rings import worker
-from uring.client.named_rings.backups.worker import worker_backup
+from uring.client.named_rings.backups.worker_process import worker_backup
 from uring.client.sync import Client, FolderStorage
 from uring.client.workers import reports
 from uring.client.wrappers import core_of

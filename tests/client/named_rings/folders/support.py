@@ -8,9 +8,9 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.disk import directory_in_memory
+from uring.client.named_rings import storage
 from uring.client.named_rings.folders import space
-from uring.client.named_rings.storage import storage_links
-from uring.client.named_rings.storage.storage_links import StorageLink
+from uring.client.named_rings.storage import StorageLink
 from uring.client.sync import FolderStorage
 
 
@@ -38,7 +38,7 @@ def piece_of(*names):
 class FolderTestCase(SynchronousTestCase):
     def setUp(self):
         # Earlier tests may have left workers and transfers that were never finished.
-        self.patch(storage_links, "_links", WeakValueDictionary())
+        self.patch(storage, "_links", WeakValueDictionary())
         self.patch(space, "_reservations", WeakValueDictionary())
         self.base = Path(self.enterContext(directory_in_memory())).resolve()
         self.source = FolderStorage(self.base / "source")

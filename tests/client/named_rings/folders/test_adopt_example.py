@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from examples import adopt
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill
-from uring.client.named_rings.folders.restored import RESTORED_NAME, Restored
+from uring.client.named_rings.folders.root import RESTORED_NAME, Restored
 from uring.core.recipes.partitions import partition_number
 
 NEW_SIZE = 64

@@ -11,10 +11,10 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.client.named_rings.folders.support import content, fill
 from tests.support.disk import directory_in_memory
-from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.selection import Selection
+from uring.client.named_rings.backups.shared.options import Patterns
+from uring.client.named_rings.backups.shared.rollback_selection import Selection
 from uring.client.named_rings.errors import LoadRefused
-from uring.client.named_rings.folders import swap_plan
+from uring.client.named_rings.folders import swapping
 from uring.client.named_rings.folders.swapping import Swap
 
 NOBODY = 65534
@@ -155,7 +155,7 @@ class BlockedSwapTests(SynchronousTestCase):
 
     def test_a_foreign_folder_blocks_a_root_that_cannot_override_permissions(self):
         self.user = 0
-        self.patch(swap_plan, "may", lambda path, permissions: path != self.live / "7")
+        self.patch(swapping, "may", lambda path, permissions: path != self.live / "7")
         self.assert_refused(f"may not change {self.live}/7;")
 
     def test_nothing_foreign_blocks_root(self):

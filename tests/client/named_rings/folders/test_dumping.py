@@ -24,7 +24,8 @@ from tests.client.named_rings.folders.support import (
     write_sparse,
 )
 from uring.client.named_rings.errors import FilesInUse
-from uring.client.named_rings.folders import dumping, snapshot
+from uring.client.named_rings.folders import dumping
+from uring.client.named_rings.folders import files as files_module
 from uring.client.named_rings.folders.pieces import BLOCK_BYTES, PIECE_BYTES
 from uring.client.sync import FolderStorage
 from uring.client.workers.channel import REASON_LENGTH
@@ -93,7 +94,9 @@ class ChangeTests(FolderTestCase):
     def test_a_fresh_file_is_read_only_after_the_next_tick_of_its_timestamps(self):
         pauses = []
         changed_at = (self.folder / "z").stat().st_ctime
-        self.patch(snapshot, "time", SimpleNamespace(time=lambda: changed_at, sleep=pauses.append))
+        self.patch(
+            files_module, "time", SimpleNamespace(time=lambda: changed_at, sleep=pauses.append)
+        )
         list(self.source.dump(1))
         self.assertEqual(len(pauses), 1)
 
@@ -112,7 +115,7 @@ class ForeignMappingTests(FolderTestCase):
         mapping[0] = 2
         if not path.stat().st_mtime:
             raise SkipTest("this file system does not record writes through a mapping")
-        self.patch(snapshot, "find_open_file", lambda files: None)  # as for another process
+        self.patch(files_module, "find_open_file", lambda files: None)  # as for another process
         pieces = source.dump(1)
         self.load([next(pieces)])
         mapping[0] = 3
@@ -164,7 +167,7 @@ class OpenFileTests(FolderTestCase):
     def test_descriptors_and_pythons_mappings_are_found_without_proc(self):
         fill(self.base, {"fd/0": b"", "fd/1": b"", "fd/2": b""})
         self.patch(descriptors, "DESCRIPTOR_FOLDERS", [self.base / "missing", self.base / "fd"])
-        self.patch(snapshot, "MAPS", self.base / "missing")
+        self.patch(files_module, "MAPS", self.base / "missing")
         self.move({"a b": b"x"})
         with self.path.open("r+b") as file:
             self.enterContext(mmap.mmap(file.fileno(), 1))
@@ -176,9 +179,9 @@ class OpenFileTests(FolderTestCase):
             self.check_refused()
 
     def test_a_mapping_without_a_descriptor_counts_if_it_is_shared_and_writable(self):
-        if not os.path.exists(snapshot.MAPS):
+        if not os.path.exists(files_module.MAPS):
             raise SkipTest("this system does not list mappings")
-        self.patch(snapshot, "possibly_open", list)
+        self.patch(files_module, "possibly_open", list)
         self.path.write_bytes(b"x")
         file = self.enterContext(self.path.open("r+b"))
         for access in (mmap.ACCESS_READ, mmap.ACCESS_COPY):

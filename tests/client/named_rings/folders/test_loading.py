@@ -15,7 +15,7 @@ from uring.client.named_rings.errors import StorageRefused
 from uring.client.named_rings.folders import loading
 from uring.client.named_rings.folders.pieces import PIECE_BYTES
 from uring.client.named_rings.folders.space import NoSpace
-from uring.client.named_rings.storage.storage import Binding
+from uring.client.named_rings.storage import Binding
 from uring.client.sync import FolderStorage
 
 DATABASE = b"SQLite format 3\0".ljust(2 * PIECE_BYTES, b"x")

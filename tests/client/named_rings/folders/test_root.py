@@ -9,7 +9,7 @@ from tests.client.named_rings.folders.support import (
     piece_of,
 )
 from uring.client.named_rings.errors import StorageRefused
-from uring.client.named_rings.storage.storage import Binding
+from uring.client.named_rings.storage import Binding
 from uring.errors import Conflict
 
 

@@ -10,13 +10,11 @@ import msgspec
 from tests.client.named_rings.folders import release_0_11
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill, piece_of
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.named_rings import storage_watch
-from uring.client.named_rings.directory import state_file
-from uring.client.named_rings.folders import writing
+from uring.client.named_rings import state_file, storage_watch
+from uring.client.named_rings.folders import loading
+from uring.client.named_rings.folders.files import UnsupportedFile
 from uring.client.named_rings.folders.pieces import PARTS_MAX, PIECE_BYTES
-from uring.client.named_rings.folders.tree import UnsupportedFile
-from uring.client.named_rings.storage.storage import Binding
-from uring.client.named_rings.storage.storage_links import StorageLink, open_links
+from uring.client.named_rings.storage import Binding, StorageLink, open_links
 from uring.client.sync import Client, FolderStorage
 from uring.errors import Conflict
 from uring.testing import fresh_node
@@ -173,7 +171,7 @@ class SyncTests(FolderTestCase):
         self.check_durable(self.base / "target")
 
     def test_a_large_file_is_synced_in_steps(self):
-        self.patch(writing, "SYNC_BYTES", 2 * PIECE_BYTES)
+        self.patch(loading, "SYNC_BYTES", 2 * PIECE_BYTES)
         fill(self.source.path(1), {"large": bytes(5 * PIECE_BYTES)})
         pieces = list(self.source.dump(1))
         self.sizes.clear()  # the sender syncs, too

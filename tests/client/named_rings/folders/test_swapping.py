@@ -9,13 +9,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.named_rings.folders.crashes import crashing_at
 from tests.support.disk import directory_in_memory
-from uring.client.named_rings.backups.patterns import Patterns
-from uring.client.named_rings.backups.selection import Selection
+from uring.client.named_rings.backups.shared.options import Patterns
+from uring.client.named_rings.backups.shared.rollback_selection import Selection
 from uring.client.named_rings.errors import FilesInUse, LoadRefused
-from uring.client.named_rings.folders.staging import remove_leftovers
-from uring.client.named_rings.folders.swap_plan import plan_swap
-from uring.client.named_rings.folders.swapping import Swap, finish_swaps, list_replaced
-from uring.client.named_rings.folders.tree import SQLITE_HEADER
+from uring.client.named_rings.folders.files import SQLITE_HEADER
+from uring.client.named_rings.folders.loading import remove_leftovers
+from uring.client.named_rings.folders.swapping import Swap, finish_swaps, list_replaced, plan_swap
 
 HEADER = SQLITE_HEADER.decode()
 TENANT = {"7.db": f"{HEADER}new", "7.db-wal": "new", "uploads/7/late": "new"}

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 from tests.client.named_rings.folders import release_0_11
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill, write_sparse
 from uring.client.named_rings.errors import StorageRefused
-from uring.client.named_rings.folders import checks, dumping, loading, writing
+from uring.client.named_rings.folders import dumping, loading
+from uring.client.named_rings.folders import pieces as pieces_module
 from uring.client.named_rings.folders.pieces import PIECE_BYTES, decode
 
 NAME = b"victim"
@@ -59,13 +60,13 @@ class VerificationTestCase(FolderTestCase):
         return patch.object(loading, "decode", lambda it: change(decode(it)) or decode(it))
 
     def change_written_parts(self, change):
-        write = writing._write_part
+        write = loading._write_part
 
         def write_changed(path, part, ranges):
             for each in change([part]):
                 write(path, each, [(0, len(each.data))])
 
-        return patch.object(writing, "_write_part", write_changed)
+        return patch.object(loading, "_write_part", write_changed)
 
 
 class PlantedFaultTests(VerificationTestCase):
@@ -73,9 +74,9 @@ class PlantedFaultTests(VerificationTestCase):
 
     def setUp(self):
         super().setUp()
-        for module in (dumping, checks):
+        for module in (dumping, pieces_module):
             self.patch(module, "PIECE_BYTES", 4096)
-        self.patch(checks, "BATCH_BYTES", 8192)
+        self.patch(pieces_module, "BATCH_BYTES", 8192)
 
     def check_all_faults(self):
         places = self.change_sent_parts, self.change_decoded_parts, self.change_written_parts
@@ -159,7 +160,7 @@ class RefusalTests(VerificationTestCase):
         self.assertRaises(StorageRefused, finish)
 
     def test_a_skipped_page_or_a_write_after_a_page_is_refused(self):
-        self.patch(checks, "BATCH_BYTES", PIECE_BYTES)
+        self.patch(pieces_module, "BATCH_BYTES", PIECE_BYTES)
         self.victim.write_bytes(bytes(3 * PIECE_BYTES))
         pieces = list(self.source.dump(1))
         for order in ([0, 1, 2, 4], [0, 1, 2, 3, 1, 4]):
@@ -183,7 +184,7 @@ class RefusalTests(VerificationTestCase):
 
     def test_a_full_disk_is_not_reported_as_damage(self):
         self.victim.touch()
-        self.patch(writing, "_write_part", Mock(side_effect=OSError(errno.ENOSPC, "full")))
+        self.patch(loading, "_write_part", Mock(side_effect=OSError(errno.ENOSPC, "full")))
         self.assertEqual(self.assertRaises(OSError, self.move, {}).errno, errno.ENOSPC)
 
 
@@ -214,7 +215,7 @@ class OlderWorkerTests(VerificationTestCase):
         self.assertEqual(content(self.target.path(1)), content(self.folder))
 
     def test_a_receiver_of_0_11_ignores_the_pages_after_any_kind_of_entry(self):
-        self.patch(checks, "CHECKS_MAX", 1)
+        self.patch(pieces_module, "CHECKS_MAX", 1)
         for last in ({"a": b"x"}, {"b": b""}, {"c": None}):
             fill(self.folder, last)
             self.target.drop(1)
@@ -236,14 +237,14 @@ class CostTests(VerificationTestCase):
         return amounts
 
     def test_a_large_file_is_read_in_steps_on_both_sides(self):
-        self.patch(checks, "BATCH_BYTES", PIECE_BYTES)
+        self.patch(pieces_module, "BATCH_BYTES", PIECE_BYTES)
         self.victim.write_bytes(bytes(8 * PIECE_BYTES))
         amounts = self.bytes_read_per_piece(self.source.dump(1))
         self.assertEqual(sum(amounts), 3 * 8 * PIECE_BYTES)
         self.assertLessEqual(max(amounts), 3 * PIECE_BYTES)
 
     def test_many_files_are_read_back_in_steps(self):
-        self.patch(checks, "CHECKS_MAX", 2)
+        self.patch(pieces_module, "CHECKS_MAX", 2)
         fill(self.folder, dict.fromkeys("abcde", b"x"))
         self.assertEqual(self.bytes_read_per_piece(list(self.source.dump(1))), [0, 2, 2, 1])
 
@@ -255,13 +256,13 @@ class CostTests(VerificationTestCase):
         write_sparse(self.victim, 1 << 30, [])
         pieces = list(self.source.dump(1))
         self.patch(os, "SEEK_DATA", 99)
-        self.assertEqual(sum(self.bytes_read_per_piece(pieces)), checks.ZEROS_BYTES_MAX)
+        self.assertEqual(sum(self.bytes_read_per_piece(pieces)), pieces_module.ZEROS_BYTES_MAX)
 
     def test_a_receiver_without_zlib_ng_computes_the_same_checksums(self):
         with patch.dict(sys.modules, {"zlib_ng.zlib_ng": None}):
-            self.assertIs(runpy.run_path(checks.__file__)["crc32"], zlib.crc32)
+            self.assertIs(runpy.run_path(pieces_module.__file__)["crc32"], zlib.crc32)
         self.victim.write_bytes(b"x" * PIECE_BYTES)
         pieces = list(self.source.dump(1))
-        self.patch(checks, "crc32", zlib.crc32)
+        self.patch(pieces_module, "crc32", zlib.crc32)
         self.load(pieces)
         self.assertTrue(self.target.has_data(1))

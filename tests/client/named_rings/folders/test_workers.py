@@ -14,7 +14,7 @@ from tests.selection import slow
 from tests.support.older_release import older_source
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.asyncio import Client as AsyncioClient
-from uring.client.named_rings.folders import checks, writing
+from uring.client.named_rings.folders import loading, pieces
 from uring.client.named_rings.folders.pieces import PIECE_BYTES
 from uring.client.sync import Client
 from uring.integrations.asgi import FolderStorage as AsyncioFolderStorage
@@ -39,12 +39,12 @@ class DamageTests(WorkersTestCase):
     def setUp(self):
         super().setUp()
         fill(self.source.path(7), {"victim": b"right"})
-        write = writing._write_part
+        write = loading._write_part
 
         def write_wrongly(path, part, ranges):
             write(path, replace(part, data=memoryview(b"wrong")), ranges)
 
-        self.fault = self.patch(writing, "_write_part", write_wrongly)
+        self.fault = self.patch(loading, "_write_part", write_wrongly)
 
     def doctor_fails_for_the_file(self):
         doctor = subprocess.run(
@@ -94,7 +94,7 @@ class ReleaseTests(WorkersTestCase):
 
     def check_round_trip(self, version):
         # The manifest's pages follow another kind of entry in each vnode.
-        self.patch(checks, "CHECKS_MAX", 1)
+        self.patch(pieces, "CHECKS_MAX", 1)
         fill(self.source.path(4), {"a/b": b"x", "large": os.urandom(3 * PIECE_BYTES + 1)})
         (self.source.path(4) / "large").chmod(0o400)
         fill(self.source.path(5), {"a": b"\0", "empty": b""})

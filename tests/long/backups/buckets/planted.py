@@ -73,26 +73,26 @@ BUGS = {
     "other-bytes": Bug(
         "a failed PUT counts as a success because the object exists",
         late_put_takes_the_number,
-        [Edit("stores/bucket.py", "self.read(name) == data", "bool(self.read(name))")],
+        [Edit("shared/bucket.py", "self.read(name) == data", "bool(self.read(name))")],
     ),
     "stray-read": Bug(
         "a restore can choose a stray",
         late_put_under_pruned_number,
-        [Edit("reading/history.py", "not newest.follows(found.number, found.time)", "False")],
+        [Edit("shared/restoring.py", "not newest.follows(found.number, found.time)", "False")],
     ),
     "stray-kept": Bug(
         "pruning keeps a stray instead of a tenure's last manifest",
         late_put_under_pruned_number,
-        [Edit("child/pruning.py", "latest.follows(it.number, it.time)", "True")],
+        [Edit("child_process/pruning.py", "latest.follows(it.number, it.time)", "True")],
     ),
     # The first edit alone only wastes a pass, because the listing after the PUT exposes it.
     "remembered-listing": Bug(
         "a listing is remembered beyond its ownership, and replaces the one after a PUT",
         returning_to_running_worker,
         [
-            Edit("copier.py", "known is None or known.owner != owner", "known is None"),
+            Edit("child_process/main.py", "known is None or known.owner != owner", "known is None"),
             Edit(
-                "child/draft.py",
+                "child_process/manifests.py",
                 "self._list_expecting(self.number)",
                 "Listed([*self._listed.manifests, self.number],"
                 " self._listed.chunks | dict.fromkeys(self._new, self.number), {})",
@@ -104,7 +104,7 @@ BUGS = {
         rolled_back_vnode,
         [
             Edit(
-                "child/draft.py",
+                "child_process/manifests.py",
                 "self._names = _by_digest(orphans)",
                 "self._names = vars(folder.store).setdefault(folder.path, {})",
             )

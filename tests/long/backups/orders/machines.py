@@ -13,7 +13,7 @@ from tests.long.rings.operations import replace_cluster
 from tests.support.older_release import older_source
 from tests.support.waiting import wait_until
 from uring.cli.exit_codes import CONFLICT, OK
-from uring.client.named_rings.backups.reading.restoring import Reader
+from uring.client.named_rings.backups.shared.restoring import Reader
 
 
 def lost_machine(site):

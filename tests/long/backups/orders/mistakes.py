@@ -14,8 +14,8 @@ from tests.support.older_release import older_source
 from tests.support.programs import killed
 from tests.support.waiting import wait_until
 from uring.client.internal import ring_state_of
-from uring.client.named_rings.backups.layout import read_header, write_header
-from uring.client.named_rings.backups.stores.location import open_store
+from uring.client.named_rings.backups.shared.format import read_header, write_header
+from uring.client.named_rings.backups.shared.location import open_store
 
 
 def _other_backup(site, **changes):

@@ -23,7 +23,7 @@ from uring.cli.exit_codes import CONFLICT
 from uring.cli.main import main
 from uring.cli.ring_orders import old_releases, ordering, rolling_back, waiting
 from uring.client.internal import change_ring, ring_state_of
-from uring.client.named_rings.backups.reading import silence
+from uring.client.named_rings.backups.shared import restoring
 from uring.core.recipes import problems
 from uring.errors import BadRequest
 
@@ -41,7 +41,7 @@ class CommandTests(SynchronousTestCase):
         options = {"ttl": 60, "backup_interval": 0.2, "backup_keep": commands.KEEP_SECONDS}
         self.site = self.enterContext(running_site(directory, **options))
         self.site.uring = _run_here
-        self.patch(silence, "SILENT_SECONDS", 0)
+        self.patch(restoring, "SILENT_SECONDS", 0)
 
     def check(self, *checks):
         self.assertEqual([promise for promise, holds in checks if not holds], [])

@@ -10,8 +10,8 @@ import msgspec
 from attrs import define
 
 from tests.long.sim.rings.files import Volume
-from uring.client.named_rings.directory import state_file
-from uring.client.named_rings.directory.directory import JoinIds
+from uring.client.named_rings import state_file
+from uring.client.named_rings.stored_state import JoinIds
 from uring.core.recipes.rings import Mark, expand
 
 DIRECTORY = "ring"

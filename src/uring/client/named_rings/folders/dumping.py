@@ -10,8 +10,13 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from uring.client.named_rings.folders.checks import damaged, describe, split_checks
-from uring.client.named_rings.folders.extents import find_extents, is_dense
+from uring.client.named_rings.folders.files import (
+    Snapshot,
+    expose_mapped_writes,
+    find_extents,
+    is_dense,
+    wait_for_next_tick,
+)
 from uring.client.named_rings.folders.pieces import (
     BLOCK_BYTES,
     END_OF_HOLE,
@@ -21,13 +26,11 @@ from uring.client.named_rings.folders.pieces import (
     Header,
     Part,
     add_manifest,
+    damaged,
+    describe,
     encode,
     space_for,
-)
-from uring.client.named_rings.folders.snapshot import (
-    Snapshot,
-    expose_mapped_writes,
-    wait_for_next_tick,
+    split_checks,
 )
 
 RECHECK_SECONDS = 0.25

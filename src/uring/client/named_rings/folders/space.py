@@ -8,7 +8,7 @@ from contextlib import suppress
 from weakref import WeakValueDictionary
 
 from uring.client.named_rings.errors import StorageRefused
-from uring.client.named_rings.folders.extents import used_bytes
+from uring.client.named_rings.folders.files import used_bytes
 
 SPARE_DIVISOR = 20
 SPARE_BYTES_MAX = 10**9

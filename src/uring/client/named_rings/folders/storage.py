@@ -9,21 +9,19 @@ from datetime import timedelta
 from pathlib import Path
 
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.named_rings.backups.options import (
+from uring.client.named_rings.backups.shared.options import (
     KEEP_SECONDS,
     MIRRORS_NAME,
     check_backup_options,
+    check_patterns,
 )
-from uring.client.named_rings.backups.patterns import check_patterns
 from uring.client.named_rings.folders.dumping import Dumper
-from uring.client.named_rings.folders.loading import Loader
+from uring.client.named_rings.folders.files import has_files, has_folder, remove_folder
+from uring.client.named_rings.folders.loading import Loader, remove_leftovers
 from uring.client.named_rings.folders.root import Root
 from uring.client.named_rings.folders.space import add_cache
-from uring.client.named_rings.folders.staging import remove_leftovers
 from uring.client.named_rings.folders.swapping import finish_swaps
-from uring.client.named_rings.folders.tree import has_files, has_folder, remove_folder
-from uring.client.named_rings.storage.permissions import explaining_denial
-from uring.client.named_rings.storage.storage import Binding
+from uring.client.named_rings.storage import Binding, explaining_denial
 from uring.utils.system.durable_files import sync_directory
 from uring.utils.system.windows import refuse_windows
 from uring.utils.system.working_directory import spelled
@@ -141,7 +139,7 @@ class FolderStorage:
         with suppress(OSError):  # a killed worker leaves them, and may have no backup now
             remove_folder(mirrors)
         if (options := self._uring_backup) is not None:
-            from uring.client.named_rings.backups.worker.folder_source import FolderSource
+            from uring.client.named_rings.backups.worker_process.load_source import FolderSource
 
             source = FolderSource(binding.ring, self.__root, options, binding.directory)
             binding.link.source = source

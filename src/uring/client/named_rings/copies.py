@@ -1,0 +1,525 @@
+"""Serves, keeps or drops a worker's copies of vnodes, as ``rules.py`` prescribes.
+
+The :class:`Reconciler` compares the ring's state with the worker's copies, and starts a task for
+each difference.  It also tells the cluster which copies the worker has, reports those that need an
+operator, and searches the storage for data that the worker does not know.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Literal
+
+from msgspec.structs import replace
+
+from uring.client.named_rings import rules
+from uring.client.named_rings.orders import Loads
+from uring.client.named_rings.resources import Resources, Session
+from uring.client.named_rings.rules import Action, Situation
+from uring.client.named_rings.sending import Handoffs
+from uring.client.named_rings.tasks import Retries, WorkerTasks
+from uring.client.workers.errors import StepFailed
+from uring.core.recipes.problems import FAILING_STEP
+from uring.core.recipes.rings import (
+    FORMAT,
+    ID_BYTES,
+    PROVISIONAL,
+    Mark,
+    RingState,
+    compress,
+    load_command,
+    ring_command,
+)
+from uring.errors import UringError
+
+DROP_SECONDS = 8.0
+"""How long a ``drop`` may hold up those of other vnodes."""
+
+
+class Reconciler:
+    """Starts the tasks that bring a worker in line with the ring's state.
+
+    The watched state only shows that a vnode needs attention.  Before a task opens or drops the
+    vnode, it claims the vnode, reads the state again, and decides again.
+    """
+
+    def __init__(self, resources: Resources) -> None:
+        self.unusable = UnusableCopies(resources)
+        self.loads = Loads(resources)
+        self.waiting: set[int] = set()
+        """The vnodes that need an action which cannot start yet."""
+        self._resources = resources
+        self._retries = Retries(resources.runtime, resources.problems(FAILING_STEP, "stuck"))
+        self._listing = Listing(resources)
+        self._handoffs = Handoffs(resources)
+        self._search = DataSearch(resources)
+        self.worker_tasks = WorkerTasks(resources.claims, self._retries)
+        self._opening = 0
+        """The number of tasks that are opening vnodes."""
+
+    def has_opened(self) -> bool:
+        """Return whether the worker has tried to open all vnodes that it can serve."""
+        return not (self._resources.changes.has_touched or self._opening)
+
+    def observe(self, session: Session, state: RingState) -> None:
+        """Take note of a new state, and stop serving the vnodes that it takes away."""
+        resources = self._resources
+        before = session.state
+        resources.directory.remember(state)
+        changed = state.changed_since(before)
+        for number in changed:
+            previous = before.vnodes[number]
+            is_kept = state.is_owner(resources.name, number, previous.generation)
+            if not (is_kept or rules.may_drain(previous, state.vnodes[number])):
+                resources.gates.revoke(number)
+        session.update(state)
+        is_upgraded = (
+            state.lists_copies != before.lists_copies or state.knows_found != before.knows_found
+        )
+        resources.changes.touch(range(len(state.vnodes)) if is_upgraded else changed)
+
+    def review(self, session: Session) -> float:
+        """Start all tasks that are due.  Return the time of the next retry."""
+        resources = self._resources
+        now = resources.runtime.seconds()
+        numbers = sorted(resources.changes.take_touched() | self.waiting)
+        self.waiting.clear()
+        due = defaultdict(list)
+        for number in numbers:
+            if number not in resources.claims and (action := self._review_vnode(session, number)):
+                due[action].append(number)
+        if numbers:
+            self.unusable.report(session.state)
+        for action, group in due.items():
+            self._opening += action is not Action.DROP
+            resources.claims.start(group, partial(self._act, session, action, group))
+        self._handoffs.start(session)
+        self.loads.start(session)
+        listing_at = self._start_listing(session, now)  # first, because other workers wait for it
+        self._start_worker_tasks(session)
+        resources.changes.wake()
+        retries = (each.next_retry(now) for each in (self._retries, self._handoffs, self.loads))
+        return min(listing_at, *retries)
+
+    def withdraw_problems(self) -> None:
+        self._retries.clear()
+        self._handoffs.clear()
+        self.loads.close()
+        self.unusable.withdraw_problems()
+
+    # -- decisions ---------------------------------------------------------------------------------
+
+    def _review_vnode(self, session: Session, number: int) -> Action | None:
+        """Return the action that can start now for an unclaimed vnode, if there is one."""
+        resources = self._resources
+        situation = resources.situation(session, number)
+        vnode = situation.vnode
+        action = rules.decide(situation)
+        is_served = action is Action.SERVE and resources.gates.is_open(number)
+        self.unusable.consider(number, situation, action)
+        self._listing.consider(session.state, number, situation, action, is_served)
+        is_due_to_move = action is Action.SERVE and vnode.target != session.slot
+        self._handoffs.consider(number, is_due_to_move and rules.may_hand_over(vnode))
+        self.loads.consider(number, vnode, action)
+        if is_served or action in (Action.NOTHING, Action.LOAD, Action.MISSING, Action.DISPUTE):
+            self._retries.forget(number)
+            return None
+        if self._can_start(number, action) and self._retries.is_due(number):
+            return action
+        self.waiting.add(number)
+        return None
+
+    def _can_start(self, number: int, action: Action) -> bool:
+        resources = self._resources
+        if action is Action.WAIT or number in resources.storage.busy:
+            return False
+        return action is Action.SERVE or resources.gates.is_idle(number)
+
+    # -- tasks for vnodes --------------------------------------------------------------------------
+
+    async def _act(self, session: Session, action: Action, numbers: Sequence[int]) -> None:
+        steps = {
+            Action.SERVE: self._serve,
+            Action.BEGIN: self._begin,
+            Action.RETRACT: self._retract,
+            Action.DROP: self._drop,
+        }
+        try:
+            if action is Action.BEGIN:
+                await self.loads.new_ring.check(session)
+            await session.read()
+            situations = {it: self._resources.situation(session, it) for it in numbers}
+            confirmed = {
+                number: situation
+                for number, situation in situations.items()
+                if rules.decide(situation) is action and self._can_start(number, action)
+            }
+            if confirmed:
+                await steps[action](session, confirmed)
+        except (StepFailed, UringError) as error:
+            self._retries.fail_together({it: f"vnode {it}: {error}" for it in numbers})
+        finally:
+            self._opening -= action is not Action.DROP
+
+    async def _serve(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
+        resources = self._resources
+        await resources.directory.mark({it: rules.held_mark(each) for it, each in vnodes.items()})
+        session.check()
+        for number, situation in vnodes.items():
+            if session.state.is_owner(resources.name, number, situation.vnode.generation):
+                resources.gates.open(number, session.lease, session.state.vnodes[number].token)
+
+    async def _begin(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
+        resources = self._resources
+        stale = {it: each for it, each in vnodes.items() if rules.must_drop_to_begin(each)}
+        # A vnode that was dropped here can have leftovers.  Data of any other one was restored.
+        foreign = [number for number, each in stale.items() if each.mark.kind == "none"]
+        found = await self._search.keep_data(session, foreign)
+        unwanted = {it: each for it, each in stale.items() if it not in found}
+        failed = stale.keys() - await self._drop(session, unwanted)
+        empty = {it: each for it, each in vnodes.items() if it not in failed}
+        await resources.directory.mark({it: rules.begun_mark(each) for it, each in empty.items()})
+        generations = [(number, each.vnode.generation) for number, each in empty.items()]
+        await resources.calls.step(
+            "BeginVnodes", worker=resources.name, lease=session.lease.id, vnodes=generations
+        )
+        await session.read()
+
+    async def _retract(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
+        """A ring's first owner may have had files before it began, so the storage keeps them."""
+        await self._resources.directory.mark(dict.fromkeys(vnodes, Mark()))
+
+    async def _drop(self, session: Session, vnodes: Mapping[int, Situation]) -> list[int]:
+        """Delete the data of some vnodes, and return those for which that has succeeded."""
+        resources = self._resources
+        marks = {number: each.mark for number, each in vnodes.items()}
+        await resources.give_up(
+            session,
+            {it: _trace("dropping", mark) if mark.has_data else mark for it, mark in marks.items()},
+        )
+        dropped = [number for number in marks if await self._drop_data(session, number)]
+        await resources.directory.mark({it: _trace("dropped", marks[it]) for it in dropped})
+        return dropped
+
+    async def _drop_data(self, session: Session, number: int) -> bool:
+        resources = self._resources
+        session.check()
+        seconds = self._retries.patience(number, DROP_SECONDS)
+        dropping = resources.storage.drop(number, resources.changes.wake)
+        await resources.changes.until(lambda: dropping.is_done or not session.is_active, seconds)
+        if dropping.is_done and dropping.error is None:
+            return True
+        session.check()
+        reason = dropping.error or f"drop has not returned in {seconds:g} s"
+        self._retries.fail(number, f"vnode {number}: {reason}", is_certain=True)
+        return False
+
+    # -- tasks for the whole worker ----------------------------------------------------------------
+
+    def _start_worker_tasks(self, session: Session) -> None:
+        resources = self._resources
+        state = session.state
+        worker_tasks = self.worker_tasks
+        if not resources.claims:  # otherwise, a task is about to sync it
+            worker_tasks.start_if_due(
+                "its directory", not resources.directory.is_synced, resources.directory.sync
+            )
+        is_unreported = state.needs_reports and resources.name not in state.reported
+        if not (is_unreported and self._may_change_suspended_marks(state)):
+            report = partial(self._report_marks, session, state.record.epoch)
+            worker_tasks.start_if_due("its report", is_unreported, report)
+        self.loads.replaced.review(state.processes[resources.name], len(state.vnodes), worker_tasks)
+        progress = self._new_progress(session)
+        worker_tasks.start_if_due(
+            "its progress", bool(progress), partial(self._announce, session, progress)
+        )
+
+    def _start_listing(self, session: Session, now: float) -> float:
+        """Update the list of copies if that is due.  Return when to look again."""
+        due_at = self._listing.due_at(session.state, now)
+        if now < due_at < math.inf:
+            return due_at
+        self.worker_tasks.start_if_due(
+            "its copies", due_at <= now, partial(self._listing.send, session)
+        )
+        return math.inf
+
+    def _may_change_suspended_marks(self, state: RingState) -> bool:
+        return any(state.vnodes[it].phase == "suspended" for it in self._resources.claims)
+
+    def _is_idle(self, session: Session) -> bool:
+        resources = self._resources
+        if resources.changes.has_touched or resources.claims or self._listing.is_disputing:
+            return False
+        # If its move was cancelled, a received copy waits for a commit that never comes.
+        return all(rules.awaits_commit(resources.situation(session, it)) for it in self.waiting)
+
+    def _new_progress(self, session: Session) -> dict[str, object]:
+        """Return the fields of an announcement, or nothing if the cluster knows them."""
+        state = session.state
+        process = state.processes[self._resources.name]
+        # Announce only the end of all moves, because each announcement rewrites the ring.
+        is_settled = not state.movable and self._is_idle(session) and self.loads.replaced.is_current
+        progress: dict[str, object] = {
+            "missing": tuple(sorted((self.unusable.missing | self.loads.missing).items())),
+            "settled": state.newest_token if is_settled else process.settled,
+            **self.loads.progress(state),
+        }
+        if state.record.hold and not state.lists_copies and state.format_supported >= FORMAT:
+            progress["rivals"] = tuple(sorted(self.unusable.rivals.items()))
+        is_known = all(value == getattr(process, name) for name, value in progress.items())
+        return {} if is_known else progress
+
+    async def _report_marks(self, session: Session, epoch: int) -> None:
+        resources = self._resources
+        marks = compress(await self._search.marks_to_report(session))
+        fields = {"is_empty": True} if await self.loads.is_empty(session.state) else {}
+        await resources.directory.sync()
+        await resources.calls.step(
+            "ReportMarks",
+            worker=resources.name,
+            lease=session.lease.id,
+            epoch=epoch,
+            marks=marks,
+            **fields,
+        )
+        await session.read()
+
+    async def _announce(self, session: Session, progress: Mapping[str, object]) -> None:
+        await self._resources.calls.step(
+            "AnnounceProgress", worker=self._resources.name, lease=session.lease.id, **progress
+        )
+        await session.read()
+
+
+def _trace(kind: Literal["dropping", "dropped"], mark: Mark) -> Mark:
+    """Return a mark with the generation and the counterpart, which a recovery may need."""
+    return Mark(kind, mark.generation, "" if mark.kind == "held" else mark.counterpart)
+
+
+# -- the cluster's list of copies ------------------------------------------------------------------
+
+GATHER_SECONDS = 1.0
+"""How long changes are collected while vnodes move.  Each request makes all workers read the ring,
+so one for every batch would slow a move down by a third."""
+
+
+class Listing:
+    """Collects the changes that are due, so that one request covers them all."""
+
+    def __init__(self, resources: Resources) -> None:
+        self._resources = resources
+        self._held: dict[int, tuple[int, int, str]] = {}
+        self._gone: dict[int, tuple[int, str]] = {}
+        self._found: dict[int, tuple[int, str]] = {}
+        self._disputed: dict[int, tuple[int, int]] = {}
+        self._since = math.inf
+        self._is_disputing = False
+
+    @property
+    def is_disputing(self) -> bool:
+        return self._is_disputing or bool(self._disputed)
+
+    def due_at(self, state: RingState, now: float) -> float:
+        """Return when the next request is due, or infinity if none is needed."""
+        if not (self._held or self._gone or self._found or self._disputed):
+            self._since = math.inf
+            return math.inf
+        self._since = min(self._since, now)
+        vnodes = (state.vnodes[number] for number in self._held)
+        is_urgent = self._disputed or any(each.owner != each.target for each in vnodes)
+        # After the last commit, vnodes that are being opened or dropped still add their changes.
+        expects_more = state.pending or self._resources.claims
+        return now if is_urgent or not expects_more else self._since + GATHER_SECONDS
+
+    def consider(
+        self, state: RingState, number: int, situation: Situation, action: Action, is_served: bool
+    ) -> None:
+        """Note what the cluster must be told about an unclaimed vnode."""
+        vnode = situation.vnode
+        for changes in (self._held, self._gone, self._found, self._disputed):
+            changes.pop(number, None)
+        if action is Action.DISPUTE:
+            self._disputed[number] = number, vnode.token
+        if is_served and any(each.awaits_confirmation for each in vnode.copies):
+            self._held[number] = number, vnode.token, situation.mark.transfer
+        listed = vnode.copy_of(situation.slot)
+        if listed is not None and situation.status is None:
+            self._gone[number] = number, listed.id
+        is_unlisted = situation.status is None and not situation.is_usable
+        if situation.mark.found and is_unlisted and state.knows_found:
+            self._found[number] = number, situation.mark.found
+
+    async def send(self, session: Session) -> None:
+        resources = self._resources
+        held = self._held
+        gone = self._gone
+        found = self._found
+        disputed = self._disputed
+        self._held = {}
+        self._gone = {}
+        self._found = {}
+        self._disputed = {}
+        self._since = math.inf
+        self._is_disputing = bool(disputed)
+        fields = {"found": list(found.values())} if found else {}  # older nodes reject the field
+        try:
+            # After a power cut, the disk must not contradict what the cluster has been told.
+            await resources.directory.sync()
+            await resources.calls.step(
+                "UpdateCopies",
+                worker=resources.name,
+                lease=session.lease.id,
+                held=list(held.values()),
+                gone=list(gone.values()),
+                disputed=list(disputed.values()),
+                **fields,
+            )
+            await session.read()
+        finally:
+            self._is_disputing = False
+            resources.changes.touch([*held, *gone, *found, *disputed])
+
+
+# -- missing data, and rival copies ----------------------------------------------------------------
+
+
+class UnusableCopies:
+    def __init__(self, resources: Resources) -> None:
+        self.missing: dict[int, int] = {}
+        """The generation of each vnode that this worker owns, but has no data for."""
+        self.rivals: dict[int, str] = {}
+        """The ID of each copy that this worker keeps until an operator decides."""
+        self._resources = resources
+        self._missing_problem = resources.problems("has missing data")
+        self._rival_problem = resources.problems("keeps a rival copy", "kept")
+
+    def consider(self, number: int, situation: Situation, action: Action) -> None:
+        self.missing.pop(number, None)
+        self.rivals.pop(number, None)
+        if action is Action.MISSING:
+            self.missing[number] = situation.vnode.generation
+        elif situation.is_kept:
+            self.rivals[number] = situation.mark.copy_id
+
+    def report(self, state: RingState) -> None:
+        """Report all vnodes at once.  Thousands of separate reports would block the event loop."""
+        ring = self._resources.ring
+        if self.missing:
+            self._missing_problem.report(
+                None,
+                f"it owns {_describe(self.missing)}, but its directory has no current copy; start "
+                f"it with its current disk, or {self._last_resort(state)}",
+            )
+        else:
+            self._missing_problem.resolve(None)
+        if self.rivals:
+            command = ring_command("discard", ring, self._resources.name)
+            if not state.lists_copies:
+                command = f"{ring_command('upgrade', ring)}; {command}"
+            text = f"another worker owns {_describe(self.rivals)}; save what you need, and run"
+            self._rival_problem.report(None, f"{text}: {command}")
+        else:
+            self._rival_problem.resolve(None)
+
+    def _last_resort(self, state: RingState) -> str:
+        resources = self._resources
+        force = f"accept a loss with: {ring_command('recover', resources.ring, '--force')}"
+        if state.knows_orders and state.lists_copies and resources.storage.link.source is not None:
+            load = load_command(resources.ring, resources.name)
+            return f"stop it, and load all its vnodes with: {load}.  Failing that, {force}"
+        condition = "" if state.knows_found else " (restored files need nodes of uring 0.12.0)"
+        return f"restore a backup{condition} and {force}"
+
+    def withdraw_problems(self) -> None:
+        self._missing_problem.resolve(None)
+        self._rival_problem.resolve(None)
+
+
+def _describe(vnodes: Collection[int]) -> str:
+    others = len(vnodes) - 1
+    return f"vnode {min(vnodes)}" + (f" and {others} more" if others else "")
+
+
+# -- unknown data, such as restored files ----------------------------------------------------------
+#
+# Such data gets an ID in its vnode's mark, which keeps it from being deleted.  That happens only
+# when an operator steps in.  A handoff never searches, and a plain recovery keeps nothing, because
+# the leftovers of a backup tool would then block the ring.
+
+ANSWER_SECONDS = 8.0
+"""How long a search waits for one call of ``has_data``."""
+
+
+class DataSearch:
+    def __init__(self, resources: Resources) -> None:
+        self._resources = resources
+
+    async def before_join(self, marks: Sequence[Mark]) -> dict[int, Mark]:
+        """Return the new marks of the vnodes that have found data.  No task may be running."""
+        resources = self._resources
+        blank = [it for it, mark in enumerate(marks) if mark.is_blank and resources.is_free(it)]
+        found = await resources.storage.find_data(blank)
+        return self._updated(marks, dict.fromkeys(found, True))
+
+    async def keep_data(self, session: Session, numbers: Iterable[int]) -> set[int]:
+        """Search some claimed vnodes, and return those whose data is kept from now on."""
+        directory = self._resources.directory
+        answers = await self._ask(session, self._searchable(session, numbers))
+        await directory.mark(self._updated(directory.marks, answers))
+        return {number for number, has_data in answers.items() if has_data}
+
+    async def marks_to_report(self, session: Session) -> list[Mark]:
+        """Search all vnodes, and return their marks.  The caller must sync the directory."""
+        resources = self._resources
+        directory = resources.directory
+        state = session.state
+        unclaimed = (it for it in range(len(state.vnodes)) if it not in resources.claims)
+        numbers = self._searchable(session, unclaimed)
+        resources.claims.claim(numbers)
+        try:
+            marks = self._updated(directory.marks, await self._ask(session, numbers))
+            provisional = {
+                number: replace(mark, found=PROVISIONAL)
+                for number, mark in marks.items()
+                if mark.found
+                and not directory.marks[number].found
+                and not (state.record.keeps_found or state.vnodes[number].is_disputed)
+            }
+            directory.set_marks({it: mark for it, mark in marks.items() if it not in provisional})
+        finally:
+            resources.claims.release(numbers)
+        return [provisional.get(number, mark) for number, mark in enumerate(directory.marks)]
+
+    def _searchable(self, session: Session, numbers: Iterable[int]) -> list[int]:
+        resources = self._resources
+        if not (session.state.record.hold and resources.storage.can_find_data):
+            return []
+        return [number for number in numbers if resources.directory.marks[number].is_blank]
+
+    async def _ask(self, session: Session, numbers: Iterable[int]) -> dict[int, bool]:
+        return {number: await self._has_data(session, number) for number in numbers}
+
+    async def _has_data(self, session: Session, number: int) -> bool:
+        resources = self._resources
+        storage = resources.storage
+        session.check()
+        if number in storage.busy:
+            raise StepFailed(f"{storage.busy[number]} of vnode {number} has not returned")
+        asking = storage.has_data(number, resources.changes.wake)
+        if not await resources.changes.until(lambda: number not in storage.busy, ANSWER_SECONDS):
+            raise StepFailed(f"has_data of vnode {number} has not returned in {ANSWER_SECONDS:g} s")
+        return bool(asking.result())
+
+    def _updated(self, marks: Sequence[Mark], answers: Mapping[int, bool]) -> dict[int, Mark]:
+        """Return the marks that match the answers.  Data that was found before keeps its ID."""
+        new_id = self._resources.runtime.random_bytes(ID_BYTES).hex()
+        return {
+            number: replace(
+                marks[number], found=(marks[number].found or new_id) if has_data else ""
+            )
+            for number, has_data in answers.items()
+        }

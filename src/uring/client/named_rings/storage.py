@@ -1,0 +1,463 @@
+"""The interface between a worker and the program's storage, and the worker's calls of it.
+
+A program implements :class:`VnodeStorage`.  :class:`Storage` calls its ``dump``, ``load``, ``drop``
+and ``has_data``, and tracks the calls that have not returned.  A ``FolderStorage`` can do more,
+such as loading from a backup, and offers that through a :class:`StorageLink`.
+"""
+
+from __future__ import annotations
+
+import errno
+import inspect
+import math
+import os
+import shlex
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
+from weakref import WeakValueDictionary
+
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.named_rings.backups.shared.options import WRAPPED, backup_of, hides_backup
+from uring.client.named_rings.errors import FilesInUse, StorageRefused
+from uring.client.problems import LOG_SECONDS, ProblemGroup
+from uring.client.workers.channel import PIECE_BYTES_MAX, REASON_LENGTH
+from uring.client.workers.errors import StepFailed
+from uring.core.recipes.rings import Order
+from uring.utils.runtime.base import Runtime, Task
+from uring.utils.runtime.thread_pool import ReusedThreads
+
+# -- loading from a backup -------------------------------------------------------------------------
+
+
+class Load(NamedTuple):
+    vnode: int
+    token: int
+    """Tells this order from an equal one, which may have found an earlier state."""
+    order: Order
+
+
+class BackupSource(Protocol):
+    """All methods but :meth:`interrupt` block, and can raise BackupError or OSError."""
+
+    def is_of_earlier_ring(self, lineages: frozenset[int]) -> bool:
+        """Return whether the backup belongs to another ring of the same name."""
+
+    def download(self, load: Load, upcoming: Sequence[Load], lineages: frozenset[int]) -> None:
+        """Store the verified files durably, but hidden.  A restart discards them.
+
+        ``upcoming`` has the loads that will probably follow.
+        """
+
+    def discard_download(self, vnode: int) -> None: ...
+
+    def begin_swap(self, vnode: int, order: Order) -> None:
+        """Commit to the download.  If this raises an error, the vnode's files are unchanged."""
+
+    def finish_swap(self, vnode: int) -> None:
+        """Durably set the vnode's files aside, and put the downloaded ones in their place.
+
+        It can be repeated.  After a crash, a swap has either not begun, or is finished before the
+        worker joins, or is in the link's ``unfinished_swaps``.
+        """
+
+    def has_files(self) -> bool:
+        """Return whether any vnode has a file."""
+
+    def list_replaced(self) -> list[tuple[int, str]]:
+        """Return the vnode and the name of each folder with files that a swap has set aside."""
+
+    def delete_replaced(self, name: str) -> None: ...
+
+    def interrupt(self) -> None:
+        """Make a call that waits for the backup fail, and release the child process."""
+
+    def close(self) -> None:
+        """Release everything until the next call.  No other call may be using the backup."""
+
+
+# -- how a FolderStorage finds the worker that calls it --------------------------------------------
+#
+# A program's wrapper may forward only ``dump``, ``load`` and ``drop``, recode the pieces, and use
+# threads of its own.  Neither an attribute, a piece nor a context variable gets through that, so
+# the process keeps a list of its workers.
+
+_links: WeakValueDictionary[int, StorageLink] = WeakValueDictionary()
+
+
+class HeldRoot(Protocol):
+    """See ``folders/root.py``."""
+
+    def is_replaced(self) -> bool: ...
+
+    def mark(self) -> str: ...
+
+    def close(self) -> None: ...
+
+
+class StorageLink:
+    """The state that a worker shares with its storage."""
+
+    def __init__(self, busy: Mapping[int, str], is_direct: bool) -> None:
+        self.busy = busy
+        """The name of the running method, for each vnode that has one."""
+        self.is_direct = is_direct
+        """Whether the worker can bind its storage, which a wrapper prevents."""
+        self.last_steps: dict[int, dict[object, Callable[[], None]]] = {}
+        """Blocking functions that must succeed before a loaded vnode counts as received."""
+        self.check: Callable[[], None] = lambda: None
+        """A blocking function that raises OSError while the storage is unusable."""
+        self.check_size: Callable[[int], None] = lambda size: None
+        """A blocking function that raises Conflict if the data is from a ring of another size."""
+        self.record_join: Callable[[int, str], bool] = lambda size, instance: False
+        """A blocking function that tries to store the ring's size and the directory's ID."""
+        self.before_creating: Callable[[int], None] = lambda vnode: None
+        """Called in any thread before the storage creates a vnode's folder."""
+        self.root: str | None = None
+        """The folder that has the storage's data, if that is known."""
+        self.hold_root: Callable[[], HeldRoot | None] = lambda: None
+        """A blocking function that opens that folder, to notice if it is replaced."""
+        self.open_root: HeldRoot | None = None
+        self.source: BackupSource | None = None
+        self.unfinished_swaps: list[int] = []
+        """The vnodes whose swap the storage could not finish before the worker's start."""
+
+    @property
+    def is_open(self) -> bool:
+        return id(self) in _links
+
+    def open(self) -> None:
+        _links[id(self)] = self
+
+    def close(self) -> None:
+        _links.pop(id(self), None)
+        if self.open_root is not None:
+            self.open_root.close()
+            self.open_root = None
+
+
+def open_links() -> list[StorageLink]:
+    # Unlike iterating, valuerefs() is safe while another thread adds a link.
+    return [link for reference in _links.valuerefs() if (link := reference()) is not None]
+
+
+def links_loading(vnode: int) -> list[StorageLink]:
+    return [link for link in open_links() if link.busy.get(vnode) == "load"]
+
+
+# -- calling the program's storage -----------------------------------------------------------------
+
+T = TypeVar("T")
+Emit: TypeAlias = Callable[[bytes], Awaitable[None]]
+HANGING_SECONDS = 6.0
+"""How long a call may outlast its task before it is reported."""
+
+
+class VnodeStorage(Protocol):
+    """The three methods through which uring moves your data.
+
+    In asyncio and Twisted, define them with ``async def``.  In blocking code, they run in uring's
+    threads.  Calls for different vnodes can overlap, but a call never overlaps another call or a
+    ``serving`` block of the same vnode.  uring never interrupts a call, and retries if one raises.
+
+    Also define ``has_data(vnode)``, which returns whether the storage has any data of a vnode.  It
+    keeps a worker from deleting data that its directory does not know, such as restored files.
+    """
+
+    def dump(self, vnode: int, /) -> Any:
+        """Yield all data of ``vnode`` as pieces of bytes, each of at most 16 MiB."""
+
+    def load(self, vnode: int, piece: bytes, /) -> Any:
+        """Add a piece, exactly as :meth:`dump` has yielded it.  Return once it is durable."""
+
+    def drop(self, vnode: int, /) -> Any:
+        """Delete all data of ``vnode``, if there is any.  Return once that is durable."""
+
+
+class BlockingStorage(Protocol):
+    """A :class:`VnodeStorage` as type checkers see it in the blocking client.
+
+    The results of ``load`` and ``drop`` are ignored.  Their type admits a count of rows or bytes,
+    but not a coroutine.
+    """
+
+    def dump(self, vnode: int, /) -> Iterable[bytes | bytearray | memoryview]: ...
+
+    def load(self, vnode: int, piece: bytes, /) -> int | None: ...
+
+    def drop(self, vnode: int, /) -> int | None: ...
+
+
+class Binding(NamedTuple):
+    """The description of a worker that ``FolderStorage`` checks before the join."""
+
+    ring: str
+    worker: str
+    directory: str | None
+    has_copies: bool
+    """Whether the directory says that the storage has vnodes which must not be lost."""
+    link: StorageLink
+    instance: str = ""
+    """The directory's ID, if its storage is known to have recorded that."""
+
+
+def check_storage(runtime: Runtime, storage: object) -> None:
+    """Raise InvalidType unless this kind of client can call the methods of ``storage``."""
+    if isinstance(storage, type):
+        raise InvalidType(f"pass an instance of the storage, as in {storage.__name__}()")
+    if hides_backup(storage):
+        raise InvalidValue(WRAPPED)
+    optional = ("has_data",) if hasattr(storage, "has_data") else ()
+    for name in ("dump", "load", "drop", *optional):
+        method = getattr(storage, name, None)
+        title = f"{type(storage).__name__}.{name}"
+        if not callable(method):
+            raise InvalidType(
+                f"a storage needs the methods dump, load and drop; {title} is missing"
+            )
+        is_generator = inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method)
+        is_async = inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method)
+        if runtime.has_blocking_work and is_async:
+            raise InvalidType(f"{title} must not be `async def` with uring.client.sync")
+        if name != "dump" and is_generator:
+            raise InvalidType(f"{title} must not yield")
+        if not runtime.has_blocking_work and inspect.isgeneratorfunction(method):
+            raise InvalidType(f"{title} must be `async def`; or use uring.client.sync")
+
+
+class Storage:
+    """Runs each call as a task, whose error is a StepFailed.
+
+    A call is never cancelled, because it might continue in a thread of its own.  Whoever waits for
+    it can give up, but the vnode stays in :attr:`busy` until the call has returned.
+    """
+
+    def __init__(
+        self, runtime: Runtime, storage: VnodeStorage, on_return: Callable[[int], None]
+    ) -> None:
+        self.busy: dict[int, str] = {}
+        """The name of the running method, for each vnode that has one."""
+        self.link = StorageLink(self.busy, is_direct=binder_of(storage) is not None)
+        self.backup = backup_of(storage)
+        self.before_call: Callable[[int], None] = lambda vnode: None
+        self._runtime = runtime
+        self._storage = storage
+        self._on_return = on_return
+        self._threads = ReusedThreads(lambda run: runtime.start_thread(run, lambda *ended: None))
+        self._logged_at = -math.inf
+
+    def dump(self, vnode: int, emit: Emit, on_end: Callable[[], None]) -> Task[None]:
+        """Pass each piece to ``emit``, which ends the dump by raising StepFailed."""
+        method = self._dump_blocking if self._runtime.has_blocking_work else self._dump
+        return self._start("dump", vnode, partial(method, vnode, emit), on_end)
+
+    def load(self, vnode: int, piece: bytes, on_end: Callable[[], None]) -> Task[None]:
+        return self._start("load", vnode, partial(self._storage.load, vnode, piece), on_end)
+
+    def finish_loading(self, vnode: int, on_end: Callable[[], None]) -> Task[None]:
+        """Run the steps that the storage has left for after the vnode's last piece."""
+        steps = self.link.last_steps.pop(vnode)
+
+        def finish() -> None:
+            for step in steps.values():
+                step()
+
+        call = finish if self._runtime.has_blocking_work else partial(self.in_thread, finish)
+        return self._start("load", vnode, call, on_end)
+
+    def drop(self, vnode: int, on_end: Callable[[], None]) -> Task[None]:
+        self.link.last_steps.pop(vnode, None)
+        return self._start("drop", vnode, partial(self._storage.drop, vnode), on_end)
+
+    @property
+    def can_find_data(self) -> bool:
+        return hasattr(self._storage, "has_data")
+
+    def has_data(self, vnode: int, on_end: Callable[[], None]) -> Task[bool]:
+        return self._start("has_data", vnode, self._question(vnode), on_end)
+
+    def _question(self, vnode: int) -> Callable[[], Any]:
+        storage: Any = self._storage  # the protocol cannot declare an optional method
+        return partial(storage.has_data, vnode)
+
+    async def bind(self, binding: Binding) -> None:
+        """Let one of uring's own storages refuse the worker."""
+        if (bind := binder_of(self._storage)) is not None:
+            await self.in_thread(partial(bind, binding))
+
+    async def in_thread(self, function: Callable[[], T]) -> T:
+        return await self._runtime.to_thread(function, self._threads.run)
+
+    async def find_data(self, vnodes: Iterable[int]) -> list[int]:
+        """Return the vnodes for which ``has_data`` is true.  No other call may start meanwhile."""
+        if not self.can_find_data:
+            return []
+        return [vnode for vnode in vnodes if await self._run(self._question(vnode))]
+
+    async def _run(self, call: Callable[[], Any]) -> Any:
+        if self._runtime.has_blocking_work:
+            return await self.in_thread(call)
+        result = call()
+        return await result if inspect.isawaitable(result) else result
+
+    def _start(
+        self, name: str, vnode: int, call: Callable[[], Any], on_end: Callable[[], None]
+    ) -> Task[Any]:
+        return self.occupy(name, vnode, partial(self._call, name, vnode, call), on_end)
+
+    def occupy(
+        self, name: str, vnode: int, work: Callable[[], Awaitable[T]], on_end: Callable[[], None]
+    ) -> Task[T]:
+        """Keep the vnode busy while ``work`` runs."""
+
+        def ended() -> None:
+            del self.busy[vnode]
+            self._on_return(vnode)
+            on_end()
+
+        self.before_call(vnode)
+        self.busy[vnode] = name
+        return self._runtime.start(work(), ended)
+
+    async def _call(self, name: str, vnode: int, call: Callable[[], Any]) -> Any:
+        runtime = self._runtime
+        try:
+            result = await self._run(call)
+            _check_finished(name, result)
+            return result
+        except (StepFailed, GeneratorExit):
+            raise
+        except StorageRefused as error:
+            raise StepFailed(str(error)[:REASON_LENGTH]) from error
+        except BaseException as error:
+            if runtime.is_cancelling():
+                raise
+            if runtime.seconds() >= self._logged_at + LOG_SECONDS:
+                self._logged_at = runtime.seconds()
+                text = "the storage's {name} of vnode {vnode} has failed"
+                runtime.log.failure(text, name=name, vnode=vnode)
+            raise StepFailed(f"{name} has raised {error!r}"[:REASON_LENGTH]) from error
+
+    async def _dump(self, vnode: int, emit: Emit) -> None:
+        pieces = self._storage.dump(vnode)
+        if not hasattr(pieces, "__aiter__"):
+            getattr(pieces, "close", lambda: None)()
+            raise StepFailed("dump must be an `async def` function that yields its pieces")
+        try:
+            async for piece in pieces:
+                await emit(_checked(piece))
+        finally:
+            if hasattr(pieces, "aclose"):
+                await pieces.aclose()
+
+    def _dump_blocking(self, vnode: int, emit: Emit) -> None:
+        """Run the whole generator in one thread, as a database cursor requires."""
+        from uring.utils.runtime.threaded import run
+
+        pieces: Iterable[object] = self._storage.dump(vnode)
+        try:
+            for piece in pieces:
+                run(emit(_checked(piece)))
+        finally:
+            getattr(pieces, "close", lambda: None)()
+
+
+def binder_of(storage: object) -> Callable[[Binding], None] | None:
+    return getattr(storage, "_bind_to_ring_worker", None)
+
+
+def quiet_check_of(error: BaseException | None) -> Callable[[], bool] | None:
+    """Return :attr:`FilesInUse.is_quiet` if that is the cause, even behind a wrapper's error."""
+    seen = set()
+    while error is not None and id(error) not in seen:
+        if isinstance(error, FilesInUse):
+            return error.is_quiet
+        seen.add(id(error))
+        error = error.__cause__ or error.__context__
+    return None
+
+
+def _check_finished(name: str, result: object) -> None:
+    """Raise StepFailed if a method has returned work that nobody runs, as through a decorator."""
+    is_lazy = inspect.isgenerator(result) or inspect.isasyncgen(result)
+    if is_lazy or inspect.isawaitable(result) or isinstance(result, Future):
+        getattr(result, "close", lambda: None)()
+        raise StepFailed(
+            f"{name} has returned a {type(result).__name__}, so its work is not done; it must "
+            "finish before it returns"
+        )
+
+
+def _checked(piece: object) -> bytes:
+    if not isinstance(piece, bytes | bytearray | memoryview):
+        raise StepFailed(f"dump must yield bytes, not {type(piece).__name__}")
+    data = bytes(piece)
+    if len(data) > PIECE_BYTES_MAX:
+        raise StepFailed(
+            f"dump has yielded a piece of {len(data)} bytes, which is too large; split the data "
+            f"into pieces of at most {PIECE_BYTES_MAX >> 20} MiB"
+        )
+    return data
+
+
+class HangingCalls:
+    """Reports calls that outlast their task.  They prevent the retry that would reveal them."""
+
+    def __init__(self, problems: ProblemGroup) -> None:
+        self._problems = problems
+        self._report_at: dict[int, float] = {}
+
+    def review(self, calls: Mapping[int, str], now: float) -> float:
+        """Note the method that still runs for each vnode.  Return when the next report is due."""
+        for number in self._report_at.keys() - calls.keys():
+            del self._report_at[number]
+            self._problems.resolve(number)
+        for number, method in calls.items():
+            if self._report_at.setdefault(number, now + HANGING_SECONDS) <= now:
+                self._report_at[number] = math.inf
+                text = f"vnode {number}: {method} has not returned"
+                self._problems.report(number, text)
+        return min(self._report_at.values(), default=math.inf)
+
+    def clear(self) -> None:
+        for number in self._report_at:
+            self._problems.resolve(number)
+        self._report_at.clear()
+
+
+# -- folders that the worker may not use -----------------------------------------------------------
+
+_DENIED = (errno.EACCES, errno.EPERM, errno.EROFS)
+
+
+def is_denied(folder: str) -> bool:
+    """Return whether this process may not read or write the folder.  A missing one is False."""
+    try:
+        os.stat(folder)
+    except OSError as error:
+        return error.errno in _DENIED
+    is_effective = os.access in os.supports_effective_ids
+    mode = os.R_OK | os.W_OK | os.X_OK
+    return not os.access(folder, mode, effective_ids=is_effective) and os.path.exists(folder)
+
+
+def permission_advice(folder: str) -> str:
+    path = shlex.quote(folder)
+    creation = "" if os.path.exists(folder) else f"mkdir -p {path} && "
+    return (
+        "the worker's user needs permission to reach, read and write its folder.  If the volume is "
+        "read-only, mount it for writing.  Otherwise, run as root: "
+        f"{creation}chown -RH {os.geteuid()} {path} && chmod -R u+rwX {path}"
+    )
+
+
+@contextmanager
+def explaining_denial(folder: str | None) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if folder is None or error.errno not in _DENIED:
+            raise
+        raise OSError(error.errno, f"{error.strerror}: {permission_advice(folder)}") from error
