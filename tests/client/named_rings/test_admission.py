@@ -30,7 +30,7 @@ class AdmissionTests(CopyScenario):
 
     @slow
     def test_a_block_waits_for_an_arriving_vnode(self):
-        self.resources.claims.expect([FOREIGN])
+        self.resources.vnode_tasks.expect([FOREIGN])
         self.assert_waits(FOREIGN)
 
     def test_a_block_waits_while_the_ring_is_unknown_or_has_another_size(self):

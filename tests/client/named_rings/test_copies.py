@@ -11,10 +11,10 @@ from uring.client.named_rings import membership
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.sending import Handoffs, Transfer
 from uring.client.named_rings.storage import Storage
-from uring.client.named_rings.stored_state import Directory
+from uring.client.named_rings.stored_state import StoredState
 from uring.client.workers.errors import StepFailed
 from uring.core.named_rings.store import NamedRing
-from uring.core.recipes.rings import Mark
+from uring.core.recipes.rings import CopyState
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, PreconditionFailed, Unavailable
 from uring.raft_node.engine import NodeEngine
 from uring.request_handlers import kv
@@ -36,7 +36,7 @@ class HandoffTests(CopyScenario):
         self.fill(self.a, 1)
         self.patch(Transfer, "commit", give_up)
         self.enter(self.b)
-        self.until(lambda: self.b.disk.marks[LAST].kind == "received")
+        self.until(lambda: self.b.disk.copy_states[LAST].kind == "received")
         self.patch(Handoffs, "start", lambda *_: None)
         engine = self.world.leader().node.engine
         self.result(NamedRing(engine, self.ring.name).change(cancel_moves))
@@ -66,7 +66,9 @@ class HandoffTests(CopyScenario):
 
     def test_a_copy_that_must_be_kept_cannot_be_given_up(self):
         worker = self.enter(self.a)
-        giving_up = worker._resources.give_up(worker._membership.session, {0: Mark("dropping")})
+        giving_up = worker._resources.give_up(
+            worker._membership.session, {0: CopyState("dropping")}
+        )
         self.assert_fails(StepFailed, "must be kept", giving_up)
 
     @slow
@@ -340,7 +342,7 @@ class UnknownDataTests(CopyScenario):
         self.b.disk.data[LAST] = (2,)
         slower = self.joining(self.b)
         outcome = self.begin(slower.__aenter__())
-        self.until(lambda: slower._resources.directory.joins.attempts)
+        self.until(lambda: slower._resources.stored_state.joins.attempts)
         _, resume = self.hold_up_writes(self.b)
         self.b.process.pause(0.5)
         self.enter(self.a)
@@ -403,18 +405,18 @@ class UpgradeTests(CopyScenario):
         self.patch(membership.Joining, "record", lambda *_: Deferred())
         self.result(self.ring.upgrade())
         self.b.process.crash(loses_power=False)
-        aborted = Mark("received", self.state().vnodes[0].generation, self.a.instance, "1")
-        load = Directory._load
+        aborted = CopyState("received", self.state().vnodes[0].generation, self.a.instance, "1")
+        load = StoredState._load
 
-        def load_with_leftover(directory, encoded):
-            load(directory, encoded)
-            directory.marks[0] = aborted
+        def load_with_leftover(stored_state, encoded):
+            load(stored_state, encoded)
+            stored_state.copy_states[0] = aborted
 
-        self.patch(Directory, "_load", load_with_leftover)
+        self.patch(StoredState, "_load", load_with_leftover)
         self.enter(self.b)
         self.settle()
         self.assertEqual(self.result(self.ring.kept_copies("b")), {})
-        self.assertEqual(self.b.disk.marks[0].kind, "dropped")
+        self.assertEqual(self.b.disk.copy_states[0].kind, "dropped")
 
     def test_no_new_request_is_sent_to_older_nodes(self):
         self.patch(RingCalls, "change", None)

@@ -1,4 +1,4 @@
-"""Data without a mark is a copy of unknown age, which only an operator can serve or delete."""
+"""Data without a state is a copy of unknown age, which only an operator can serve or delete."""
 
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred

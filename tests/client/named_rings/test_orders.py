@@ -70,7 +70,7 @@ class OrderTests(Scenario):
 
         self.patch(RingCalls, "step", lose_begin)
         self.join()
-        self.until(lambda: all(self.a.disk.marks[it].kind == "held" for it in range(SIZE)))
+        self.until(lambda: all(self.a.disk.copy_states[it].kind == "held" for it in range(SIZE)))
         backup = {"backup": "id", "size": SIZE, "lineages": [1]}
         self.result(self.ring._calls.change("LoadVnodes", everything=True, **backup))
         self.run_for(10)
@@ -101,7 +101,7 @@ class OrderTests(Scenario):
     def test_a_served_vnode_is_no_longer_flagged_as_unserved(self):
         self.join()
         self.settle()
-        self.assertEqual({each.is_unserved for each in self.a.disk.marks.values()}, {False})
+        self.assertEqual({each.is_unserved for each in self.a.disk.copy_states.values()}, {False})
 
     def test_a_new_ring_does_not_log_its_advice_for_each_vnode(self):
         self.source.is_of_earlier_ring.return_value = True

@@ -2,7 +2,7 @@
 
 from tests.client.named_rings.scenario import Scenario
 from uring.client.named_rings.calls import RingCalls
-from uring.core.recipes.rings import Mark
+from uring.core.recipes.rings import CopyState
 
 
 class AnnouncementTests(Scenario):
@@ -29,7 +29,7 @@ class AnnouncementTests(Scenario):
 
     def test_missing_data_is_reported_again_after_a_late_announcement(self):
         self.start(self.a)
-        self.result(self.a.worker._resources.directory.mark({0: Mark()}))
+        self.result(self.a.worker._resources.stored_state.save({0: CopyState()}))
         self.revoke_lease(self.a)
         self.until(lambda: self.logged("has missing data"))
         self.run_for(1.0)

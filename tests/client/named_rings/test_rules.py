@@ -3,76 +3,78 @@
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.named_rings.rules import Action, Situation, begun_mark, decide, may_delete
-from uring.core.recipes.rings import NOBODY, Copy, Mark, Order, Vnode, base_generation
+from uring.client.named_rings.rules import Action, Situation, begun_state, decide, may_delete
+from uring.core.recipes.rings import NOBODY, Copy, CopyState, Order, Vnode, base_generation
 
 GENERATION = base_generation(1) + 5
 OTHER_RING = base_generation(2) + 1
-SENT = Mark("sent", GENERATION - 1, "disk b", "1" * 16)
-HELD = Mark("held", GENERATION - 1)
-RECEIVED = Mark("received", GENERATION, "disk b", "2" * 16)
+SENT = CopyState("sent", GENERATION - 1, "disk b", "1" * 16)
+HELD = CopyState("held", GENERATION - 1)
+RECEIVED = CopyState("received", GENERATION, "disk b", "2" * 16)
 
 
-def situation(mark, phase="begun", owner=1, status=None, **fields):
+def situation(copy_state, phase="begun", owner=1, status=None, **fields):
     """Return the situation of the worker in slot 0."""
-    copies = () if status is None else (Copy(0, status, mark.copy_id),)
+    copies = () if status is None else (Copy(0, status, copy_state.copy_id),)
     vnode = Vnode(GENERATION, phase, owner, owner, copies=copies)
-    return Situation(vnode, 0, mark, **{"hold": True, "lists_copies": True, **fields})
+    return Situation(vnode, 0, copy_state, **{"hold": True, "lists_copies": True, **fields})
 
 
 class PreviousLeaseTests(SynchronousTestCase):
-    def decide(self, phase, mark, hold):
+    def decide(self, phase, copy_state, hold):
         """Return the actions during the wait and after it."""
         return [
-            decide(situation(mark, phase, 0, hold=hold, lists_copies=hold, is_waiting=is_waiting))
+            decide(
+                situation(copy_state, phase, 0, hold=hold, lists_copies=hold, is_waiting=is_waiting)
+            )
             for is_waiting in (True, False)
         ]
 
     def test_a_new_vnode_waits(self):
         for hold in (True, False):
-            self.assertEqual(self.decide("new", Mark(), hold), [Action.WAIT, Action.BEGIN])
+            self.assertEqual(self.decide("new", CopyState(), hold), [Action.WAIT, Action.BEGIN])
 
     def test_a_ring_without_hold_waits_after_its_cluster_has_gone_back_in_time(self):
         for kind, later in (("dropped", Action.BEGIN), ("sent", Action.SERVE)):
-            mark = Mark(kind, GENERATION, "disk b")
-            self.assertEqual(self.decide("begun", mark, hold=False), [Action.WAIT, later])
+            copy_state = CopyState(kind, GENERATION, "disk b")
+            self.assertEqual(self.decide("begun", copy_state, hold=False), [Action.WAIT, later])
 
     def test_a_recovered_vnode_is_served_during_the_wait_for_others(self):
-        mark = Mark("held", GENERATION)
-        self.assertEqual(self.decide("begun", mark, hold=True), [Action.SERVE, Action.SERVE])
+        copy_state = CopyState("held", GENERATION)
+        self.assertEqual(self.decide("begun", copy_state, hold=True), [Action.SERVE, Action.SERVE])
 
 
 class OrderTests(SynchronousTestCase):
-    def decide(self, kind, mark):
+    def decide(self, kind, copy_state):
         vnode = Vnode(GENERATION, "begun", 0, 0, order=Order("backup", kind))
-        return decide(Situation(vnode, 0, mark, hold=True, lists_copies=True))
+        return decide(Situation(vnode, 0, copy_state, hold=True, lists_copies=True))
 
     def test_an_order_is_disputed_once_its_vnode_has_been_served_since(self):
         for kind in ("load", "replace", "rollback"):
             for state in ("held", "sent", "dropped"):
-                self.assertIs(self.decide(kind, Mark(state, GENERATION + 1)), Action.DISPUTE)
+                self.assertIs(self.decide(kind, CopyState(state, GENERATION + 1)), Action.DISPUTE)
 
     def test_only_a_rollback_needs_the_copy_from_before_its_order(self):
-        self.assertIs(self.decide("load", Mark()), Action.LOAD)
-        self.assertIs(self.decide("rollback", Mark()), Action.DISPUTE)
-        self.assertIs(self.decide("rollback", Mark("held", GENERATION - 2)), Action.LOAD)
+        self.assertIs(self.decide("load", CopyState()), Action.LOAD)
+        self.assertIs(self.decide("rollback", CopyState()), Action.DISPUTE)
+        self.assertIs(self.decide("rollback", CopyState("held", GENERATION - 2)), Action.LOAD)
 
 
 class DeletionTests(SynchronousTestCase):
     def test_a_served_copy_is_dropped_only_if_it_is_spare(self):
-        for mark in (SENT, HELD):
+        for copy_state in (SENT, HELD):
             for status in ("pending", "kept", "discarded"):
-                self.assertEqual(decide(situation(mark, status=status)), Action.NOTHING)
-            self.assertEqual(decide(situation(mark, status="spare")), Action.DROP)
+                self.assertEqual(decide(situation(copy_state, status=status)), Action.NOTHING)
+            self.assertEqual(decide(situation(copy_state, status="spare")), Action.DROP)
 
     def test_the_entry_of_another_copy_does_not_make_a_copy_spare(self):
         listed = situation(SENT, status="spare")
-        other = listed._replace(mark=replace(SENT, transfer="3" * 16))
+        other = listed._replace(copy_state=replace(SENT, transfer="3" * 16))
         self.assertEqual((may_delete(other), decide(other)), (False, Action.DISPUTE))
 
     def test_nothing_is_deleted_while_the_vnode_is_suspended(self):
-        for mark in (RECEIVED, SENT):
-            suspended = situation(mark, "suspended", NOBODY, status="spare")
+        for copy_state in (RECEIVED, SENT):
+            suspended = situation(copy_state, "suspended", NOBODY, status="spare")
             self.assertEqual((may_delete(suspended), decide(suspended)), (False, Action.NOTHING))
 
     def test_the_copy_that_its_owner_must_serve_is_not_deleted(self):
@@ -89,31 +91,33 @@ class DeletionTests(SynchronousTestCase):
 
     def test_a_received_copy_from_a_lost_history_is_dropped_only_if_its_sender_keeps_it(self):
         for generation in (GENERATION + 1, OTHER_RING):
-            mark = replace(RECEIVED, generation=generation)
-            self.assertEqual(decide(situation(mark)), Action.DISPUTE)
-            self.assertEqual(decide(situation(replace(mark, is_kept_by_sender=True))), Action.DROP)
+            copy_state = replace(RECEIVED, generation=generation)
+            self.assertEqual(decide(situation(copy_state)), Action.DISPUTE)
+            self.assertEqual(
+                decide(situation(replace(copy_state, is_kept_by_sender=True))), Action.DROP
+            )
 
     def test_a_new_owner_disputes_a_vnode_that_it_knows_better(self):
-        for mark in (HELD, Mark("dropped", GENERATION), Mark("held", OTHER_RING)):
-            self.assertEqual(decide(situation(mark, "new", 0, status="kept")), Action.DISPUTE)
-        for mark in (Mark("held", GENERATION), Mark("dropped", GENERATION - 1)):
-            self.assertEqual(decide(situation(mark, "new", 0)), Action.BEGIN)
+        for copy_state in (HELD, CopyState("dropped", GENERATION), CopyState("held", OTHER_RING)):
+            self.assertEqual(decide(situation(copy_state, "new", 0, status="kept")), Action.DISPUTE)
+        for copy_state in (CopyState("held", GENERATION), CopyState("dropped", GENERATION - 1)):
+            self.assertEqual(decide(situation(copy_state, "new", 0)), Action.BEGIN)
 
     def test_before_the_upgrade_only_a_committed_copy_is_dropped(self):
         self.assertEqual(decide(situation(SENT, lists_copies=False)), Action.DROP)
-        for mark in (
+        for copy_state in (
             HELD,
             replace(SENT, generation=GENERATION),
             replace(SENT, generation=base_generation(0) + 1),
             replace(RECEIVED, generation=GENERATION + 1),
             replace(RECEIVED, generation=base_generation(0) + 1),
         ):
-            self.assertEqual(decide(situation(mark, lists_copies=False)), Action.NOTHING)
+            self.assertEqual(decide(situation(copy_state, lists_copies=False)), Action.NOTHING)
             self.assertEqual(decide(situation(HELD, "new", 0, lists_copies=False)), Action.MISSING)
 
 
 class FoundDataTests(SynchronousTestCase):
-    FOUND = Mark("dropped", GENERATION - 1, found="f")
+    FOUND = CopyState("dropped", GENERATION - 1, found="f")
 
     def test_it_is_deleted_only_once_it_is_spare(self):
         for status in (None, "kept", "discarded", "unconfirmed"):
@@ -130,11 +134,11 @@ class FoundDataTests(SynchronousTestCase):
             self.assertIs(decide(owned._replace(vnode=replace(owned.vnode, chosen=chosen))), action)
 
 
-class UnservedMarkTests(SynchronousTestCase):
+class UnservedCopyTests(SynchronousTestCase):
     UNSERVED = replace(HELD, generation=GENERATION - 2, is_unserved=True)
 
-    def ordered(self, mark, kind, owner):
-        found = situation(mark, owner=owner)
+    def ordered(self, copy_state, kind, owner):
+        found = situation(copy_state, owner=owner)
         return found._replace(vnode=replace(found.vnode, order=Order("id", kind)))
 
     def test_it_is_retracted_after_a_load_is_ordered(self):
@@ -147,8 +151,8 @@ class UnservedMarkTests(SynchronousTestCase):
 
     def test_it_is_disputed_if_the_cluster_lacks_its_generation(self):
         for generation in GENERATION, base_generation(0) + 1:
-            mark = replace(self.UNSERVED, generation=generation)
-            self.assertIs(decide(situation(mark)), Action.DISPUTE)
+            copy_state = replace(self.UNSERVED, generation=generation)
+            self.assertIs(decide(situation(copy_state)), Action.DISPUTE)
 
     def test_it_stays_if_its_copy_is_needed_or_listed(self):
         self.assertIs(decide(self.ordered(self.UNSERVED, "replace", 0)), Action.LOAD)
@@ -157,7 +161,9 @@ class UnservedMarkTests(SynchronousTestCase):
         self.assertIs(decide(situation(self.UNSERVED, status="kept")), Action.NOTHING)
 
     def test_a_served_vnode_that_the_cluster_takes_for_new_is_not_flagged(self):
-        self.assertFalse(begun_mark(situation(Mark("held", GENERATION), "new", 0)).is_unserved)
+        self.assertFalse(
+            begun_state(situation(CopyState("held", GENERATION), "new", 0)).is_unserved
+        )
 
 
 class SuspensionTests(SynchronousTestCase):

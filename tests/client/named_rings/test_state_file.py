@@ -1,4 +1,4 @@
-"""The file of a worker's marks, on a real file system."""
+"""The file of a worker's copy states, on a real file system."""
 
 import errno
 import os

@@ -4,8 +4,8 @@ from tests.client.named_rings.scenario import Scenario
 from tests.selection import slow
 from uring.client.named_rings.errors import FilesInUse, StorageRefused
 from uring.client.named_rings.sending import SHORT_SECONDS
-from uring.client.named_rings.stored_state import Directory
-from uring.core.recipes.rings import Mark
+from uring.client.named_rings.stored_state import StoredState
+from uring.core.recipes.rings import CopyState
 
 SIZE = 8
 MOVING = frozenset(range(SIZE // 2, SIZE))
@@ -114,10 +114,10 @@ class LinkTests(Scenario):
         self.start(self.a)
         self.stop(self.a)
         worker = self.joining(self.a)
-        directory = Directory(self.a.process.runtime, self.a.directory, self.ring.name, "a")
-        self.result(directory.open())
-        self.result(directory.mark(dict.fromkeys(range(self.size), Mark(kind))))
-        directory.close()
+        stored_state = StoredState(self.a.process.runtime, self.a.directory, self.ring.name, "a")
+        self.result(stored_state.open())
+        self.result(stored_state.save(dict.fromkeys(range(self.size), CopyState(kind))))
+        stored_state.close()
 
         def refuse(binding):
             raise LookupError(binding.has_copies)

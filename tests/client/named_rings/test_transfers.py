@@ -14,7 +14,7 @@ from uring.client.workers.channel import (
 )
 from uring.client.workers.errors import StepFailed
 from uring.client.workers.port import STRANGERS_MAX
-from uring.core.recipes.rings import Mark
+from uring.core.recipes.rings import CopyState
 
 STAYING = 0
 MOVING = SIZE - 1
@@ -114,8 +114,8 @@ class ReceiverTests(Scenario):
 
     def test_a_rival_copy_is_not_overwritten(self):
         self.b.disk.data[MOVING] = (7,)
-        directory = self.b.worker._resources.directory
-        self.result(directory.mark({MOVING: Mark("held", self.generation)}))
+        stored_state = self.b.worker._resources.stored_state
+        self.result(stored_state.save({MOVING: CopyState("held", self.generation)}))
         self.assertIn("rival", self.result(self.offer(self.greet()))[MOVING])
         self.assertEqual(self.b.disk.data[MOVING], (7,))
 

@@ -13,11 +13,11 @@ from uring.client import NotOwner
 from uring.client.named_rings import state_file
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.gates import Gates
-from uring.client.named_rings.stored_state import Directory
+from uring.client.named_rings.stored_state import StoredState
 from uring.client.transport.rest_operations import ROUTES
 from uring.client.workers.channel import Channel
 from uring.client.workers.errors import StepFailed
-from uring.core.recipes.rings import Mark
+from uring.core.recipes.rings import CopyState
 from uring.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from uring.utils.runtime.errors import Unreachable
 
@@ -56,7 +56,7 @@ class ServingTests(Scenario):
 
     def test_an_owner_without_the_data_does_not_serve(self):
         self.start(self.a)
-        self.result(self.a.worker._resources.directory.mark({0: Mark()}))
+        self.result(self.a.worker._resources.stored_state.save({0: CopyState()}))
         self.revoke_lease(self.a)
         self.until(lambda: self.logged("has missing data"))
         self.assert_fails(Unavailable, "is missing", enter(self.a.worker, 0))
@@ -88,16 +88,16 @@ class ServingTests(Scenario):
         gates = self.patch(Gates, "open", Mock())
         syncs = []
 
-        async def mark(directory, marks):
+        async def save(stored_state, copy_states):
             syncs.append(Deferred())
             await syncs[-1]
 
-        marking = self.patch(Directory, "mark", mark)
+        saving = self.patch(StoredState, "save", save)
         self.b.turn_on()
         self.until(lambda: syncs)
         self.revoke_lease(self.b)
         self.until(lambda: self.logged("has stopped serving"))
-        marking.restore()
+        saving.restore()
         syncs[0].callback(None)
         Gates.open.assert_not_called()
         gates.restore()
@@ -106,8 +106,8 @@ class ServingTests(Scenario):
     def test_nothing_is_dropped_under_a_lease_that_has_ended(self):
         self.start_filled(self.a)
         self.start(self.b)
-        marks = self.a.worker._resources.directory.marks
-        self.until(lambda: any(mark.kind == "dropping" for mark in marks))
+        copy_states = self.a.worker._resources.stored_state.copy_states
+        self.until(lambda: any(copy_state.kind == "dropping" for copy_state in copy_states))
         self.a.worker._membership.end_session("")
         self.a.process.cut_off(60)
         self.run_for(1.0)
@@ -202,7 +202,7 @@ class LifecycleTests(Scenario):
     def test_a_worker_whose_cluster_goes_back_while_it_joins_does_not_start(self):
         worker = self.joining(self.a)
         joining = self.begin(worker.__aenter__())
-        self.until(lambda: worker._resources.directory.memory)
+        self.until(lambda: worker._resources.stored_state.memory)
         follower = worker._resources.follower
         follower.state = replace(follower.state, revision=0)
         follower._update = lambda state: None
@@ -254,14 +254,14 @@ class DirectoryTests(Scenario):
             self.assert_fails(Conflict, "belongs to the worker", self.joining(self.a).__aenter__())
 
     def test_a_worker_does_not_join_if_it_cannot_store_the_attempt(self):
-        self.patch(Directory, "sync", Mock(side_effect=StepFailed("the disk has failed")))
+        self.patch(StoredState, "sync", Mock(side_effect=StepFailed("the disk has failed")))
         self.assert_fails(Unavailable, "the disk has failed", self.joining(self.a).__aenter__())
         self.assertEqual(self.state().members, {})
 
     def test_a_directory_is_not_written_after_it_is_unlocked(self):
         self.joining(self.a)
-        directory = Directory(self.a.process.runtime, self.a.directory, "ring", "a")
-        self.result(directory.open())
-        directory.remember(self.state())
-        directory.close()
-        self.assert_fails(StepFailed, "the worker has exited", directory.sync())
+        stored_state = StoredState(self.a.process.runtime, self.a.directory, "ring", "a")
+        self.result(stored_state.open())
+        stored_state.remember(self.state())
+        stored_state.close()
+        self.assert_fails(StepFailed, "the worker has exited", stored_state.sync())

@@ -10,10 +10,10 @@ from uring.core.engine.interface import Position
 from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import Grant, Range, Revoke
 from uring.core.named_rings.store import PREFIX, NamedRing
-from uring.core.recipes.rings import JoinAttempt, Mark, Memory, Parties, compress
+from uring.core.recipes.rings import CopyState, JoinAttempt, Memory, Parties, compress
 from uring.request_handlers.rings import named_rings as requests
 
-NONE = Mark()
+NONE = CopyState()
 FIRST_ATTEMPT = JoinAttempt(0, ("", "1"))
 
 
@@ -30,9 +30,9 @@ class TwoWorkers(SynchronousTestCase):
         self.parties = Parties("a", self.leases["a"], "b", self.leases["b"])
         self.send(requests.CommitHandoffs, parties=self.parties, vnodes=[(1, generation)])
         self.memory = Memory.of(self.state())
-        self.marks = {
-            "a": [Mark("held", generation), Mark("dropped", generation, "disk b")],
-            "b": [NONE, Mark("held", generation + 1)],
+        self.copy_states = {
+            "a": [CopyState("held", generation), CopyState("dropped", generation, "disk b")],
+            "b": [NONE, CopyState("held", generation + 1)],
         }
 
     def result(self, coroutine):
@@ -57,14 +57,22 @@ class TwoWorkers(SynchronousTestCase):
         return self.send(requests.JoinRing, worker=name, lease=lease.id, **fields)
 
     def rejoin(self, name):
-        held = [number for number, mark in enumerate(self.marks[name]) if mark.kind == "held"]
+        held = [
+            number
+            for number, copy_state in enumerate(self.copy_states[name])
+            if copy_state.kind == "held"
+        ]
         self.join(name, memory=self.memory, held=held)
 
     def report(self, name, epoch=None):
         epoch = self.state().record.epoch if epoch is None else epoch
-        marks = compress(self.marks[name])
+        copy_states = compress(self.copy_states[name])
         self.send(
-            requests.ReportMarks, worker=name, lease=self.leases[name], epoch=epoch, marks=marks
+            requests.ReportMarks,
+            worker=name,
+            lease=self.leases[name],
+            epoch=epoch,
+            marks=copy_states,
         )
 
     def restore(self):

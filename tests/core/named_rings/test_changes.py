@@ -212,7 +212,11 @@ class UpgradedRingTests(Refusals):
 
     def join_again(self, name, count, *ids, **fields):
         self.stop(name)
-        fields = {"memory": Memory.of(self.state()), "marks": compress(self.marks[name]), **fields}
+        fields = {
+            "memory": Memory.of(self.state()),
+            "marks": compress(self.copy_states[name]),
+            **fields,
+        }
         return self.join(name, attempt=JoinAttempt(count, ids), **fields)
 
     def test_the_upgrade_lists_rivals_as_kept(self):
@@ -263,8 +267,11 @@ class UpgradedRingTests(Refusals):
         self.assert_refused(
             BadRequest, "vnodes", self.send, requests.DiscardCopies, worker="a", copies=[(2, ID)]
         )
-        for marks, text in (([(3, NONE)], "each of the 2"), ([(10_000, NONE)] * 2, "at most")):
-            fields = {"memory": self.memory, "attempt": FIRST_ATTEMPT, "marks": marks}
+        for copy_states, text in (
+            ([(3, NONE)], "each of the 2"),
+            ([(10_000, NONE)] * 2, "at most"),
+        ):
+            fields = {"memory": self.memory, "attempt": FIRST_ATTEMPT, "marks": copy_states}
             self.assert_refused(BadRequest, text, self.join, "c", **fields)
 
     def test_a_new_directory_cannot_take_a_name_that_lists_copies(self):

@@ -10,9 +10,9 @@ from uring.core.recipes.rings import (
     NOBODY,
     PROVISIONAL,
     Copy,
+    CopyState,
     JoinAttempt,
     LastJoin,
-    Mark,
     Member,
     Memory,
     Process,
@@ -27,8 +27,8 @@ from uring.errors import BadRequest, Conflict
 GENERATION = base_generation(1) + 3
 OWNED_BY_A = Vnode(GENERATION, "begun", 0, 0)
 SUSPENDED = Vnode(GENERATION, "suspended", last_owner=0)
-FOUND = Mark(found="f")
-RECEIVED = Mark("received", GENERATION - 2, "disk c", "t", is_kept_by_sender=True)
+FOUND = CopyState(found="f")
+RECEIVED = CopyState("received", GENERATION - 2, "disk c", "t", is_kept_by_sender=True)
 LEASE = 1
 PROCESS = Process("cluster", LEASE, "host:1", "")
 
@@ -43,14 +43,14 @@ def draft_of(vnode, running="ab", names="ab", **fields):
     return Draft(RingState("users", record, 5, 5, 1, processes, (), False), {})
 
 
-def report(draft, **marks):
-    for name, mark in marks.items():
-        recovery.report(draft, name, LEASE, draft.epoch, [(1, mark)])
+def report(draft, **copy_states):
+    for name, copy_state in copy_states.items():
+        recovery.report(draft, name, LEASE, draft.epoch, [(1, copy_state)])
 
 
-def recovered(vnode, force=False, prefer=None, **marks):
-    draft = draft_of(vnode, running=marks)
-    report(draft, **marks)
+def recovered(vnode, force=False, prefer=None, **copy_states):
+    draft = draft_of(vnode, running=copy_states)
+    report(draft, **copy_states)
     recovery.recover(draft, force, prefer)
     return draft.vnodes[0]
 
@@ -77,12 +77,12 @@ class JoinTests(SynchronousTestCase):
         self.assertEqual(draft.record(), draft.state.record)
 
     def test_a_new_directory_needs_a_mark_for_each_vnode_if_it_has_any(self):
-        joining = request("c", marks=[FOUND] * 2)
+        joining = request("c", copy_states=[FOUND] * 2)
         self.assertRaises(BadRequest, joins.join, draft_of(OWNED_BY_A), joining)
 
     def test_found_data_needs_an_acceptance_even_if_the_name_owns_nothing(self):
         draft = draft_of(OWNED_BY_A, running="a")
-        restored = request("b", marks=[FOUND])
+        restored = request("b", copy_states=[FOUND])
         joins.accept(draft, "b", "another")
         refusal = self.assertRaises(Conflict, joins.join, draft, restored)
         self.assertRegex(str(refusal), "has 0 of the worker.*uring ring accept --ring users b id$")
@@ -94,7 +94,7 @@ class JoinTests(SynchronousTestCase):
         draft = draft_of(OWNED_BY_A, running="a")
         joins.accept(draft, "b", "id")
         memory = Memory.of(draft.state)
-        joins.join(draft, request("b", instance="disk b", memory=memory, marks=[RECEIVED]))
+        joins.join(draft, request("b", instance="disk b", memory=memory, copy_states=[RECEIVED]))
         self.assertEqual(statuses(draft.vnodes[0]), {"b": "kept"})
 
     def test_without_hold_a_new_directory_starts_its_vnodes_empty(self):
@@ -117,7 +117,7 @@ class JoinTests(SynchronousTestCase):
     def test_a_worker_from_another_ring_of_this_name_disputes_the_used_vnodes(self):
         draft = draft_of(OWNED_BY_A)
         memory = replace(Memory.of(draft.state), origin="lost/2")
-        joins.join(draft, request("c", memory=memory, marks=[Mark()]))
+        joins.join(draft, request("c", memory=memory, copy_states=[CopyState()]))
         self.assertTrue(draft.vnodes[0].is_disputed)
 
     def test_a_second_upgrade_changes_nothing(self):
@@ -157,18 +157,18 @@ class ListTests(SynchronousTestCase):
         self.assertEqual(draft.vnodes, [vnode])
 
     def test_the_sender_of_a_recovered_copy_is_listed_while_it_is_down(self):
-        vnode = recovered(SUSPENDED, a=Mark("held", GENERATION, "disk b", "t"))
+        vnode = recovered(SUSPENDED, a=CopyState("held", GENERATION, "disk b", "t"))
         self.assertEqual(statuses(vnode), {"b": "pending"})
 
     def test_no_sender_is_listed_without_the_id_of_a_transfer(self):
-        self.assertEqual(recovered(SUSPENDED, a=Mark("held", GENERATION, "disk b")).copies, ())
+        self.assertEqual(recovered(SUSPENDED, a=CopyState("held", GENERATION, "disk b")).copies, ())
 
     def test_a_received_copy_is_kept_if_found_data_is_preferred(self):
         vnode = recovered(SUSPENDED, force=True, prefer="a", a=FOUND, b=RECEIVED)
         self.assertEqual((vnode.owner, vnode.chosen, statuses(vnode)), (0, "f", {"b": "kept"}))
 
     def test_a_received_copy_that_loses_is_kept_only_on_the_last_owner(self):
-        sent = Mark("sent", GENERATION)
+        sent = CopyState("sent", GENERATION)
         self.assertEqual(statuses(recovered(SUSPENDED, True, a=RECEIVED, b=sent)), {"a": "kept"})
         self.assertEqual(statuses(recovered(SUSPENDED, True, a=sent, b=RECEIVED)), {})
 
@@ -176,14 +176,14 @@ class ListTests(SynchronousTestCase):
 class SurveyTests(SynchronousTestCase):
     def test_a_recovery_without_suspended_vnodes_does_not_end_a_survey(self):
         draft = draft_of(OWNED_BY_A, is_surveyed=True)
-        report(draft, a=Mark("held", GENERATION), b=Mark())
+        report(draft, a=CopyState("held", GENERATION), b=CopyState())
         recovery.recover(draft, force=False)
         self.assertTrue(draft.is_surveyed)
 
     def test_a_dead_workers_report_outlasts_a_survey_unless_it_is_provisional(self):
-        for mark, remaining in (FOUND, ["b"]), (Mark(found=PROVISIONAL), []):
+        for copy_state, remaining in (FOUND, ["b"]), (CopyState(found=PROVISIONAL), []):
             draft = draft_of(SUSPENDED)
-            report(draft, a=Mark(), b=mark)
+            report(draft, a=CopyState(), b=copy_state)
             del draft.processes["b"]
             recovery.start_survey(draft, keeps_found=True)
             self.assertEqual(list(draft.reports), remaining)
@@ -193,7 +193,7 @@ class SurveyTests(SynchronousTestCase):
         recovery.start_survey(draft, keeps_found=True)
         draft.suspend([0], "a cause")
         self.assertTrue(draft.keeps_found)
-        report(draft, a=Mark("held", GENERATION), b=Mark())
+        report(draft, a=CopyState("held", GENERATION), b=CopyState())
         recovery.recover(draft, force=False)
         self.assertEqual((draft.keeps_found, draft.reports), (False, {}))
 

@@ -3,7 +3,7 @@
 from tests.core.named_rings.fixture import FIRST_ATTEMPT, NONE, Refusals
 from tests.support.fake_engine import FakeEngine
 from uring.core.auth.permissions import ADMIN
-from uring.core.recipes.rings import ORDERS_VERSION, PROVISIONAL, Mark, compress
+from uring.core.recipes.rings import ORDERS_VERSION, PROVISIONAL, CopyState, compress
 from uring.errors import Conflict, Forbidden, PreconditionFailed
 from uring.request_handlers.rings import named_rings as requests
 from uring.request_handlers.rings.ring_orders import (
@@ -104,8 +104,8 @@ class OrderTests(Refusals):
         self.stop("c")
         self.restore()
         for name in "ab":
-            marks = compress(self.marks[name])
-            self.join(name, memory=self.memory, attempt=FIRST_ATTEMPT, marks=marks)
+            copy_states = compress(self.copy_states[name])
+            self.join(name, memory=self.memory, attempt=FIRST_ATTEMPT, marks=copy_states)
         self.end_wait()
         for name in "ab":
             self.report(name)
@@ -144,8 +144,8 @@ class OrderTests(Refusals):
 
     def test_a_loaded_copy_beats_a_revived_order_that_has_changed_its_loader(self):
         self.lose("b")
-        self.marks["a"][1] = Mark("held", self.state().vnodes[1].generation + 1)
-        self.marks["c"] = [NONE, NONE]
+        self.copy_states["a"][1] = CopyState("held", self.state().vnodes[1].generation + 1)
+        self.copy_states["c"] = [NONE, NONE]
         self.add_loader("c")
         self.dispute("a", 1)
         self.assertEqual(self.recover(force=True), ["a", "a"])
@@ -196,7 +196,9 @@ class OrderTests(Refusals):
         self.assertEqual(self.times(), [10, 10])
 
     def test_leftovers_do_not_keep_a_suspended_vnode_from_being_loaded(self):
-        self.marks["a"][1] = Mark("dropped", self.marks["a"][1].generation, found=PROVISIONAL)
+        self.copy_states["a"][1] = CopyState(
+            "dropped", self.copy_states["a"][1].generation, found=PROVISIONAL
+        )
         self.dispute("a", 1)
         self.assertEqual(self.lose("b"), [1])
         self.assertEqual(self.state().vnodes[1].copies, ())

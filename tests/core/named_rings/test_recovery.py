@@ -11,7 +11,15 @@ from uring.core.keyspace.commands import Put, Range, Revoke
 from uring.core.keyspace.keys import after
 from uring.core.named_rings import recovery
 from uring.core.named_rings.store import PREFIX
-from uring.core.recipes.rings import Copy, Mark, Member, Memory, Vnode, base_generation, is_first
+from uring.core.recipes.rings import (
+    Copy,
+    CopyState,
+    Member,
+    Memory,
+    Vnode,
+    base_generation,
+    is_first,
+)
 from uring.errors import Conflict, PreconditionFailed
 from uring.request_handlers.rings import mring as ring
 from uring.request_handlers.rings import named_rings as requests
@@ -23,64 +31,85 @@ OTHER_RING = base_generation(2) + 1
 SUSPENDED = Vnode(FIRST, "suspended")
 
 
-def by_member(marks):
-    return {Member(name, name, "abc".index(name), 1, 5): mark for name, mark in marks.items()}
+def by_member(copy_states):
+    return {
+        Member(name, name, "abc".index(name), 1, 5): copy_state
+        for name, copy_state in copy_states.items()
+    }
 
 
-def certain_owner(marks, vnode=SUSPENDED, lists_copies=True):
-    winner = recovery.certain_owner(vnode, by_member(marks), lists_copies)
+def certain_owner(copy_states, vnode=SUSPENDED, lists_copies=True):
+    winner = recovery.certain_owner(vnode, by_member(copy_states), lists_copies)
     return winner and winner.name
 
 
-def likely_owner(marks, ring_id, vnode=SUSPENDED, prefer=None):
-    return recovery.likely_owner(vnode, by_member(marks), ring_id, prefer).name
+def likely_owner(copy_states, ring_id, vnode=SUSPENDED, prefer=None):
+    return recovery.likely_owner(vnode, by_member(copy_states), ring_id, prefer).name
 
 
 class FoundChoiceTests(SynchronousTestCase):
-    FOUND = Mark(found="1")
+    FOUND = CopyState(found="1")
 
     def test_found_data_loses_to_every_marked_copy_unless_it_is_preferred(self):
         for kind in ("held", "sent", "received"):
-            marks = {"a": self.FOUND, "b": Mark(kind, FIRST)}
-            loser = Copy(1, "kept", marks["b"].copy_id, has_lost=True)
+            copy_states = {"a": self.FOUND, "b": CopyState(kind, FIRST)}
+            loser = Copy(1, "kept", copy_states["b"].copy_id, has_lost=True)
             vnode = Vnode(FIRST, "suspended", copies=(loser,), last_owner=0)
-            self.assertEqual(likely_owner(marks, 1, vnode), "b")
-            self.assertEqual(likely_owner(marks, 1, vnode, prefer="a"), "a")
+            self.assertEqual(likely_owner(copy_states, 1, vnode), "b")
+            self.assertEqual(likely_owner(copy_states, 1, vnode, prefer="a"), "a")
 
     def test_a_worker_that_has_dropped_the_vnode_loses_unless_it_was_the_last_owner(self):
-        marks = {"a": Mark("dropped", FIRST, found="2"), "b": self.FOUND}
-        self.assertEqual(likely_owner(marks, 1), "b")
-        self.assertEqual(likely_owner(marks, 1, Vnode(FIRST, "suspended", last_owner=0)), "a")
+        copy_states = {"a": CopyState("dropped", FIRST, found="2"), "b": self.FOUND}
+        self.assertEqual(likely_owner(copy_states, 1), "b")
+        self.assertEqual(likely_owner(copy_states, 1, Vnode(FIRST, "suspended", last_owner=0)), "a")
 
     def test_found_data_is_never_certain_and_casts_doubt_only_on_a_copy_sent_there(self):
         self.assertIsNone(certain_owner({"a": self.FOUND}))
-        self.assertEqual(certain_owner({"a": self.FOUND, "b": Mark("held", FIRST)}), "b")
-        self.assertIsNone(certain_owner({"a": self.FOUND, "b": Mark("sent", FIRST, "a")}))
+        self.assertEqual(certain_owner({"a": self.FOUND, "b": CopyState("held", FIRST)}), "b")
+        self.assertIsNone(certain_owner({"a": self.FOUND, "b": CopyState("sent", FIRST, "a")}))
 
     def test_a_senders_leftovers_cast_no_doubt_on_the_received_copy(self):
-        marks = {"a": Mark("dropped", FIRST, "b", found="1"), "b": Mark("received", FIRST, "a")}
-        self.assertEqual(certain_owner(marks), "b")
+        copy_states = {
+            "a": CopyState("dropped", FIRST, "b", found="1"),
+            "b": CopyState("received", FIRST, "a"),
+        }
+        self.assertEqual(certain_owner(copy_states), "b")
 
 
 class ChoiceTests(SynchronousTestCase):
     def test_a_held_copy_wins_over_the_one_from_which_it_came(self):
-        marks = {"a": Mark("sent", FIRST, "b", "1"), "b": Mark("held", FIRST + 1, "a", "1")}
-        self.assertEqual(certain_owner(marks), "b")
+        copy_states = {
+            "a": CopyState("sent", FIRST, "b", "1"),
+            "b": CopyState("held", FIRST + 1, "a", "1"),
+        }
+        self.assertEqual(certain_owner(copy_states), "b")
 
     def test_an_incomplete_copy_is_not_certain_even_if_its_sender_has_dropped(self):
-        marks = {"a": Mark("dropped", FIRST, "b"), "b": Mark("arriving", FIRST, "a")}
-        self.assertIsNone(certain_owner(marks))
+        copy_states = {
+            "a": CopyState("dropped", FIRST, "b"),
+            "b": CopyState("arriving", FIRST, "a"),
+        }
+        self.assertIsNone(certain_owner(copy_states))
 
     def test_a_held_copy_does_not_win_over_one_that_was_sent_elsewhere(self):
-        marks = {"a": Mark("sent", FIRST, "b", "2"), "b": Mark("held", FIRST + 1, "a", "1")}
-        self.assertIsNone(certain_owner(marks))
-        self.assertEqual(certain_owner(marks, lists_copies=False), "b")
-        marks = {"a": Mark("sent", FIRST + 5, "c"), "b": Mark("held", FIRST), "c": NONE}
-        self.assertIsNone(certain_owner(marks, lists_copies=False))
-        self.assertEqual(likely_owner(marks, 1), "a")
+        copy_states = {
+            "a": CopyState("sent", FIRST, "b", "2"),
+            "b": CopyState("held", FIRST + 1, "a", "1"),
+        }
+        self.assertIsNone(certain_owner(copy_states))
+        self.assertEqual(certain_owner(copy_states, lists_copies=False), "b")
+        copy_states = {
+            "a": CopyState("sent", FIRST + 5, "c"),
+            "b": CopyState("held", FIRST),
+            "c": NONE,
+        }
+        self.assertIsNone(certain_owner(copy_states, lists_copies=False))
+        self.assertEqual(likely_owner(copy_states, 1), "a")
 
     def test_a_held_copy_of_an_earlier_generation_is_a_rival_even_before_the_upgrade(self):
-        self.assertFalse(recovery._was_sent_to(Mark("held", FIRST), Mark("held", FIRST + 1), False))
+        self.assertFalse(
+            recovery._was_sent_to(CopyState("held", FIRST), CopyState("held", FIRST + 1), False)
+        )
 
     def test_a_newer_received_copy_is_a_rival_unless_its_sender_keeps_it(self):
         for generation, is_kept_by_sender, winner in (
@@ -89,52 +118,56 @@ class ChoiceTests(SynchronousTestCase):
             (FIRST, False, "a"),
             (FIRST + 1, True, "a"),
         ):
-            received = Mark("received", generation, "c", "1", is_kept_by_sender)
-            self.assertEqual(certain_owner({"a": Mark("held", FIRST), "b": received}), winner)
+            received = CopyState("received", generation, "c", "1", is_kept_by_sender)
+            self.assertEqual(certain_owner({"a": CopyState("held", FIRST), "b": received}), winner)
 
     def test_a_disputed_vnode_is_decided_only_by_force(self):
         disputed = Vnode(FIRST, "suspended", is_disputed=True)
-        self.assertIsNone(certain_owner({"a": Mark("held", FIRST)}, disputed))
+        self.assertIsNone(certain_owner({"a": CopyState("held", FIRST)}, disputed))
 
     def test_a_kept_copy_neither_wins_nor_blocks_unless_it_is_preferred(self):
-        marks = {"a": Mark("held", FIRST + 9), "b": Mark("held", FIRST)}
-        vnode = Vnode(FIRST, "suspended", copies=(Copy(0, "kept", marks["a"].copy_id, True),))
-        self.assertIsNone(certain_owner({"a": marks["a"]}, vnode))
-        self.assertEqual((certain_owner(marks, vnode), likely_owner(marks, 1, vnode)), ("b", "b"))
-        self.assertEqual(likely_owner(marks, 1, vnode, prefer="a"), "a")
+        copy_states = {"a": CopyState("held", FIRST + 9), "b": CopyState("held", FIRST)}
+        vnode = Vnode(FIRST, "suspended", copies=(Copy(0, "kept", copy_states["a"].copy_id, True),))
+        self.assertIsNone(certain_owner({"a": copy_states["a"]}, vnode))
+        self.assertEqual(
+            (certain_owner(copy_states, vnode), likely_owner(copy_states, 1, vnode)), ("b", "b")
+        )
+        self.assertEqual(likely_owner(copy_states, 1, vnode, prefer="a"), "a")
 
     def test_force_chooses_the_newer_copy_of_an_accepted_disk(self):
-        marks = {"a": Mark("held", FIRST + 1), "b": Mark("held", FIRST)}
-        vnode = Vnode(FIRST, "suspended", copies=(Copy(0, "kept", marks["a"].copy_id),))
-        self.assertEqual(likely_owner(marks, 1, vnode), "a")
+        copy_states = {"a": CopyState("held", FIRST + 1), "b": CopyState("held", FIRST)}
+        vnode = Vnode(FIRST, "suspended", copies=(Copy(0, "kept", copy_states["a"].copy_id),))
+        self.assertEqual(likely_owner(copy_states, 1, vnode), "a")
 
     def test_two_held_copies_are_decided_only_by_force(self):
-        marks = {"a": Mark("held", FIRST), "b": Mark("held", FIRST + 1)}
-        self.assertEqual((certain_owner(marks), likely_owner(marks, 1)), (None, "b"))
+        copy_states = {"a": CopyState("held", FIRST), "b": CopyState("held", FIRST + 1)}
+        self.assertEqual((certain_owner(copy_states), likely_owner(copy_states, 1)), (None, "b"))
 
     def test_force_prefers_the_copy_from_before_the_ring_was_created_again(self):
-        marks = {"a": Mark("held", FIRST), "b": Mark("held", OTHER_RING + 3)}
-        self.assertEqual(likely_owner(marks, 2), "a")
+        copy_states = {"a": CopyState("held", FIRST), "b": CopyState("held", OTHER_RING + 3)}
+        self.assertEqual(likely_owner(copy_states, 2), "a")
 
     def test_a_sent_copy_wins_only_if_its_receiver_has_not_gone_further(self):
         for theirs, winner in (
-            (Mark("received", FIRST, "a"), "a"),
-            (Mark("dropped", FIRST, "a"), "a"),
-            (Mark("dropped", FIRST + 1, "c"), None),
-            (Mark("dropped", base_generation(0), "c"), None),
+            (CopyState("received", FIRST, "a"), "a"),
+            (CopyState("dropped", FIRST, "a"), "a"),
+            (CopyState("dropped", FIRST + 1, "c"), None),
+            (CopyState("dropped", base_generation(0), "c"), None),
         ):
-            self.assertEqual(certain_owner({"a": Mark("sent", FIRST, "b"), "b": theirs}), winner)
-        self.assertIsNone(certain_owner({"a": Mark("sent", FIRST, "b")}))
+            self.assertEqual(
+                certain_owner({"a": CopyState("sent", FIRST, "b"), "b": theirs}), winner
+            )
+        self.assertIsNone(certain_owner({"a": CopyState("sent", FIRST, "b")}))
 
     def test_a_received_copy_wins_only_if_its_sender_has_dropped_the_vnode_for_it(self):
         for theirs, winner in (
-            (Mark("dropped", FIRST, "b"), "b"),
-            (Mark("dropping", FIRST, "b"), "b"),
-            (Mark("dropped", FIRST, "c"), None),
-            (Mark("dropped", FIRST + 2, "b"), None),
+            (CopyState("dropped", FIRST, "b"), "b"),
+            (CopyState("dropping", FIRST, "b"), "b"),
+            (CopyState("dropped", FIRST, "c"), None),
+            (CopyState("dropped", FIRST + 2, "b"), None),
         ):
             self.assertEqual(
-                certain_owner({"a": theirs, "b": Mark("received", FIRST, "a")}), winner
+                certain_owner({"a": theirs, "b": CopyState("received", FIRST, "a")}), winner
             )
 
 

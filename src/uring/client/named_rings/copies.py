@@ -27,7 +27,7 @@ from uring.core.recipes.rings import (
     FORMAT,
     ID_BYTES,
     PROVISIONAL,
-    Mark,
+    CopyState,
     RingState,
     compress,
     load_command,
@@ -56,7 +56,7 @@ class Reconciler:
         self._listing = Listing(resources)
         self._handoffs = Handoffs(resources)
         self._search = DataSearch(resources)
-        self.worker_tasks = WorkerTasks(resources.claims, self._retries)
+        self.worker_tasks = WorkerTasks(resources.vnode_tasks, self._retries)
         self._opening = 0
         """The number of tasks that are opening vnodes."""
 
@@ -68,7 +68,7 @@ class Reconciler:
         """Take note of a new state, and stop serving the vnodes that it takes away."""
         resources = self._resources
         before = session.state
-        resources.directory.remember(state)
+        resources.stored_state.remember(state)
         changed = state.changed_since(before)
         for number in changed:
             previous = before.vnodes[number]
@@ -89,13 +89,15 @@ class Reconciler:
         self.waiting.clear()
         due = defaultdict(list)
         for number in numbers:
-            if number not in resources.claims and (action := self._review_vnode(session, number)):
+            if number not in resources.vnode_tasks and (
+                action := self._review_vnode(session, number)
+            ):
                 due[action].append(number)
         if numbers:
             self.unusable.report(session.state)
         for action, group in due.items():
             self._opening += action is not Action.DROP
-            resources.claims.start(group, partial(self._act, session, action, group))
+            resources.vnode_tasks.start(group, partial(self._act, session, action, group))
         self._handoffs.start(session)
         self.loads.start(session)
         listing_at = self._start_listing(session, now)  # first, because other workers wait for it
@@ -166,7 +168,9 @@ class Reconciler:
 
     async def _serve(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
         resources = self._resources
-        await resources.directory.mark({it: rules.held_mark(each) for it, each in vnodes.items()})
+        await resources.stored_state.save(
+            {it: rules.held_state(each) for it, each in vnodes.items()}
+        )
         session.check()
         for number, situation in vnodes.items():
             if session.state.is_owner(resources.name, number, situation.vnode.generation):
@@ -176,12 +180,14 @@ class Reconciler:
         resources = self._resources
         stale = {it: each for it, each in vnodes.items() if rules.must_drop_to_begin(each)}
         # A vnode that was dropped here can have leftovers.  Data of any other one was restored.
-        foreign = [number for number, each in stale.items() if each.mark.kind == "none"]
+        foreign = [number for number, each in stale.items() if each.copy_state.kind == "none"]
         found = await self._search.keep_data(session, foreign)
         unwanted = {it: each for it, each in stale.items() if it not in found}
         failed = stale.keys() - await self._drop(session, unwanted)
         empty = {it: each for it, each in vnodes.items() if it not in failed}
-        await resources.directory.mark({it: rules.begun_mark(each) for it, each in empty.items()})
+        await resources.stored_state.save(
+            {it: rules.begun_state(each) for it, each in empty.items()}
+        )
         generations = [(number, each.vnode.generation) for number, each in empty.items()]
         await resources.calls.step(
             "BeginVnodes", worker=resources.name, lease=session.lease.id, vnodes=generations
@@ -190,18 +196,23 @@ class Reconciler:
 
     async def _retract(self, session: Session, vnodes: Mapping[int, Situation]) -> None:
         """A ring's first owner may have had files before it began, so the storage keeps them."""
-        await self._resources.directory.mark(dict.fromkeys(vnodes, Mark()))
+        await self._resources.stored_state.save(dict.fromkeys(vnodes, CopyState()))
 
     async def _drop(self, session: Session, vnodes: Mapping[int, Situation]) -> list[int]:
         """Delete the data of some vnodes, and return those for which that has succeeded."""
         resources = self._resources
-        marks = {number: each.mark for number, each in vnodes.items()}
+        copy_states = {number: each.copy_state for number, each in vnodes.items()}
         await resources.give_up(
             session,
-            {it: _trace("dropping", mark) if mark.has_data else mark for it, mark in marks.items()},
+            {
+                it: _trace("dropping", copy_state) if copy_state.has_data else copy_state
+                for it, copy_state in copy_states.items()
+            },
         )
-        dropped = [number for number in marks if await self._drop_data(session, number)]
-        await resources.directory.mark({it: _trace("dropped", marks[it]) for it in dropped})
+        dropped = [number for number in copy_states if await self._drop_data(session, number)]
+        await resources.stored_state.save(
+            {it: _trace("dropped", copy_states[it]) for it in dropped}
+        )
         return dropped
 
     async def _drop_data(self, session: Session, number: int) -> bool:
@@ -223,13 +234,13 @@ class Reconciler:
         resources = self._resources
         state = session.state
         worker_tasks = self.worker_tasks
-        if not resources.claims:  # otherwise, a task is about to sync it
+        if not resources.vnode_tasks:  # otherwise, a task is about to sync it
             worker_tasks.start_if_due(
-                "its directory", not resources.directory.is_synced, resources.directory.sync
+                "its directory", not resources.stored_state.is_synced, resources.stored_state.sync
             )
         is_unreported = state.needs_reports and resources.name not in state.reported
-        if not (is_unreported and self._may_change_suspended_marks(state)):
-            report = partial(self._report_marks, session, state.record.epoch)
+        if not (is_unreported and self._may_change_suspended_copies(state)):
+            report = partial(self._report_copy_states, session, state.record.epoch)
             worker_tasks.start_if_due("its report", is_unreported, report)
         self.loads.replaced.review(state.processes[resources.name], len(state.vnodes), worker_tasks)
         progress = self._new_progress(session)
@@ -247,12 +258,12 @@ class Reconciler:
         )
         return math.inf
 
-    def _may_change_suspended_marks(self, state: RingState) -> bool:
-        return any(state.vnodes[it].phase == "suspended" for it in self._resources.claims)
+    def _may_change_suspended_copies(self, state: RingState) -> bool:
+        return any(state.vnodes[it].phase == "suspended" for it in self._resources.vnode_tasks)
 
     def _is_idle(self, session: Session) -> bool:
         resources = self._resources
-        if resources.changes.has_touched or resources.claims or self._listing.is_disputing:
+        if resources.changes.has_touched or resources.vnode_tasks or self._listing.is_disputing:
             return False
         # If its move was cancelled, a received copy waits for a commit that never comes.
         return all(rules.awaits_commit(resources.situation(session, it)) for it in self.waiting)
@@ -273,17 +284,17 @@ class Reconciler:
         is_known = all(value == getattr(process, name) for name, value in progress.items())
         return {} if is_known else progress
 
-    async def _report_marks(self, session: Session, epoch: int) -> None:
+    async def _report_copy_states(self, session: Session, epoch: int) -> None:
         resources = self._resources
-        marks = compress(await self._search.marks_to_report(session))
+        copy_states = compress(await self._search.copy_states_to_report(session))
         fields = {"is_empty": True} if await self.loads.is_empty(session.state) else {}
-        await resources.directory.sync()
+        await resources.stored_state.sync()
         await resources.calls.step(
             "ReportMarks",
             worker=resources.name,
             lease=session.lease.id,
             epoch=epoch,
-            marks=marks,
+            marks=copy_states,
             **fields,
         )
         await session.read()
@@ -295,9 +306,11 @@ class Reconciler:
         await session.read()
 
 
-def _trace(kind: Literal["dropping", "dropped"], mark: Mark) -> Mark:
-    """Return a mark with the generation and the counterpart, which a recovery may need."""
-    return Mark(kind, mark.generation, "" if mark.kind == "held" else mark.counterpart)
+def _trace(kind: Literal["dropping", "dropped"], copy_state: CopyState) -> CopyState:
+    """Return a copy state with the generation and the counterpart, which a recovery may need."""
+    return CopyState(
+        kind, copy_state.generation, "" if copy_state.kind == "held" else copy_state.counterpart
+    )
 
 
 # -- the cluster's list of copies ------------------------------------------------------------------
@@ -332,7 +345,7 @@ class Listing:
         vnodes = (state.vnodes[number] for number in self._held)
         is_urgent = self._disputed or any(each.owner != each.target for each in vnodes)
         # After the last commit, vnodes that are being opened or dropped still add their changes.
-        expects_more = state.pending or self._resources.claims
+        expects_more = state.pending or self._resources.vnode_tasks
         return now if is_urgent or not expects_more else self._since + GATHER_SECONDS
 
     def consider(
@@ -345,13 +358,13 @@ class Listing:
         if action is Action.DISPUTE:
             self._disputed[number] = number, vnode.token
         if is_served and any(each.awaits_confirmation for each in vnode.copies):
-            self._held[number] = number, vnode.token, situation.mark.transfer
+            self._held[number] = number, vnode.token, situation.copy_state.transfer
         listed = vnode.copy_of(situation.slot)
         if listed is not None and situation.status is None:
             self._gone[number] = number, listed.id
         is_unlisted = situation.status is None and not situation.is_usable
-        if situation.mark.found and is_unlisted and state.knows_found:
-            self._found[number] = number, situation.mark.found
+        if situation.copy_state.found and is_unlisted and state.knows_found:
+            self._found[number] = number, situation.copy_state.found
 
     async def send(self, session: Session) -> None:
         resources = self._resources
@@ -368,7 +381,7 @@ class Listing:
         fields = {"found": list(found.values())} if found else {}  # older nodes reject the field
         try:
             # After a power cut, the disk must not contradict what the cluster has been told.
-            await resources.directory.sync()
+            await resources.stored_state.sync()
             await resources.calls.step(
                 "UpdateCopies",
                 worker=resources.name,
@@ -403,7 +416,7 @@ class UnusableCopies:
         if action is Action.MISSING:
             self.missing[number] = situation.vnode.generation
         elif situation.is_kept:
-            self.rivals[number] = situation.mark.copy_id
+            self.rivals[number] = situation.copy_state.copy_id
 
     def report(self, state: RingState) -> None:
         """Report all vnodes at once.  Thousands of separate reports would block the event loop."""
@@ -446,7 +459,7 @@ def _describe(vnodes: Collection[int]) -> str:
 
 # -- unknown data, such as restored files ----------------------------------------------------------
 #
-# Such data gets an ID in its vnode's mark, which keeps it from being deleted.  That happens only
+# Such data gets an ID in its copy's state, which keeps it from being deleted.  That happens only
 # when an operator steps in.  A handoff never searches, and a plain recovery keeps nothing, because
 # the leftovers of a backup tool would then block the ring.
 
@@ -458,47 +471,56 @@ class DataSearch:
     def __init__(self, resources: Resources) -> None:
         self._resources = resources
 
-    async def before_join(self, marks: Sequence[Mark]) -> dict[int, Mark]:
-        """Return the new marks of the vnodes that have found data.  No task may be running."""
+    async def before_join(self, copy_states: Sequence[CopyState]) -> dict[int, CopyState]:
+        """Return the new states of the copies whose data was found.  No task may be running."""
         resources = self._resources
-        blank = [it for it, mark in enumerate(marks) if mark.is_blank and resources.is_free(it)]
+        blank = [
+            it
+            for it, copy_state in enumerate(copy_states)
+            if copy_state.is_blank and resources.is_free(it)
+        ]
         found = await resources.storage.find_data(blank)
-        return self._updated(marks, dict.fromkeys(found, True))
+        return self._updated(copy_states, dict.fromkeys(found, True))
 
     async def keep_data(self, session: Session, numbers: Iterable[int]) -> set[int]:
         """Search some claimed vnodes, and return those whose data is kept from now on."""
-        directory = self._resources.directory
+        stored_state = self._resources.stored_state
         answers = await self._ask(session, self._searchable(session, numbers))
-        await directory.mark(self._updated(directory.marks, answers))
+        await stored_state.save(self._updated(stored_state.copy_states, answers))
         return {number for number, has_data in answers.items() if has_data}
 
-    async def marks_to_report(self, session: Session) -> list[Mark]:
-        """Search all vnodes, and return their marks.  The caller must sync the directory."""
+    async def copy_states_to_report(self, session: Session) -> list[CopyState]:
+        """Search all vnodes, and return their copy states.  The caller must sync the directory."""
         resources = self._resources
-        directory = resources.directory
+        stored_state = resources.stored_state
         state = session.state
-        unclaimed = (it for it in range(len(state.vnodes)) if it not in resources.claims)
+        unclaimed = (it for it in range(len(state.vnodes)) if it not in resources.vnode_tasks)
         numbers = self._searchable(session, unclaimed)
-        resources.claims.claim(numbers)
+        resources.vnode_tasks.claim(numbers)
         try:
-            marks = self._updated(directory.marks, await self._ask(session, numbers))
+            copy_states = self._updated(stored_state.copy_states, await self._ask(session, numbers))
             provisional = {
-                number: replace(mark, found=PROVISIONAL)
-                for number, mark in marks.items()
-                if mark.found
-                and not directory.marks[number].found
+                number: replace(copy_state, found=PROVISIONAL)
+                for number, copy_state in copy_states.items()
+                if copy_state.found
+                and not stored_state.copy_states[number].found
                 and not (state.record.keeps_found or state.vnodes[number].is_disputed)
             }
-            directory.set_marks({it: mark for it, mark in marks.items() if it not in provisional})
+            stored_state.set_copy_states(
+                {it: copy_state for it, copy_state in copy_states.items() if it not in provisional}
+            )
         finally:
-            resources.claims.release(numbers)
-        return [provisional.get(number, mark) for number, mark in enumerate(directory.marks)]
+            resources.vnode_tasks.release(numbers)
+        return [
+            provisional.get(number, copy_state)
+            for number, copy_state in enumerate(stored_state.copy_states)
+        ]
 
     def _searchable(self, session: Session, numbers: Iterable[int]) -> list[int]:
         resources = self._resources
         if not (session.state.record.hold and resources.storage.can_find_data):
             return []
-        return [number for number in numbers if resources.directory.marks[number].is_blank]
+        return [number for number in numbers if resources.stored_state.copy_states[number].is_blank]
 
     async def _ask(self, session: Session, numbers: Iterable[int]) -> dict[int, bool]:
         return {number: await self._has_data(session, number) for number in numbers}
@@ -514,12 +536,14 @@ class DataSearch:
             raise StepFailed(f"has_data of vnode {number} has not returned in {ANSWER_SECONDS:g} s")
         return bool(asking.result())
 
-    def _updated(self, marks: Sequence[Mark], answers: Mapping[int, bool]) -> dict[int, Mark]:
-        """Return the marks that match the answers.  Data that was found before keeps its ID."""
+    def _updated(
+        self, copy_states: Sequence[CopyState], answers: Mapping[int, bool]
+    ) -> dict[int, CopyState]:
+        """Return the copy states that match the answers.  Data found earlier keeps its ID."""
         new_id = self._resources.runtime.random_bytes(ID_BYTES).hex()
         return {
             number: replace(
-                marks[number], found=(marks[number].found or new_id) if has_data else ""
+                copy_states[number], found=(copy_states[number].found or new_id) if has_data else ""
             )
             for number, has_data in answers.items()
         }

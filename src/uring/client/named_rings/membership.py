@@ -27,7 +27,7 @@ from uring.core.recipes.rings import (
     FORMAT,
     FORMAT_NEEDED,
     ID_BYTES,
-    Mark,
+    CopyState,
     RingState,
     compress,
     has_had_owner,
@@ -118,7 +118,7 @@ class Membership:
             seen = resources.changes.count
             session = self.session
             if session is None:
-                await resources.changes.until(lambda: not resources.claims.has_tasks)
+                await resources.changes.until(lambda: not resources.vnode_tasks.has_tasks)
                 await self._join_loop.run(self._join)
                 continue
             override = session.state.members[resources.name].override
@@ -165,7 +165,9 @@ class Membership:
     def _report_hanging_calls(self) -> float:
         resources = self._resources
         calls = resources.storage.busy.items()
-        unclaimed = {number: method for number, method in calls if number not in resources.claims}
+        unclaimed = {
+            number: method for number, method in calls if number not in resources.vnode_tasks
+        }
         return self._hanging.review(unclaimed, self._runtime.seconds())
 
     def withdraw_problems(self) -> None:
@@ -182,7 +184,7 @@ class Membership:
         for name in dead:
             if now >= self._dead_since[name] + TAKEOVER_SECONDS:
                 self._dead_since[name] = now
-                self._resources.claims.start((), partial(self._abandon_peer, name))
+                self._resources.vnode_tasks.start((), partial(self._abandon_peer, name))
         return min(self._dead_since.values(), default=math.inf) + TAKEOVER_SECONDS
 
     async def _abandon_peer(self, name: str) -> None:
@@ -211,7 +213,7 @@ class Membership:
 
     async def _send_leave(self, lease: int) -> bool:
         resources = self._resources
-        return await resources.calls.leave(resources.name, resources.directory.instance, lease)
+        return await resources.calls.leave(resources.name, resources.stored_state.instance, lease)
 
     def _redirect_departure(self, session: Session) -> float:
         """Ask for other targets if one has died during the departure.  Return when to retry."""
@@ -224,7 +226,7 @@ class Membership:
             return math.inf
         if self._runtime.seconds() >= self._redirect_at:
             self._redirect_at = self._runtime.seconds() + LEAVE_SECONDS
-            self._resources.claims.start((), self._repeat_leave)
+            self._resources.vnode_tasks.start((), self._repeat_leave)
         return self._redirect_at
 
     async def _repeat_leave(self) -> None:
@@ -239,9 +241,11 @@ class Membership:
         if state.members[resources.name].weight:  # a join may have overtaken the request to leave
             return True
         is_reported = not state.suspended or resources.name in state.reported
-        marks = resources.directory.marks
-        has_dropped = all(marks[number].kind == "received" for number in self.reconciler.waiting)
-        is_done = not (resources.claims or state.count_owned(resources.name))
+        copy_states = resources.stored_state.copy_states
+        has_dropped = all(
+            copy_states[number].kind == "received" for number in self.reconciler.waiting
+        )
+        is_done = not (resources.vnode_tasks or state.count_owned(resources.name))
         copies = (vnode.copy_of(session.slot) for _, vnode in state.record.runs)
         has_leftovers = any(each is not None and each.status != "kept" for each in copies)
         return is_reported and has_dropped and is_done and not has_leftovers
@@ -296,7 +300,7 @@ class Joining:
     def __init__(self, resources: Resources, address: str) -> None:
         self._resources = resources
         self._runtime = resources.runtime
-        self._directory = resources.directory
+        self._stored_state = resources.stored_state
         self._address = address
         self._search = DataSearch(resources)
         self._attempted: HeldLease | None = None
@@ -321,10 +325,10 @@ class Joining:
                 await follower.until_changed(state, left)
 
     async def join(self, weight: int, on_lost: Callable[[str], None]) -> Session:
-        """Return a new session.  No task may be running, because the request has the marks."""
+        """Return a new session.  No task may be running, because the join sends the copy states."""
         # Only a used directory can create the ring again.  A new one must see it before it joins,
         # or it would not know which format the nodes support.
-        is_new = self._directory.memory is None
+        is_new = self._stored_state.memory is None
         before = await (self._resources.follower.read() if is_new else self._read())
         try:
             return await self._join(weight, on_lost, before)
@@ -341,42 +345,44 @@ class Joining:
         resources = self._resources
         ttl = resources.options.ttl
         may_adopt = before is None or self._may_adopt_data(before)
-        first_marks: Sequence[Mark] = ()
+        first_copy_states: Sequence[CopyState] = ()
         if before is not None and not may_adopt:
-            first_marks = await self._search_with_new_directory(before)
+            first_copy_states = await self._search_with_new_directory(before)
         elif before is not None and self._is_outdated(before):
-            self._directory.set_marks(await self._search.before_join(self._directory.marks))
+            self._stored_state.set_copy_states(
+                await self._search.before_join(self._stored_state.copy_states)
+            )
         lease = HeldLease(resources.context.lease_calls(ttl), self._runtime, ttl, on_lost)
         try:
             # A cluster that has gone back in time assigns its IDs again.  A late join on such an ID
             # would look alive for as long as the lease's new holder runs.
             await lease.begin(new_lease_id(self._runtime.random_bytes))
-            secret = await self._send(lease, weight, before, first_marks)
+            secret = await self._send(lease, weight, before, first_copy_states)
             state = self._require_lease(lease, await resources.follower.read())
             if may_adopt and not self._may_adopt_data(state):  # another worker was faster
                 await self._leave_if_data_is_unknown(lease, state)
-            await self._remember(lease, state, first_marks)
+            await self._remember(lease, state, first_copy_states)
             state = self._require_lease(lease, resources.follower.state)
             if not self.is_current(lease, state):
                 raise Unavailable("the cluster has gone back in time while the worker was joining")
         except BaseException:
             lease.discard()
             raise
-        self._directory.remember(state)
+        self._stored_state.remember(state)
         return Session(lease, secret, state.members[resources.name].slot, state, resources.follower)
 
     def is_current(self, lease: HeldLease, state: RingState) -> bool:
         """Return whether ``state`` has this lease, and follows from what the directory knows."""
-        memory = self._directory.memory
+        memory = self._stored_state.memory
         if memory is None or not memory.leads_to(state) or not self._has_lease(lease, state):
             return False
-        joins = self._directory.joins
+        joins = self._stored_state.joins
         last = state.members[self._resources.name].last_join
         return not joins.count or (last is not None and last.id == joins.answered)
 
     def is_unrecorded(self, state: RingState) -> bool:
         """Return whether the ring was upgraded, and has yet to record this worker's join."""
-        return state.lists_copies and not self._directory.joins.count
+        return state.lists_copies and not self._stored_state.joins.count
 
     async def record(self, session: Session) -> None:
         """Repeat the join of a running worker, so that its upgraded ring records it."""
@@ -395,26 +401,30 @@ class Joining:
         lease: HeldLease,
         weight: int,
         state: RingState | None,
-        first_marks: Sequence[Mark] = (),
+        first_copy_states: Sequence[CopyState] = (),
     ) -> bytes:
         resources = self._resources
-        directory = self._directory
+        stored_state = self._stored_state
         fields: dict[str, object] = {}
         if self._sends_ids(state):
             await self._draw_id(lease)
-            marks = compress(first_marks or directory.marks)
-            fields = {"attempt": directory.joins.current, "marks": marks}
+            copy_states = compress(first_copy_states or stored_state.copy_states)
+            fields = {"attempt": stored_state.joins.current, "marks": copy_states}
         reply = await resources.calls.change(
             "JoinRing",
             worker=resources.name,
-            instance=directory.instance,
+            instance=stored_state.instance,
             lease=lease.id,
             ttl=lease.ttl,
             weight=weight,
             address=self._address,
             value=resources.options.value,
-            memory=directory.memory,
-            held=[number for number, mark in enumerate(directory.marks) if mark.kind == "held"],
+            memory=stored_state.memory,
+            held=[
+                number
+                for number, copy_state in enumerate(stored_state.copy_states)
+                if copy_state.kind == "held"
+            ],
             **fields,
         )
         if "refusal" in reply:
@@ -422,7 +432,7 @@ class Joining:
         return bytes.fromhex(field(reply, "secret"))
 
     def _sends_ids(self, state: RingState | None) -> bool:
-        is_upgraded = self._directory.joins.count > 0
+        is_upgraded = self._stored_state.joins.count > 0
         if state is None:
             return is_upgraded
         is_supported = state.format_supported >= FORMAT
@@ -432,12 +442,12 @@ class Joining:
 
     async def _draw_id(self, lease: HeldLease) -> None:
         """Store one new ID for each lease, so that an outage does not add any."""
-        directory = self._directory
+        stored_state = self._stored_state
         if self._attempted is not lease:
-            if len(directory.joins.attempts) > ATTEMPTS_KEPT:
+            if len(stored_state.joins.attempts) > ATTEMPTS_KEPT:
                 await self._forget_void_attempts()
             attempt = self._runtime.random_bytes(ID_BYTES).hex()
-            directory.set_joins(directory.joins.with_attempt(attempt, lease.id))
+            stored_state.set_joins(stored_state.joins.with_attempt(attempt, lease.id))
             self._attempted = lease
         await self._sync()
 
@@ -445,7 +455,7 @@ class Joining:
         resources = self._resources
         calls = resources.context.lease_calls(resources.options.ttl)
         ended = set()
-        for _, lease in self._directory.joins.attempts:
+        for _, lease in self._stored_state.joins.attempts:
             try:
                 await calls.lease_ttl(lease)
             except NotFound:
@@ -454,7 +464,7 @@ class Joining:
         state = await self._read()
         member = None if state is None else state.members.get(resources.name)
         recorded = "" if member is None or member.last_join is None else member.last_join.id
-        self._directory.set_joins(self._directory.joins.without(ended, recorded))
+        self._stored_state.set_joins(self._stored_state.joins.without(ended, recorded))
 
     # -- the result --------------------------------------------------------------------------------
 
@@ -462,7 +472,7 @@ class Joining:
         name = self._resources.name
         if not state.has_lease(name, lease.id):
             return False
-        return state.members[name].instance == self._directory.instance
+        return state.members[name].instance == self._stored_state.instance
 
     def _require_lease(self, lease: HeldLease, state: RingState | None) -> RingState:
         if state is None or not lease.seconds_left or not self._has_lease(lease, state):
@@ -470,36 +480,38 @@ class Joining:
         return state
 
     async def _remember(
-        self, lease: HeldLease, state: RingState, first_marks: Sequence[Mark] = ()
+        self, lease: HeldLease, state: RingState, first_copy_states: Sequence[CopyState] = ()
     ) -> None:
-        """Store the ring's origin and this join before any mark, so that others are recognized."""
-        directory = self._directory
-        directory.remember(state)
-        directory.set_marks(dict(enumerate(first_marks)))
+        """Store the ring's origin and this join before any copy state, to recognize other rings."""
+        stored_state = self._stored_state
+        stored_state.remember(state)
+        stored_state.set_copy_states(dict(enumerate(first_copy_states)))
         last = state.members[self._resources.name].last_join
         if self._attempted is lease:
-            attempts = directory.joins.attempts[-1:]
+            attempts = stored_state.joins.attempts[-1:]
             if last is not None and attempts and last.id == attempts[0][0]:
-                directory.set_joins(JoinIds(last.count, last.id))
-            elif not directory.joins.count:
+                stored_state.set_joins(JoinIds(last.count, last.id))
+            elif not stored_state.joins.count:
                 # Keep this ID, which the ring records if it is upgraded during the session.
-                directory.set_joins(JoinIds(attempts=attempts))
+                stored_state.set_joins(JoinIds(attempts=attempts))
         await self._sync()
 
     async def _sync(self) -> None:
         try:
-            await self._directory.sync()
+            await self._stored_state.sync()
         except StepFailed as error:
             raise Unavailable(str(error)) from error
 
-    # -- data without a mark -----------------------------------------------------------------------
+    # -- data without a copy state -----------------------------------------------------------------
 
     def _may_adopt_data(self, state: RingState) -> bool:
         """Return False if this is the directory's first join, and the ring has other workers."""
-        directory = self._directory
-        if directory.memory is not None or not state.record.hold:
+        stored_state = self._stored_state
+        if stored_state.memory is not None or not state.record.hold:
             return True
-        own = next((it for it in state.record.members if it.instance == directory.instance), None)
+        own = next(
+            (it for it in state.record.members if it.instance == stored_state.instance), None
+        )
         vnodes = [vnode for _, vnode in state.record.runs]
         if own is None:
             return not (state.members or any(has_had_owner(it.generation) for it in vnodes))
@@ -507,15 +519,15 @@ class Joining:
 
     def _is_outdated(self, state: RingState) -> bool:
         """Return whether the worker has joined with another directory, or another copy of it."""
-        directory = self._directory
+        stored_state = self._stored_state
         member = state.members.get(self._resources.name)
         if member is None or not state.lists_copies:
             return False
-        return member.is_other_directory(directory.instance, directory.joins.current)
+        return member.is_other_directory(stored_state.instance, stored_state.joins.current)
 
-    async def _search_with_new_directory(self, state: RingState) -> Sequence[Mark]:
-        """Return the directory's first marks.  Raises Conflict if its data is unexpected."""
-        blank = [Mark()] * len(state.vnodes)
+    async def _search_with_new_directory(self, state: RingState) -> Sequence[CopyState]:
+        """Return the directory's first copy states.  Raises Conflict if its data is unexpected."""
+        blank = [CopyState()] * len(state.vnodes)
         found = await self._search.before_join(blank)
         if not found:
             return ()
@@ -529,13 +541,13 @@ class Joining:
                 "does not know.  To return from such files, it needs an upgraded ring, and uring "
                 "0.12.0 on all nodes.  Otherwise, start it with its own directory, or an old copy"
             )
-        return [found.get(number, mark) for number, mark in enumerate(blank)]
+        return [found.get(number, copy_state) for number, copy_state in enumerate(blank)]
 
     async def _leave_if_data_is_unknown(self, lease: HeldLease, state: RingState) -> None:
         resources = self._resources
         if found := await resources.storage.find_data(range(len(state.vnodes))):
             with suppress(UringError):
-                await resources.calls.leave(resources.name, self._directory.instance, lease.id)
+                await resources.calls.leave(resources.name, self._stored_state.instance, lease.id)
             raise self._unknown_data(found[0])
 
     def _unknown_data(self, number: int) -> Conflict:

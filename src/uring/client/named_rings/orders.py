@@ -26,7 +26,7 @@ from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.core.recipes.rings import (
     LOAD_PROBLEM,
     REPLACED_MAX,
-    Mark,
+    CopyState,
     Order,
     Process,
     RingState,
@@ -107,13 +107,13 @@ class Loads:
                 situation = resources.situation(session, number)
                 is_wanted = partial(_is_wanted, session, number, situation)
                 close = partial(close_gracefully, resources, number, is_wanted)
-                resources.claims.start([number], close)
+                resources.vnode_tasks.start([number], close)
         if self._is_loading:
             return
         ready = (number for number in self._due if self._is_ready(session, number))
         if batch := list(islice(ready, BATCH_MAX)):
             self._is_loading = True
-            resources.claims.start(batch, partial(self._run, session, batch))
+            resources.vnode_tasks.start(batch, partial(self._run, session, batch))
         elif not (self._due or self.new_ring.objection(session.state)):
             self._calls.release()
 
@@ -208,13 +208,13 @@ class Loads:
         try:
             if downloaded:
                 await session.read()
-            marked = {
+            arriving = {
                 number: situation
                 for number, situation in downloaded.items()
-                if await self._try(self._mark_arrival, session, number, situation)
+                if await self._try(self._record_arrival, session, number, situation)
             }
-            await self._resources.directory.sync()
-            for number, situation in marked.items():
+            await self._resources.stored_state.sync()
+            for number, situation in arriving.items():
                 if await self._try(self._swap, session, number, situation):
                     swapped[number] = situation
         except (StepFailed, UringError, SessionEnded):
@@ -228,22 +228,26 @@ class Loads:
             with suppress(StepFailed):  # the next download or start tries again
                 await self._calls.run(methodcaller("discard_download", number))
 
-    async def _mark_arrival(self, session: Session, number: int, situation: Situation) -> None:
+    async def _record_arrival(self, session: Session, number: int, situation: Situation) -> None:
         """Let a crash's remains be dropped, but only where there are no other files."""
         resources = self._resources
-        if situation.mark.is_blank and not situation.mark.found:
+        if situation.copy_state.is_blank and not situation.copy_state.found:
             asking = resources.storage.has_data(number, resources.changes.wake)
             is_vacant = not await self._result_of(asking, number)
         else:
             is_vacant = rules.has_remains(resources.situation(session, number))
         if is_vacant:
-            resources.directory.set_marks({number: Mark("arriving", situation.vnode.generation)})
+            resources.stored_state.set_copy_states(
+                {number: CopyState("arriving", situation.vnode.generation)}
+            )
 
     async def _swap(self, session: Session, number: int, situation: Situation) -> None:
         resources = self._resources
         storage = resources.storage
         if rules.has_remains(situation):
-            await resources.give_up(session, {number: Mark("arriving", situation.vnode.generation)})
+            await resources.give_up(
+                session, {number: CopyState("arriving", situation.vnode.generation)}
+            )
             await self._result_of(storage.drop(number, resources.changes.wake), number)
         swap = partial(self._swap_files, number, situation)
         swapping = storage.occupy("the swap", number, swap, resources.changes.wake)
@@ -290,7 +294,9 @@ class Loads:
         resources = self._resources
         if not done:
             return
-        await resources.directory.mark({it: rules.loaded_mark(each) for it, each in done.items()})
+        await resources.stored_state.save(
+            {it: rules.loaded_state(each) for it, each in done.items()}
+        )
         session.check()
         loaded = [(number, each.vnode.token) for number, each in done.items()]
         await resources.calls.step(
@@ -479,7 +485,7 @@ class SourceCalls:
         if self._is_open and self.has_source and not self._is_reading:
             self._is_open = False
             self._is_reading = True
-            self._resources.claims.start((), self._close)
+            self._resources.vnode_tasks.start((), self._close)
 
     async def _close(self) -> None:
         try:

@@ -23,7 +23,7 @@ from uring.client.workers.channel import (
 )
 from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.client.workers.port import WRONG_ADDRESS, ConnectionHandler
-from uring.core.recipes.rings import Mark, Parties
+from uring.core.recipes.rings import CopyState, Parties
 from uring.utils.runtime.base import Task
 
 BUSY_SECONDS = 1.0
@@ -79,7 +79,7 @@ class Arrival:
         resources = self._resources
         offer = await self._channel.receive(Offer)
         numbers = list(offer.generations)
-        size = len(resources.directory.marks)
+        size = len(resources.stored_state.copy_states)
         if len(numbers) > BATCH_MAX or not all(0 <= number < size for number in numbers):
             raise StepFailed("the offer has too many vnodes, or unknown ones")
         self._channel.patience = 2 * offer.patience
@@ -87,12 +87,12 @@ class Arrival:
         claimed = [number for number in numbers if self._is_idle(number)]
         for number in set(numbers).difference(claimed):
             self._failed[number] = self._why_busy(number)
-        resources.claims.claim(claimed)
+        resources.vnode_tasks.claim(claimed)
         try:
             with self._session.observed_by(self._abort_if_pointless):
                 await self._receive(offer, claimed)
         finally:
-            resources.claims.release(claimed)
+            resources.vnode_tasks.release(claimed)
 
     def _is_idle(self, number: int) -> bool:
         gates = self._resources.gates
@@ -122,11 +122,12 @@ class Arrival:
             else:
                 self._generations[number] = offer.generations[number]
                 self._attempts[number] = self._parties.sender_lease, offer.attempt
-        resources.claims.expect(self._generations)
+        resources.vnode_tasks.expect(self._generations)
         sender = state.members[self._parties.sender].instance
         arriving = self._generations.items()
         await resources.give_up(
-            self._session, {it: Mark("arriving", generation, sender) for it, generation in arriving}
+            self._session,
+            {it: CopyState("arriving", generation, sender) for it, generation in arriving},
         )
         for number in self._generations:
             await self._call(number, partial(resources.storage.drop, number))
@@ -136,14 +137,14 @@ class Arrival:
         complete = self._intact(end.complete)
         self._session.note_received(complete, self._parties)
         is_kept_by_sender = self._session.state.lists_copies
-        await resources.directory.mark(
+        await resources.stored_state.save(
             {
-                it: Mark("received", generation, sender, offer.transfer, is_kept_by_sender)
+                it: CopyState("received", generation, sender, offer.transfer, is_kept_by_sender)
                 for it, generation in complete.items()
             }
         )
         channel.send(Received(self._failed))
-        resources.claims.stop_expecting(self._generations.keys() - complete.keys())
+        resources.vnode_tasks.stop_expecting(self._generations.keys() - complete.keys())
         # Requests for these vnodes wait here until the sender has committed, or has given up.
         with suppress(StepFailed):
             await channel.next_frame()

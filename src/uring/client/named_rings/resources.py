@@ -20,15 +20,15 @@ from uring.client.named_rings.gates import DrainPolicy, Gates
 from uring.client.named_rings.options import JoinOptions
 from uring.client.named_rings.rules import Situation
 from uring.client.named_rings.storage import Storage, VnodeStorage
-from uring.client.named_rings.stored_state import Directory
-from uring.client.named_rings.tasks import Changes, Claims
+from uring.client.named_rings.stored_state import StoredState
+from uring.client.named_rings.tasks import Changes, VnodeTasks
 from uring.client.problems import Problem, ProblemGroup
 from uring.client.workers.channel import Hello
 from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.client.workers.port import ConnectionHandler
 from uring.client.workers.reports import Reports
 from uring.core.recipes.problems import Topic, ring_worker_subject
-from uring.core.recipes.rings import Mark, Parties, RingState
+from uring.core.recipes.rings import CopyState, Parties, RingState
 from uring.core.recipes.routers import ring_reports_prefix
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class Session:
     is_active: bool = field(default=True, init=False)
     _observers: list[Callable[[], None]] = field(factory=list, init=False)
     _received: dict[int, Parties] = field(factory=dict, init=False)
-    """The transfer that has brought each copy whose mark is "received"."""
+    """The transfer that has brought each copy whose copy state is "received"."""
 
     def check(self) -> None:
         if not self.is_active:
@@ -83,13 +83,13 @@ class Session:
     def note_received(self, vnodes: Iterable[int], parties: Parties) -> None:
         self._received.update(dict.fromkeys(vnodes, parties))
 
-    def situation(self, vnode: int, mark: Mark) -> Situation:
+    def situation(self, vnode: int, copy_state: CopyState) -> Situation:
         state = self.state
         parties = self._received.get(vnode)
         return Situation(
             state.vnodes[vnode],
             self.slot,
-            mark,
+            copy_state,
             state.record.hold,
             state.lists_copies,
             state.is_waiting,
@@ -140,9 +140,9 @@ class Resources:
         self.calls = RingCalls(context, ring, options.ttl)
         self.follower = RingFollower.of(context, ring)
         self.network = runtime.network(configuration.ca, configuration.certificate)
-        self.directory = Directory(runtime, options.directory, ring, options.name)
+        self.stored_state = StoredState(runtime, options.directory, ring, options.name)
         self.changes = Changes(runtime)
-        self.claims = Claims(runtime, self.changes)
+        self.vnode_tasks = VnodeTasks(runtime, self.changes)
         self.gates = Gates(in_loop, lambda vnode: self.changes.touch([vnode]))
         self.hooks = hooks
         if hooks is None:
@@ -160,23 +160,26 @@ class Resources:
         return ProblemGroup(problem, text)
 
     def _storage_returned(self, vnode: int) -> None:
-        if vnode not in self.claims:
+        if vnode not in self.vnode_tasks:
             self.changes.touch([vnode])
 
     def is_free(self, vnode: int) -> bool:
-        return vnode not in self.claims and vnode not in self.storage.busy
+        return vnode not in self.vnode_tasks and vnode not in self.storage.busy
 
     def situation(self, session: Session, vnode: int) -> rules.Situation:
-        return session.situation(vnode, self.directory.marks[vnode])
+        return session.situation(vnode, self.stored_state.copy_states[vnode])
 
-    async def give_up(self, session: Session, marks: Mapping[int, Mark]) -> None:
-        """Replace the marks of claimed vnodes with ones that allow their data to be deleted.
+    async def give_up(self, session: Session, copy_states: Mapping[int, CopyState]) -> None:
+        """Replace the copy states of claimed vnodes with ones that allow their data to be deleted.
 
         This precedes every call of the storage's ``drop``.
         """
-        for vnode in marks:
+        for vnode in copy_states:
             if not rules.may_delete(self.situation(session, vnode)):
                 raise StepFailed(f"the copy of vnode {vnode} must be kept")
-        # Without a new mark, a worker can drop an incomplete copy even if its disk is full.
-        if any(mark != self.directory.marks[vnode] for vnode, mark in marks.items()):
-            await self.directory.mark(marks)
+        # Without a new copy state, a worker can drop an incomplete copy even if its disk is full.
+        if any(
+            copy_state != self.stored_state.copy_states[vnode]
+            for vnode, copy_state in copy_states.items()
+        ):
+            await self.stored_state.save(copy_states)

@@ -1,4 +1,4 @@
-"""Decides what a worker does with a vnode, from the cluster's state and the worker's mark."""
+"""Decides what a worker does with a vnode, from the cluster's state and the worker's copy state."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from uring.core.recipes.rings import ORDER_STEP, CopyStatus, Mark, Vnode, is_first, lineage
+from uring.core.recipes.rings import ORDER_STEP, CopyState, CopyStatus, Vnode, is_first, lineage
 
 
 class Action(Enum):
@@ -17,14 +17,14 @@ class Action(Enum):
     BEGIN = auto()
     """Start to hold a vnode that has no data."""
     RETRACT = auto()
-    """Remove the mark of a new vnode that was taken away before the worker could serve it."""
+    """Remove the copy state of a new vnode that was taken away before the worker could serve it."""
     LOAD = auto()
     """Carry out the vnode's order."""
     SERVE = auto()
     MISSING = auto()
     """Refuse to serve a vnode, because its data is not here."""
     DISPUTE = auto()
-    """Have the vnode suspended, because the mark shows that the cluster is wrong about it."""
+    """Have the vnode suspended, because the copy state shows that the cluster is wrong about it."""
     DROP = auto()
 
 
@@ -33,7 +33,7 @@ class Situation(NamedTuple):
 
     vnode: Vnode
     slot: int
-    mark: Mark
+    copy_state: CopyState
     hold: bool
     lists_copies: bool
     is_waiting: bool = False
@@ -47,20 +47,20 @@ class Situation(NamedTuple):
 
     @property
     def is_usable(self) -> bool:
-        return self.vnode.is_usable(self.slot, self.mark)
+        return self.vnode.is_usable(self.slot, self.copy_state)
 
     @property
     def is_related(self) -> bool:
-        return lineage(self.mark.generation) == lineage(self.vnode.generation)
+        return lineage(self.copy_state.generation) == lineage(self.vnode.generation)
 
     @property
     def status(self) -> CopyStatus | None:
         """The status of a copy that is not the owner's, or None if it is not listed."""
         if self.lists_copies:
-            return self.vnode.status_of(self.slot, self.mark)
+            return self.vnode.status_of(self.slot, self.copy_state)
         # Until the ring is upgraded, a commit counts as the confirmation.
-        is_committed = self.is_related and self.mark.generation < self.vnode.generation
-        return "spare" if self.mark.kind == "sent" and is_committed else "kept"
+        is_committed = self.is_related and self.copy_state.generation < self.vnode.generation
+        return "spare" if self.copy_state.kind == "sent" and is_committed else "kept"
 
     @property
     def is_kept(self) -> bool:
@@ -75,19 +75,19 @@ def may_delete(situation: Situation) -> bool:
 
     Every deletion asks this function first; see :meth:`Resources.give_up`.
     """
-    mark = situation.mark
+    copy_state = situation.copy_state
     if situation.vnode.phase == "suspended" or situation.is_usable:
         return False
     if situation.is_owner and situation.vnode.order and not situation.vnode.is_only_in_backup:
         return False
-    if not (situation.hold and mark.has_data):
+    if not (situation.hold and copy_state.has_data):
         return True
     is_listed = situation.lists_copies and situation.status is not None
-    if mark.was_served or mark.found or is_listed:
+    if copy_state.was_served or copy_state.found or is_listed:
         return situation.status == "spare"
     # Nobody has served a received copy.  But if it arrived before the ring's upgrade, its sender
     # may have dropped its own in a history that the cluster lacks.
-    return mark.is_kept_by_sender or mark.is_covered_by(situation.vnode.generation)
+    return copy_state.is_kept_by_sender or copy_state.is_covered_by(situation.vnode.generation)
 
 
 def decide(situation: Situation) -> Action:
@@ -103,25 +103,27 @@ def decide(situation: Situation) -> Action:
 
 
 def _has_begun_in_vain(situation: Situation) -> bool:
-    """Return whether a load was ordered between a new vnode's mark and the commit of its begin."""
+    """Return whether a load was ordered before the worker could commit a new vnode's begin."""
     vnode = situation.vnode
-    mark = situation.mark
-    is_passed = situation.is_related and mark.generation < vnode.generation
+    copy_state = situation.copy_state
+    is_passed = situation.is_related and copy_state.generation < vnode.generation
     is_replaced = situation.is_owner and vnode.order is not None and not vnode.is_only_in_backup
     is_needed = situation.is_usable or is_replaced
-    return mark.is_unserved and is_passed and not is_needed and situation.status is None
+    return copy_state.is_unserved and is_passed and not is_needed and situation.status is None
 
 
 def _is_contradicted(situation: Situation) -> bool:
-    """Return whether the mark shows that the vnode has a history that the cluster lacks."""
+    """Return whether the copy state shows that the vnode has a history that the cluster lacks."""
     vnode = situation.vnode
-    mark = situation.mark
+    copy_state = situation.copy_state
     if not situation.lists_copies or situation.is_usable:
         return False
     if situation.is_owner and vnode.phase == "new":
-        return mark.was_served or (situation.is_related and mark.generation >= vnode.generation)
+        return copy_state.was_served or (
+            situation.is_related and copy_state.generation >= vnode.generation
+        )
     # Found data proves nothing about the history, so it is only listed.
-    return mark.is_copy and situation.status is None and not may_delete(situation)
+    return copy_state.is_copy and situation.status is None and not may_delete(situation)
 
 
 def _as_owner(situation: Situation) -> Action:
@@ -138,17 +140,17 @@ def _as_owner(situation: Situation) -> Action:
 
 
 def _as_other(situation: Situation) -> Action:
-    mark = situation.mark
-    if (mark.is_blank and not mark.found) or not may_delete(situation):
+    copy_state = situation.copy_state
+    if (copy_state.is_blank and not copy_state.found) or not may_delete(situation):
         return Action.NOTHING
     return Action.WAIT if awaits_commit(situation) else Action.DROP
 
 
 def awaits_commit(situation: Situation) -> bool:
     """Return whether the worker has received a copy that its sender can still commit."""
-    mark = situation.mark
-    is_current = mark.generation == situation.vnode.generation
-    return mark.kind == "received" and is_current and situation.may_be_committed
+    copy_state = situation.copy_state
+    is_current = copy_state.generation == situation.vnode.generation
+    return copy_state.kind == "received" and is_current and situation.may_be_committed
 
 
 def may_hand_over(vnode: Vnode) -> bool:
@@ -164,25 +166,25 @@ def must_drop_to_begin(situation: Situation) -> bool:
 
     A ring's first owner keeps what its storage has, so that an existing service can start a ring.
     """
-    if situation.mark.kind == "none":
+    if situation.copy_state.kind == "none":
         return not is_first(situation.vnode.generation)
     return not situation.is_usable
 
 
-def begun_mark(situation: Situation) -> Mark:
-    """Return the mark under which the owner begins to hold a vnode."""
+def begun_state(situation: Situation) -> CopyState:
+    """Return the copy state under which the owner begins to hold a vnode."""
     if situation.is_usable:
-        return situation.mark
-    return replace(held_mark(situation), is_unserved=situation.lists_copies)
+        return situation.copy_state
+    return replace(held_state(situation), is_unserved=situation.lists_copies)
 
 
-def held_mark(situation: Situation) -> Mark:
-    """Return the mark under which the owner serves a vnode.  It names the transfer, if any."""
-    mark = situation.mark
+def held_state(situation: Situation) -> CopyState:
+    """Return the state of a copy that its owner serves.  It names the transfer, if any."""
+    copy_state = situation.copy_state
     generation = situation.vnode.generation
-    if situation.is_usable and mark.kind != "sent" and mark.transfer:
-        return Mark("held", generation, mark.counterpart, mark.transfer)
-    return Mark("held", generation)
+    if situation.is_usable and copy_state.kind != "sent" and copy_state.transfer:
+        return CopyState("held", generation, copy_state.counterpart, copy_state.transfer)
+    return CopyState("held", generation)
 
 
 # -- orders ----------------------------------------------------------------------------------------
@@ -192,7 +194,7 @@ def _as_loader(situation: Situation) -> Action:
     """A cluster that has gone back in time can revive an order, which would undo later writes."""
     vnode = situation.vnode
     if vnode.is_only_in_backup:
-        is_ahead = situation.is_related and situation.mark.generation > vnode.generation
+        is_ahead = situation.is_related and situation.copy_state.generation > vnode.generation
         is_wrong = _is_contradicted(situation) or (is_ahead and situation.status is None)
     else:
         is_wrong = not (_has_loaded(situation) or _before_order(situation).is_usable)
@@ -209,10 +211,10 @@ def _before_order(situation: Situation) -> Situation:
 
 
 def _has_loaded(situation: Situation) -> bool:
-    mark = situation.mark
+    copy_state = situation.copy_state
     if situation.vnode.is_only_in_backup:
-        return mark == loaded_mark(situation)
-    return mark.was_served and mark.generation == situation.vnode.generation
+        return copy_state == loaded_state(situation)
+    return copy_state.was_served and copy_state.generation == situation.vnode.generation
 
 
 def must_swap(situation: Situation) -> bool:
@@ -223,19 +225,19 @@ def must_swap(situation: Situation) -> bool:
 
 def has_remains(situation: Situation) -> bool:
     """Return whether the storage has only what a transfer, a load or a drop has left unfinished."""
-    mark = situation.mark
-    is_from_backup = mark.kind == "received" and not mark.counterpart
-    return (mark.kind in ("arriving", "dropping") or is_from_backup) and may_delete(situation)
+    copy_state = situation.copy_state
+    is_from_backup = copy_state.kind == "received" and not copy_state.counterpart
+    return (copy_state.kind in ("arriving", "dropping") or is_from_backup) and may_delete(situation)
 
 
-def loaded_mark(situation: Situation) -> Mark:
-    """Return the mark with which the commit of an order lets the owner serve."""
+def loaded_state(situation: Situation) -> CopyState:
+    """Return the copy state with which the commit of an order lets the owner serve."""
     generation = situation.vnode.generation
     if situation.vnode.is_only_in_backup:
-        return Mark("received", generation, is_kept_by_sender=True)
+        return CopyState("received", generation, is_kept_by_sender=True)
     if _has_loaded(situation):
-        return situation.mark
-    return replace(held_mark(_before_order(situation)), generation=generation)
+        return situation.copy_state
+    return replace(held_state(_before_order(situation)), generation=generation)
 
 
 def may_drain(before: Vnode, vnode: Vnode) -> bool:

@@ -24,7 +24,7 @@ from uring.client.workers.channel import BATCH_MAX, Accepted, Channel, End, Offe
 from uring.client.workers.errors import StepFailed
 from uring.client.workers.handshake import TRANSFER, connect
 from uring.core.recipes.problems import STUCK_HANDOFF
-from uring.core.recipes.rings import ID_BYTES, Mark, Parties, RingState
+from uring.core.recipes.rings import ID_BYTES, CopyState, Parties, RingState
 from uring.errors import UringError
 
 CLOSED_SECONDS = 0.2
@@ -105,7 +105,7 @@ class Handoffs:
             transfer = Transfer(resources, session, target, batch)
             self._transfers[transfer] = target
             self._active.add(transfer)
-            resources.claims.start(batch, partial(self._run, session, transfer, target, batch))
+            resources.vnode_tasks.start(batch, partial(self._run, session, transfer, target, batch))
 
     def _withdraw_reports_of_dead_targets(self, state: RingState) -> None:
         """The nodes report a dead worker once.  A report from each sender would bury that cause."""
@@ -335,8 +335,8 @@ class Transfer:
     async def connect(self) -> None:
         """Connect to the target, and make sure that it is the target."""
         resources = self._resources
-        # Do not close any gate if the mark that opens it again could not be written.
-        await resources.directory.sync()
+        # Do not close any gate if the copy state that opens it again could not be written.
+        await resources.stored_state.sync()
         resources.network.trust(resources.context.ca)
         await connect(
             resources.runtime,
@@ -441,10 +441,10 @@ class Transfer:
         """
         resources = self._resources
         vnodes = [(number, self._generations[number]) for number in numbers]
-        marks = {
-            it: Mark("sent", generation, self._instance, self._id) for it, generation in vnodes
+        copy_states = {
+            it: CopyState("sent", generation, self._instance, self._id) for it, generation in vnodes
         }
-        await resources.directory.mark(marks)
+        await resources.stored_state.save(copy_states)
         while True:
             self._session.check()
             # Only an upgraded ring lists the copy, and only its nodes are sure to know the field.

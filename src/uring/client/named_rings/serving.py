@@ -35,7 +35,7 @@ class Admission:
         self.gates = resources.gates
         self.runtime = resources.runtime
         self.loop: Any = resources.runtime.current_loop()
-        self.size = len(resources.directory.marks)
+        self.size = len(resources.stored_state.copy_states)
         self.is_closed = False
         self._resources = resources
         self._membership = membership
@@ -84,12 +84,15 @@ class Admission:
         owners = resources.follower.owners
         if state is None or owners is None or owners.size != self.size:
             return self._exited() if self.is_closed else None
-        if resources.claims.is_arriving(vnode):
+        if resources.vnode_tasks.is_arriving(vnode):
             return None
         if state.vnodes[vnode].phase == "suspended":
             return Unavailable(f"vnode {vnode} is not served: {recovery_advice(state)}")
         name = state.names.get(state.vnodes[vnode].owner)
-        if name == resources.name and state.members[name].instance == resources.directory.instance:
+        if (
+            name == resources.name
+            and state.members[name].instance == resources.stored_state.instance
+        ):
             if self.is_closed:
                 return self._exited()
             if (
@@ -119,7 +122,7 @@ class Admission:
         An outdated owner passes the request on, unless it has just sent the vnode to this worker.
         """
         if isinstance(refusal, NotOwner):
-            return self._resources.directory.marks[vnode].kind == "received"
+            return self._resources.stored_state.copy_states[vnode].kind == "received"
         return not self.is_closed and self.runtime.seconds() >= self._confirmed_until
 
     def _delay(self, vnode: int) -> str:

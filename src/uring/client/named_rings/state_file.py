@@ -1,9 +1,9 @@
 """The one file in a worker's directory, and its lock.  All functions block.
 
-A worker must be able to change its marks on a full disk, or it could neither hand data over nor
-drop it.  So a write allocates nothing: it overwrites a spare file, which then swaps names with the
-current one.  Both are padded with spaces, which JSON ignores.  ``ring.json`` is always complete and
-current, so that earlier releases can read it.
+A worker must be able to change its copy states on a full disk, or it could neither hand data over
+nor drop it.  So a write allocates nothing: it overwrites a spare file, which then swaps names with
+the current one.  Both are padded with spaces, which JSON ignores.  ``ring.json`` is always complete
+and current, so that earlier releases can read it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A worker's identity and marks, which are stored beside its data."""
+"""What a worker stores in its ``directory``: its identity, its joins, and its copies' states."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import (
     FORMAT,
+    CopyState,
     JoinAttempt,
-    Mark,
     Memory,
     RingState,
     RunLength,
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 LOCK_SECONDS = 30.0
 """How long to wait for a previous process that is still exiting, as during gunicorn's reload."""
 _POLL_SECONDS = 0.1
-_MARK_BYTES = 93
-"""The most that a vnode's mark adds to the file."""
+_COPY_STATE_BYTES = 93
+"""The most that a vnode's copy state adds to the file."""
 _GROWTH_BYTES = 16 << 10
 """The room that is reserved for further members and attempts to join."""
 _INSTANCE_BYTES = 12
@@ -69,23 +69,23 @@ class _Content(msgspec.Struct, frozen=True):
     worker: str
     instance: str
     memory: Memory | None
-    marks: tuple[tuple[RunLength, Mark], ...]
+    copy_states: tuple[tuple[RunLength, CopyState], ...] = msgspec.field(name="marks")
     joins: JoinIds = JoinIds()
     is_paired: bool = False
 
 
-class Directory:
+class StoredState:
     """The content of a worker's directory.  If ``path`` is None, it is kept only in memory.
 
     A change takes effect in memory immediately, and may reach the disk even if its write fails.  So
-    every step that relies on a mark must first wait for :meth:`mark` or :meth:`sync`.
+    every step that relies on a copy state must first wait for :meth:`save` or :meth:`sync`.
     """
 
     def __init__(self, runtime: Runtime, path: str | None, ring: str, worker: str) -> None:
         self.instance = runtime.random_bytes(_INSTANCE_BYTES).hex()
         self.memory: Memory | None = None
-        self.marks: list[Mark] = []
-        """The mark of each vnode.  The list is empty until the worker has joined once."""
+        self.copy_states: list[CopyState] = []
+        """The copy state of each vnode.  The list is empty until the worker has joined once."""
         self.joins = JoinIds()
         self.is_paired = False
         """Whether the storage has recorded :attr:`instance`.  Releases up to 0.16.0 erase this."""
@@ -165,7 +165,7 @@ class Directory:
             raise Conflict(f"{damaged} ({error}); {advice}") from None
         size = 0 if content.memory is None else content.memory.size
         is_known = content.format in (1, FORMAT, _FORMAT_WITH_FOUND)
-        if not is_known or sum(length for length, _ in content.marks) != size:
+        if not is_known or sum(length for length, _ in content.copy_states) != size:
             raise Conflict(f"{damaged}; {advice}")
         if (content.ring, content.worker) != (self._ring, self._worker):
             raise Conflict(
@@ -175,15 +175,15 @@ class Directory:
             )
         self.instance = content.instance
         self.memory = content.memory
-        self.marks = expand(content.marks)
+        self.copy_states = expand(content.copy_states)
         self.joins = content.joins
         self.is_paired = content.is_paired
 
     def remember(self, state: RingState) -> None:
-        """Note a state of the ring.  A newer revision alone is written only with the next mark."""
+        """Note a state of the ring.  A newer revision alone is saved only with the next change."""
         previous = self.memory
         self.memory = Memory.of(state)
-        self.marks = self.marks or [Mark()] * self.memory.size
+        self.copy_states = self.copy_states or [CopyState()] * self.memory.size
         is_same = previous is not None and previous.leads_to(state)
         if not (is_same and previous and previous.members == self.memory.members):
             self._changes += 1
@@ -198,15 +198,15 @@ class Directory:
             self.is_paired = is_paired
             self._changes += 1
 
-    async def mark(self, marks: Mapping[int, Mark]) -> None:
-        """Change the marks of some vnodes, and return once all marks are durable."""
-        self.set_marks(marks)
+    async def save(self, copy_states: Mapping[int, CopyState]) -> None:
+        """Change the copy states of some vnodes, and return once all copy states are durable."""
+        self.set_copy_states(copy_states)
         await self.sync()
 
-    def set_marks(self, marks: Mapping[int, Mark]) -> None:
-        for number, mark in marks.items():
-            if self.marks[number] != mark:
-                self.marks[number] = mark
+    def set_copy_states(self, copy_states: Mapping[int, CopyState]) -> None:
+        for number, copy_state in copy_states.items():
+            if self.copy_states[number] != copy_state:
+                self.copy_states[number] = copy_state
                 self._changes += 1
 
     async def sync(self) -> None:
@@ -238,11 +238,13 @@ class Directory:
         """Return the file's content, and the size that later changes could make it reach."""
         # Earlier releases must refuse the file once it has a join, which they would erase.
         file_format = FORMAT if self.joins.count else 1
-        marks = compress(self.marks)
-        if any(mark.found for _, mark in marks):  # 0.11.0 would delete that data
+        copy_states = compress(self.copy_states)
+        if any(copy_state.found for _, copy_state in copy_states):  # 0.11.0 would delete that data
             file_format = _FORMAT_WITH_FOUND
         identity = self._ring, self._worker, self.instance
-        content = _Content(file_format, *identity, self.memory, marks, self.joins, self.is_paired)
+        content = _Content(
+            file_format, *identity, self.memory, copy_states, self.joins, self.is_paired
+        )
         memory_bytes = len(msgspec.json.encode(self.memory))
-        reserve = memory_bytes + _GROWTH_BYTES + _MARK_BYTES * len(self.marks)
+        reserve = memory_bytes + _GROWTH_BYTES + _COPY_STATE_BYTES * len(self.copy_states)
         return msgspec.json.encode(content), reserve

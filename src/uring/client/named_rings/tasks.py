@@ -137,7 +137,9 @@ class Retries:
 # -- starting them ---------------------------------------------------------------------------------
 
 
-class Claims:
+class VnodeTasks:
+    """Runs the tasks for vnodes, and contains the vnodes that those have claimed."""
+
     def __init__(self, runtime: Runtime, changes: Changes) -> None:
         self._runtime = runtime
         self._changes = changes
@@ -200,8 +202,8 @@ class Claims:
 class WorkerTasks:
     """Runs the tasks that concern the whole worker, each one at a time and with backoff."""
 
-    def __init__(self, claims: Claims, retries: Retries) -> None:
-        self._claims = claims
+    def __init__(self, vnode_tasks: VnodeTasks, retries: Retries) -> None:
+        self._vnode_tasks = vnode_tasks
         self._retries = retries
         self._running: set[str] = set()
 
@@ -225,4 +227,4 @@ class WorkerTasks:
             self._retries.forget(title)
         elif self._retries.is_due(title):
             self._running.add(title)
-            self._claims.start((), run)
+            self._vnode_tasks.start((), run)

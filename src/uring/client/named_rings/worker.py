@@ -226,7 +226,7 @@ class RingWorker:
     async def _join(self, port: Port) -> None:
         resources = self._resources
         with explaining_denial(self._options.directory):
-            await resources.directory.open(self._options.stop_seconds)
+            await resources.stored_state.open(self._options.stop_seconds)
         self._warn_if_created_at_startup()
         await self._bind_storage()
         address = await port.open()
@@ -249,10 +249,12 @@ class RingWorker:
         await resources.changes.until(membership.has_opened, self._context.timeout)
 
     async def _bind_storage(self) -> None:
-        directory = self._resources.directory
-        has_copies = directory.holds and any(mark.has_data for mark in directory.marks)
+        stored_state = self._resources.stored_state
+        has_copies = stored_state.holds and any(
+            copy_state.has_data for copy_state in stored_state.copy_states
+        )
         storage = self._resources.storage
-        instance = directory.instance if directory.is_paired else ""
+        instance = stored_state.instance if stored_state.is_paired else ""
         path = self._options.directory
         binding = Binding(self._ring, self.name, path, has_copies, storage.link, instance)
         storage.link.open()
@@ -269,7 +271,7 @@ class RingWorker:
         has_backup = resources.storage.backup is not None
         if self._options.directory is not None and not has_backup:
             return
-        memory = resources.directory.memory
+        memory = resources.stored_state.memory
         hold = (await resources.follower.read()).record.hold if memory is None else memory.hold
         if hold and self._options.directory is None:
             raise InvalidValue(
@@ -286,29 +288,31 @@ class RingWorker:
         resources = self._resources
         storage = resources.storage
         if storage.link.root is not None:
-            memory = resources.directory.memory
+            memory = resources.stored_state.memory
             size = len((await resources.follower.read()).vnodes) if memory is None else memory.size
             await storage.in_thread(partial(storage.link.check_size, size))
 
     async def _record_join(self) -> None:
         storage = self._resources.storage
-        directory = self._resources.directory
+        stored_state = self._resources.stored_state
         if self._holds_files():
-            record = partial(storage.link.record_join, len(directory.marks), directory.instance)
-            directory.set_paired(await storage.in_thread(record))
-            with suppress(StepFailed):  # the next mark's write includes it
-                await directory.sync()
+            record = partial(
+                storage.link.record_join, len(stored_state.copy_states), stored_state.instance
+            )
+            stored_state.set_paired(await storage.in_thread(record))
+            with suppress(StepFailed):  # the next copy state's write includes it
+                await stored_state.sync()
             storage.link.open_root = await storage.in_thread(storage.link.hold_root)
 
     def _holds_files(self) -> bool:
         """Return whether the worker has a ``FolderStorage`` whose data is not disposable."""
         resources = self._resources
-        return resources.directory.holds and resources.storage.link.root is not None
+        return resources.stored_state.holds and resources.storage.link.root is not None
 
     def _warn_if_created_at_startup(self) -> None:
         # An installer or a test may create the ring before a first join, but not before a restart.
         resources = self._resources
-        if resources.directory.holds and self._ring in self._context.state.created_rings:
+        if resources.stored_state.holds and self._ring in self._context.state.created_rings:
             text = (
                 "{subject} calls create() when it starts.  If the cluster is ever lost, a new "
                 "worker would create the ring again, and serve empty vnodes.  Remove that call, "
@@ -394,7 +398,7 @@ class RingWorker:
             self._port.close()
         if self._membership is not None:
             await self._end_membership(self._membership)
-        # Keep the directory locked while anything could still change the data or the marks.
+        # Keep the directory locked while anything could still change the data or the copy states.
         unlocking = resources.runtime.start(self._unlock())
         await unlocking.wait(BLOCKS_SECONDS)
 
@@ -431,7 +435,7 @@ class RingWorker:
         await resources.changes.until(
             lambda: (
                 resources.gates.are_idle
-                and not (resources.claims.has_tasks or resources.storage.busy)
+                and not (resources.vnode_tasks.has_tasks or resources.storage.busy)
             )
         )
         if self._membership is not None:
@@ -442,4 +446,4 @@ class RingWorker:
             # A deployment may stop the worker before the watch's next check.
             await resources.storage.in_thread(root.mark)
         resources.storage.link.close()
-        resources.directory.close()
+        resources.stored_state.close()

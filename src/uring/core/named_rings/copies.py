@@ -50,7 +50,7 @@ def keep_found(draft: Draft, slot: int, found: Iterable[tuple[int, str]]) -> Non
 
 
 def dispute(draft: Draft, name: str, vnodes: Iterable[tuple[int, int]]) -> None:
-    """Suspend the vnodes that a worker's marks contradict, given as (number, token)."""
+    """Suspend the vnodes that a worker's copy states contradict, given as (number, token)."""
     numbers = [
         number
         for number, token in vnodes

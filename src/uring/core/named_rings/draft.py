@@ -58,7 +58,7 @@ class Draft:
         self.is_deleted = False
         self.processes = dict(state.processes)
         self.reports = dict(reports)
-        """The encoded marks of each worker that has reported in this epoch."""
+        """The encoded copy states of each worker that has reported in this epoch."""
         self.wait_seconds = 0.0
         """If not 0, how long leases from a previous cluster may still be valid."""
         self.relies_on: list[str] = []
@@ -117,7 +117,7 @@ class Draft:
         self.members[name] = replace(member, replaced=member.replaced_vnodes(self.processes[name]))
 
     def forget_departed(self) -> None:
-        """Remove the workers that have left.  During a suspension, their marks may still matter."""
+        """Remove the workers that have left.  During a suspension, their copies may matter."""
         if self.suspended():
             return
         owners = {vnode.owner for vnode in self.vnodes}

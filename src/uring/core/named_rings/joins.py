@@ -14,9 +14,9 @@ from uring.core.recipes.rings import (
     FROM_ANOTHER_RING,
     REPLACED_NAME,
     Copy,
+    CopyState,
     JoinAttempt,
     LastJoin,
-    Mark,
     Member,
     Memory,
     Process,
@@ -45,11 +45,11 @@ class JoinRequest:
     memory: Memory | None
     """None if its directory is new."""
     held: Sequence[int]
-    """The vnodes that its directory marks as held."""
+    """The vnodes whose copies its directory records as held."""
     attempt: JoinAttempt | None = None
     """None if the worker or a node is older than 0.11.0, or the ring has no ``hold``."""
-    marks: Sequence[Mark] = ()
-    """All of its marks, if it has sent an ``attempt``.  A new directory may have none."""
+    copy_states: Sequence[CopyState] = ()
+    """All of its copy states, if it has sent an ``attempt``.  A new directory may have none."""
 
 
 def join(draft: Draft, request: JoinRequest) -> None:
@@ -76,11 +76,11 @@ def join(draft: Draft, request: JoinRequest) -> None:
         _admit(draft, request, is_foreign, is_accepted)
         if _has_missed_upgrade(draft, request):
             # Their senders may have dropped their own.  Served copies lead to a dispute instead.
-            _keep_unusable_copies(draft, request, lambda mark: mark.kind == "received")
+            _keep_unusable_copies(draft, request, lambda copy_state: copy_state.kind == "received")
     _record_join(draft, request)
     if is_accepted:
-        # Restored files can be newer than their marks, so even a received copy may be the last.
-        _keep_unusable_copies(draft, request, lambda mark: mark.has_data)
+        # Restored files can be newer than their states, so even a received copy may be the last.
+        _keep_unusable_copies(draft, request, lambda copy_state: copy_state.has_data)
     # The recovery places the vnodes once it knows where they are, so that none moves needlessly.
     if not (is_running or (is_foreign and draft.suspended())):
         draft.place()
@@ -105,15 +105,18 @@ def _check_directory(draft: Draft, request: JoinRequest) -> None:
             f"served again.  Save what you need of it; {afresh}"
         )
     if memory is None:
-        if request.marks:
-            _check_marks(draft, request)
+        if request.copy_states:
+            _check_copy_states(draft, request)
         return
     if creation(memory.origin) in draft.deleted:
         raise Refused(
             f"the directory of {request.name!r} belongs to a deleted ring.  To keep its data, "
             f"let the first worker of a new ring adopt it with a new directory; {afresh}"
         )
-    rings = {creation(memory.origin), *(str(lineage(it.generation)) for it in set(request.marks))}
+    rings = {
+        creation(memory.origin),
+        *(str(lineage(it.generation)) for it in set(request.copy_states)),
+    }
     if not rings.isdisjoint(map(str, draft.superseded)):
         raise Refused(
             f"the directory of {request.name!r} belongs to the lost ring whose backup this one has "
@@ -122,11 +125,11 @@ def _check_directory(draft: Draft, request: JoinRequest) -> None:
     check_definition(draft, memory.size, memory.hold, "this directory belongs to another ring")
     draft.check_numbers(request.held)
     if request.attempt is not None:
-        _check_marks(draft, request)
+        _check_copy_states(draft, request)
 
 
-def _check_marks(draft: Draft, request: JoinRequest) -> None:
-    if len(request.marks) != len(draft.vnodes):
+def _check_copy_states(draft: Draft, request: JoinRequest) -> None:
+    if len(request.copy_states) != len(draft.vnodes):
         raise BadRequest(f"a join must have a mark for each of the {len(draft.vnodes)} vnodes")
 
 
@@ -208,12 +211,12 @@ def _has_missed_upgrade(draft: Draft, request: JoinRequest) -> bool:
 
 
 def _keep_unusable_copies(
-    draft: Draft, request: JoinRequest, is_wanted: Callable[[Mark], bool]
+    draft: Draft, request: JoinRequest, is_wanted: Callable[[CopyState], bool]
 ) -> None:
     slot = draft.members[request.name].slot
-    for number, mark in enumerate(request.marks):
-        if is_wanted(mark) and not draft.vnodes[number].is_usable(slot, mark):
-            draft.list_copy(number, Copy(slot, "kept", mark.copy_id))
+    for number, copy_state in enumerate(request.copy_states):
+        if is_wanted(copy_state) and not draft.vnodes[number].is_usable(slot, copy_state):
+            draft.list_copy(number, Copy(slot, "kept", copy_state.copy_id))
 
 
 # -- other histories of the ring -------------------------------------------------------------------
@@ -282,7 +285,7 @@ def _check_replacement(
     elif previous.replaced:
         problem = f"keeps files in {REPLACED_NAME}/ that belong to another directory"
     else:
-        has_found = any(mark.found for mark in request.marks)
+        has_found = any(copy_state.found for copy_state in request.copy_states)
         problem = "has data that this directory does not know" if has_found else ""
     if problem:
         # A foreign disk can have joined under this name meanwhile.
@@ -296,7 +299,9 @@ def _check_replacement(
 def _advice_after_loss(draft: Draft, previous: Member, request: JoinRequest) -> str:
     ring = draft.state.name
     attempt = request.attempt
-    stored = [draft.vnodes[it] for it, mark in enumerate(request.marks) if mark.has_data]
+    stored = [
+        draft.vnodes[it] for it, copy_state in enumerate(request.copy_states) if copy_state.has_data
+    ]
     if stored and attempt is not None and draft.lists_copies:
         own = sum(previous.slot in (each.owner, each.last_owner) for each in stored)
         step = "accept the restored data in this directory"  # its other vnodes can just be empty

@@ -5,7 +5,7 @@ The keys of ring R are in the system key space, under ``ring/R/``:
 - ``record``: the workers and the vnodes.  Every change rewrites this key and compares its revision,
   so the changes to a ring happen one after the other.
 - ``worker/NAME``: a running worker.  The key is attached to its lease.
-- ``report/EPOCH/NAME``: the marks of a worker, while vnodes are suspended.
+- ``report/EPOCH/NAME``: the copy states of a worker, while vnodes are suspended.
 - ``wait``: exists while a lease from a previous cluster may be valid.  It has a lease of its own.
 - ``deleted``: the IDs of deleted rings of this name, whose directories must not join.
 

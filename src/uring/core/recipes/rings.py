@@ -1,4 +1,4 @@
-"""The state of a named ring, and the marks of its workers.  Nodes and clients share these types.
+"""The state of a named ring, and of its workers' copies.  Nodes and clients share these types.
 
 See docs/internals/rings.md for the protocol that uses them.
 """
@@ -129,8 +129,24 @@ def expand(runs: Iterable[tuple[int, T]]) -> list[T]:
     return items
 
 
-class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
-    """The state of a worker's copy of one vnode, which its directory stores."""
+class CopyState(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+    """The state of a worker's copy of one vnode.  Files and requests call these "marks".
+
+    The worker stores a state durably before it acts on it, so that after a crash, or after the loss
+    of the cluster, the disks alone show who has the newest data.  These are the kinds:
+
+    - "none": the worker has never had the vnode, or has never served it.
+    - "arriving": an incomplete copy, which can always be dropped.
+    - "received": a complete copy, whose handoff the sender may or may not have committed.
+    - "held": the copy that the worker serves.
+    - "sent": a copy that it has transferred, and whose handoff it may or may not have committed.
+    - "dropping": a copy that it has given up, and is deleting.
+    - "dropped": a deleted copy.  Its generation stays as evidence for a recovery.
+
+    A handoff takes the receiver through "arriving", "received" and "held", and the sender from
+    "held" through "sent" and "dropping" to "dropped".  If it fails, the sender returns to "held",
+    and the receiver drops its copy.  ``client/named_rings/rules.py`` decides each step.
+    """
 
     kind: Literal["none", "arriving", "received", "held", "sent", "dropping", "dropped"] = "none"
     generation: Generation = 0
@@ -161,7 +177,7 @@ class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
 
     @property
     def is_copy(self) -> bool:
-        """Whether the worker has the vnode's complete data, as of the mark's generation."""
+        """Whether the worker has the vnode's complete data, as of ``generation``."""
         return self.kind in ("received", "held", "sent")
 
     @property
@@ -174,12 +190,12 @@ class Mark(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
         return self.has_data and not self.is_kept_by_sender
 
     def is_covered_by(self, generation: int) -> bool:
-        """Return whether ``generation`` is the mark's own, or a later one of the same lineage."""
+        """Return whether ``generation`` is the copy's own, or a later one of the same lineage."""
         return lineage(self.generation) == lineage(generation) and self.generation <= generation
 
     @property
     def copy_id(self) -> str:
-        """A name that differs whenever the mark does.  A sent copy has that of its transfer."""
+        """A name that differs whenever this state does.  A sent copy has that of its transfer."""
         if self.found:
             return self.found
         if self.kind == "sent" and self.transfer:
@@ -275,24 +291,24 @@ class Vnode(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     def copy_of(self, slot: int) -> Copy | None:
         return next((each for each in self.copies if each.slot == slot), None)
 
-    def status_of(self, slot: int, mark: Mark) -> CopyStatus | None:
+    def status_of(self, slot: int, copy_state: CopyState) -> CopyStatus | None:
         """Return how a worker's copy is listed, or None if it is not."""
         listed = self.copy_of(slot)
-        return listed.status if listed is not None and listed.id == mark.copy_id else None
+        return listed.status if listed is not None and listed.id == copy_state.copy_id else None
 
-    def is_usable(self, slot: int, mark: Mark) -> bool:
+    def is_usable(self, slot: int, copy_state: CopyState) -> bool:
         """Return whether a worker owns the vnode, and has the copy that it must serve."""
         if self.owner != slot or self.order is not None:
             return False
-        if mark.found:
-            return mark.found == self.chosen
-        is_current = mark.generation == self.generation
+        if copy_state.found:
+            return copy_state.found == self.chosen
+        is_current = copy_state.generation == self.generation
         if self.phase == "new":
-            return mark.kind == "held" and is_current
+            return copy_state.kind == "held" and is_current
         # A sent copy's commit can no longer take effect, or the vnode would still be claimed.  A
         # copy from the previous generation was chosen by a handoff or a recovery.
-        return (mark.was_served and is_current) or (
-            mark.is_copy and mark.generation == self.generation - 1
+        return (copy_state.was_served and is_current) or (
+            copy_state.is_copy and copy_state.generation == self.generation - 1
         )
 
 
@@ -384,7 +400,7 @@ class Process(Struct, frozen=True):
     discarded: tuple[str, ...] = ()
     """The replaced folders that an operator has told the worker to delete."""
     is_empty: bool = False
-    """Whether it had no files when it last reported its marks."""
+    """Whether it had no files when it last reported its copy states."""
 
     @property
     def has_listed_replaced(self) -> bool:
@@ -411,7 +427,7 @@ class Record(Struct, frozen=True):
     cause: str = ""
     """Why the ring has suspended vnodes."""
     is_surveyed: bool = False
-    """Whether the workers must report their marks although nothing is suspended."""
+    """Whether the workers must report their copy states although nothing is suspended."""
     keeps_found: bool = False
     """Whether the reports are for a forced recovery, so workers must keep the data they find."""
     lost: tuple[str, ...] = ()
@@ -436,7 +452,7 @@ class RingState(Struct, frozen=True, dict=True):
     term: int
     processes: dict[str, Process]
     reported: tuple[str, ...]
-    """The workers that have reported their marks in the current epoch."""
+    """The workers that have reported their copy states in the current epoch."""
     is_waiting: bool
     """Whether a lease from a previous cluster may still be valid."""
     format_supported: int = 1

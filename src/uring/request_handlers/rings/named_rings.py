@@ -22,10 +22,10 @@ from uring.core.recipes.rings import (
     REPLACED_MAX,
     SIZE_MAX,
     VALUE_BYTES_MAX,
+    CopyState,
     Generation,
     Instance,
     JoinAttempt,
-    Mark,
     Memory,
     Parties,
     Process,
@@ -49,7 +49,7 @@ from uring.request_handlers.arguments import (
 
 Number: TypeAlias = Annotated[int, Meta(ge=0, lt=SIZE_MAX)]
 Vnodes: TypeAlias = Annotated[list[tuple[Number, Generation]], Meta(max_length=SIZE_MAX)]
-Marks: TypeAlias = Annotated[list[tuple[RunLength, Mark]], Meta(max_length=SIZE_MAX)]
+CopyStates: TypeAlias = Annotated[list[tuple[RunLength, CopyState]], Meta(max_length=SIZE_MAX)]
 Copies: TypeAlias = Annotated[list[tuple[Number, ShortId]], Meta(max_length=SIZE_MAX)]
 """The vnode and the ID of each copy."""
 FolderName: TypeAlias = Annotated[str, Meta(max_length=64)]
@@ -242,7 +242,7 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
     memory: Memory | None = None
     held: Annotated[list[Number], Meta(max_length=SIZE_MAX)] = []
     attempt: JoinAttempt | None = None
-    marks: Marks = []
+    marks: CopyStates = []
 
     def apply(self, draft: Draft) -> None:
         if self.attempt is not None:
@@ -258,7 +258,7 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
             memory=self.memory,
             held=self.held,
             attempt=self.attempt,
-            marks=expand(self.marks),
+            copy_states=expand(self.marks),
         )
         joins.join(draft, request)
 
@@ -334,7 +334,7 @@ class AnnounceProgress(NamedRingChange, frozen=True):
 
 
 class UpdateCopies(NamedRingChange, frozen=True):
-    """Bring the list of copies in line with a worker's marks."""
+    """Bring the list of copies in line with a worker's copy states."""
 
     worker: WorkerName
     lease: Id
@@ -358,7 +358,7 @@ class ReportMarks(NamedRingChange, frozen=True):
     worker: WorkerName
     lease: Id
     epoch: Revision
-    marks: Marks
+    marks: CopyStates
     is_empty: bool = False
 
     def apply(self, draft: Draft) -> None:

@@ -126,7 +126,7 @@ class OutdatedWorkerTests(OutdatedDiskTestCase):
         with self.join("b"), self.join("a") as a:
             keep = self.printed("rm ")
             self.assertEqual(self.ring.owner(vnode=SIZE - 1).name, "a")
-            self.assertFalse(core_of(a)._resources.claims)
+            self.assertFalse(core_of(a)._resources.vnode_tasks)
             self.run_printed(keep)
             self.assertTrue(self.ring.wait(WAIT_SECONDS))
             self.assertEqual(self.ring.owner(vnode=SIZE - 1).name, "b")

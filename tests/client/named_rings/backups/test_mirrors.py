@@ -33,7 +33,7 @@ from uring.client.named_rings.backups.child_process import (
     sqlite_copies,
     sqlite_mirrors,
 )
-from uring.client.named_rings.backups.child_process.manifests import Draft
+from uring.client.named_rings.backups.child_process.manifests import ManifestWriter
 from uring.client.named_rings.backups.child_process.sqlite_mirrors import COMPARISON_SECONDS, Mirror
 from uring.client.named_rings.backups.shared.messages import Identify
 from uring.client.named_rings.backups.shared.options import MIRRORS_NAME
@@ -87,7 +87,7 @@ class MirrorTestCase(BackupTestCase):
         self.work = []
         self.after_each(Mirror, "compare", lambda: self.work.append("compare"))
         self.after_each(capture, "check", lambda: self.work.append("check"))
-        self.after_each(Draft, "_add_chunk", lambda: self.work.append("hash"))
+        self.after_each(ManifestWriter, "_add_chunk", lambda: self.work.append("hash"))
         self.path = self.a.folder / "db"
         self.log = self.a.folder / "db-wal"
         self.application = Application(self, self.path)

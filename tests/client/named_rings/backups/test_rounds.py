@@ -16,7 +16,7 @@ from tests.client.named_rings.backups.support import (
 )
 from tests.client.named_rings.folders.support import fill
 from tests.platforms.features import needs_procfs
-from uring.client.named_rings.backups.child_process.manifests import Draft
+from uring.client.named_rings.backups.child_process.manifests import ManifestWriter
 from uring.client.named_rings.backups.shared.messages import Open, Stage, StoreProgress
 from uring.client.named_rings.backups.shared.options import BackupOptions
 from uring.client.named_rings.backups.worker_process import rounds
@@ -221,13 +221,13 @@ class RoundTests(BackupTestCase):
         self.assertEqual(self.rounds.status().cause, "")
 
     def test_a_manifest_that_a_killed_child_may_still_publish_is_overtaken(self):
-        def kill(draft):
+        def kill(writer):
             self.child.kill()
             raise BackupError("its child process has exited")
 
         self.run_round()
         fill(self.a.folder, {"y": b"temporary"})
-        killing = self.patch(Draft, "publish", kill)
+        killing = self.patch(ManifestWriter, "publish", kill)
         self.run_round()
         killing.restore()
         (self.a.folder / "y").unlink()
@@ -340,7 +340,7 @@ class RoundTests(BackupTestCase):
 
     def test_a_folder_that_is_replaced_during_its_pass_is_noticed(self):
         self.run_round()
-        self.after_first(Draft, "__init__", self.replace_the_folder)
+        self.after_first(ManifestWriter, "__init__", self.replace_the_folder)
         self.run_round()
         self.assertEqual(self.losses(), [1])
 

@@ -1,4 +1,4 @@
-"""A worker's disk: its directory, its data, and where the data without a mark has come from."""
+"""A worker's disk: its directory, its data, and where the data without a state has come from."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from attrs import define
 from tests.long.sim.rings.files import Volume
 from uring.client.named_rings import state_file
 from uring.client.named_rings.stored_state import JoinIds
-from uring.core.recipes.rings import Mark, expand
+from uring.core.recipes.rings import CopyState, expand
 
 DIRECTORY = "ring"
 
 
 class _Content(msgspec.Struct):
     instance: str
-    marks: list[tuple[int, Mark]]
+    marks: list[tuple[int, CopyState]]
     joins: JoinIds = JoinIds()
 
 
 @define
 class RestoredFiles:
-    """A vnode's data that has come from a backup, and has no mark."""
+    """A vnode's data that has come from a backup, and has no copy state."""
 
     was_held: bool
     """Whether this worker held the vnode when it was lost, and no recovery has decided since."""
@@ -51,7 +51,7 @@ class Disk:
         """The vnode of each folder that a swap has set aside."""
         self.instance = None
         """The ID in its directory, or None if that is new."""
-        self.marks = defaultdict(Mark)
+        self.copy_states = defaultdict(CopyState)
         self.drawn = set()
         """The IDs of the attempts to join that were made with this disk."""
         self.inherited = set()
@@ -61,7 +61,7 @@ class Disk:
         self.synced[vnode] = self.data[vnode]
 
     def is_unmarked(self, vnode):
-        return self.marks[vnode].kind in ("none", "dropped")
+        return self.copy_states[vnode].kind in ("none", "dropped")
 
     def restore(self, vnode, data, was_held):
         self.erase(vnode)
@@ -101,12 +101,12 @@ class Disk:
         return attempt in self.drawn or attempt in self.inherited
 
     def read_directory(self):
-        """Update the attributes that mirror the directory, and return the previous marks."""
-        before = self.marks
+        """Update the attributes that mirror the directory, and return the previous states."""
+        before = self.copy_states
         file = self.volume.names.get(f"{self.volume.root}/{DIRECTORY}/{state_file.NAME}")
         with suppress(msgspec.DecodeError):  # the worker's next start reports the damage
             content = msgspec.json.decode(file.data if file else b"", type=_Content)
             self.instance = content.instance
-            self.marks = defaultdict(Mark, enumerate(expand(content.marks)))
+            self.copy_states = defaultdict(CopyState, enumerate(expand(content.marks)))
             self.drawn.update({attempt for attempt, _ in content.joins.attempts} - self.inherited)
         return before

@@ -28,7 +28,7 @@ class Freshness:
         self._forced_until = -math.inf
         self._has_gone_back = False
         self._may_have_rivals = False
-        """Whether the marks may be too ambiguous for a forced recovery to find the newest copy."""
+        """Whether the states may be too ambiguous for a forced recovery to find the newest copy."""
 
     def acknowledged(self, vnode, write):
         self._required[vnode].add(write)
@@ -116,7 +116,9 @@ class Freshness:
             self._has_gone_back or self._may_have_rivals
         )
         for vnode in released:
-            served = (it.data[vnode] for it in world.usable_disks() if it.marks[vnode].was_served)
+            served = (
+                it.data[vnode] for it in world.usable_disks() if it.copy_states[vnode].was_served
+            )
             # If the ring knows of another served copy, it must ask before it starts without it.
             known = set().union(*served) & self._required[vnode] if is_known else set()
             self._consent(vnode)
@@ -131,7 +133,7 @@ class Freshness:
     def disk_swapped(self, previous, disk, is_accepted):
         """A worker has joined with another copy of its disk than before."""
         for vnode in range(self.world.ring_size):
-            is_same = previous.marks[vnode] == disk.marks[vnode]
+            is_same = previous.copy_states[vnode] == disk.copy_states[vnode]
             if is_same and previous.data[vnode] == disk.data[vnode]:
                 continue
             if is_accepted:
@@ -155,11 +157,13 @@ class Freshness:
         self._may_have_rivals = True
         self._forget_decisions(since)
         for number, vnode in enumerate(self.world.ownership.vnodes):
-            marks = [disk.marks[number] for disk in self.world.disks]
-            is_there = any(it.kind == "sent" and it.generation == vnode.generation for it in marks)
+            copy_states = [disk.copy_states[number] for disk in self.world.disks]
+            is_there = any(
+                it.kind == "sent" and it.generation == vnode.generation for it in copy_states
+            )
             # The receiver may take the vnode over until it notices that the commit is gone.
-            has_moved = any(it.is_copy and it.generation > vnode.generation for it in marks)
-            if is_there and (has_moved or any(it.kind == "received" for it in marks)):
+            has_moved = any(it.is_copy and it.generation > vnode.generation for it in copy_states)
+            if is_there and (has_moved or any(it.kind == "received" for it in copy_states)):
                 self._fork(number, "reopened")
 
     def _forget_decisions(self, since):

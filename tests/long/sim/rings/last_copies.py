@@ -31,44 +31,44 @@ class LastCopies:
         self._listed.add((vnode, copy.id, copy.status))
 
     def directory_changed(self, disk):
-        """A copy is as good as deleted once its mark is gone."""
-        for vnode, mark in list(disk.read_directory().items()):
-            if mark.is_copy and not disk.marks[vnode].is_copy:
-                self._check_deletion(disk, vnode, mark)
+        """A copy is as good as deleted once its copy state is gone."""
+        for vnode, copy_state in list(disk.read_directory().items()):
+            if copy_state.is_copy and not disk.copy_states[vnode].is_copy:
+                self._check_deletion(disk, vnode, copy_state)
 
     def dropping(self, disk, vnode):
-        if disk.marks[vnode].is_copy:
-            self._check_deletion(disk, vnode, disk.marks[vnode])
+        if disk.copy_states[vnode].is_copy:
+            self._check_deletion(disk, vnode, disk.copy_states[vnode])
 
     def check_data(self, vnode, why):
-        """Check the data alone, whatever the marks say."""
+        """Check the data alone, whatever the copy states say."""
         if lost := self._writes[vnode].difference(*(it.data[vnode] for it in self.world.disks)):
             violated(self.world, f"keep: no disk has the writes {sorted(lost)} of {vnode}: {why}")
 
-    def _check_deletion(self, disk, vnode, mark):
+    def _check_deletion(self, disk, vnode, copy_state):
         world = self.world
         if not world.hold:
             return
         usable = world.usable_disks()
-        others = [each for each in usable if each is not disk and each.marks[vnode].is_copy]
+        others = [each for each in usable if each is not disk and each.copy_states[vnode].is_copy]
         writes = self._writes[vnode].intersection(disk.data[vnode])
-        if (vnode, mark.copy_id, "discarded") in self._listed:
-            served = (each.data[vnode] for each in others if each.marks[vnode].was_served)
+        if (vnode, copy_state.copy_id, "discarded") in self._listed:
+            served = (each.data[vnode] for each in others if each.copy_states[vnode].was_served)
             self._writes[vnode] -= writes.difference(*served)
             return
         last = writes.difference(*(each.data[vnode] for each in others))
-        if self._is_leftover(vnode, mark):
+        if self._is_leftover(vnode, copy_state):
             # The limit "twin": the other end of the transfer has the writes, but its disk is gone.
             last.difference_update(*(it.data[vnode] for it in world.disks if it not in usable))
         if last:
             violated(
                 world,
-                f"keep: {disk.volume.root} deletes its {mark.kind} copy of vnode {vnode}, which is "
-                f"the last with the writes {sorted(last)}",
+                f"keep: {disk.volume.root} deletes its {copy_state.kind} copy of vnode {vnode}, "
+                f"which is the last with the writes {sorted(last)}",
             )
 
-    def _is_leftover(self, vnode, mark):
-        if mark.kind == "sent":
-            is_spare = (vnode, mark.copy_id, "spare") in self._listed
+    def _is_leftover(self, vnode, copy_state):
+        if copy_state.kind == "sent":
+            is_spare = (vnode, copy_state.copy_id, "spare") in self._listed
             return is_spare or not self.world.ownership.lists_copies
-        return mark.kind == "received"
+        return copy_state.kind == "received"

@@ -32,9 +32,9 @@ class FilesWithOldDirectory(OldDisk):
         disk = self._backup
         machine.install(disk)
         for vnode, data in backed_up_files(lost, self.random).items():
-            # Under the mark of an unfinished transfer or drop, no files count.
-            if disk.marks[vnode].kind not in ("arriving", "dropping"):
-                disk.restore(vnode, data, was_held=lost.marks[vnode].kind == "held")
+            # Under the copy state of an unfinished transfer or drop, no files count.
+            if disk.copy_states[vnode].kind not in ("arriving", "dropping"):
+                disk.restore(vnode, data, was_held=lost.copy_states[vnode].kind == "held")
 
 
 class FilesWithNewDirectory(DiskFault):
@@ -50,7 +50,7 @@ class FilesWithNewDirectory(DiskFault):
         lost = machine.disk
         machine.lose_disk()
         for vnode, data in (earlier | backed_up_files(lost, self.random)).items():
-            machine.disk.restore(vnode, data, was_held=lost.marks[vnode].kind == "held")
+            machine.disk.restore(vnode, data, was_held=lost.copy_states[vnode].kind == "held")
 
 
 class LostSender(DiskFault):
@@ -73,7 +73,7 @@ class LostSender(DiskFault):
             each
             for each in self.world.machines
             for vnode in each.disk.incomplete
-            if each.is_running and sender.disk.marks[vnode].kind == "held"
+            if each.is_running and sender.disk.copy_states[vnode].kind == "held"
         ]
 
     def _hit(self, machine):
@@ -84,7 +84,7 @@ class LostSender(DiskFault):
         machine.lose_disk()
         for vnode, data in backed_up_files(lost, self.random).items():
             if vnode not in receiver.disk.incomplete or self.random.random() < 0.3:
-                machine.disk.restore(vnode, data, was_held=lost.marks[vnode].kind == "held")
+                machine.disk.restore(vnode, data, was_held=lost.copy_states[vnode].kind == "held")
 
 
 class FilesOfAbandonedWorker(DiskFault):
@@ -118,5 +118,5 @@ class FilesOfAbandonedWorker(DiskFault):
 
     def _restore(self, lost, disk):
         for vnode, data in backed_up_files(lost, self.random).items():
-            if lost.marks[vnode].kind == "held" and disk.is_unmarked(vnode):
+            if lost.copy_states[vnode].kind == "held" and disk.is_unmarked(vnode):
                 disk.restore(vnode, data, was_held=False)

@@ -86,7 +86,8 @@ class Rollback(Replacement):
         receivers = [
             each.process
             for each in world.machines
-            if each.is_running and any(it.kind == "received" for it in each.disk.marks.values())
+            if each.is_running
+            and any(it.kind == "received" for it in each.disk.copy_states.values())
         ]
         other = self.random.choice((process, *receivers * 4))
         fate = self.random.choice(("other killed", "other killed", "other paused", "killed"))

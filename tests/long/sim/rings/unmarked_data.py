@@ -44,10 +44,10 @@ class UnmarkedData:
         disks = self.world.usable_disks()
         for number in ownership.suspended():
             vnode = ownership.vnodes[number]
-            marks = [it.marks[number] for it in disks if it.marks[number].is_copy]
-            if vnode.order and all(it.generation < vnode.generation for it in marks):
+            copy_states = [it.copy_states[number] for it in disks if it.copy_states[number].is_copy]
+            if vnode.order and all(it.generation < vnode.generation for it in copy_states):
                 continue  # these are the files that the backup's must replace
-            kinds = [it.kind for it in marks]
+            kinds = [it.kind for it in copy_states]
             is_clear = kinds == ["held"] and not (vnode.is_disputed or vnode.copies)
             if is_clear and any(number in it.leftovers for it in disks):
                 self._fail(f"leftovers block the plain recovery of vnode {number}")
@@ -68,7 +68,7 @@ class UnmarkedData:
         wanted = {name: files for name, files in restored.items() if not files.is_discarded}
         if winner is None and wanted:
             self._fail(f"vnode {vnode} starts empty, though {sorted(wanted)} have restored it")
-        if winner in disks and not disks[winner].marks[vnode].is_copy:
+        if winner in disks and not disks[winner].copy_states[vnode].is_copy:
             self._check_choice(vnode, winner, disks, wanted)
         for machine in self.world.machines:
             if files := machine.disk.restored.get(vnode):
@@ -81,7 +81,7 @@ class UnmarkedData:
             self._fail(f"a plain recovery chooses {what}")
         if winner in self._preferred:
             return
-        if served := [name for name, it in disks.items() if it.marks[vnode].was_served]:
+        if served := [name for name, it in disks.items() if it.copy_states[vnode].was_served]:
             self._fail(f"{what} beats the served copy on {served[0]}")
         owners = [name for name, files in restored.items() if files.was_held]
         # After a second fault, the ring may not know the last owner.
@@ -96,11 +96,11 @@ class UnmarkedData:
 
     def directory_changed(self, disk):
         for vnode in [it for it in disk.restored if not disk.is_unmarked(it)]:
-            mark = disk.marks[vnode]
-            if mark.kind != "held":
+            copy_state = disk.copy_states[vnode]
+            if copy_state.kind != "held":
                 self.deleting(disk, vnode)
             # A ring's first owner adopts what its storage has.
-            elif not (disk.restored.pop(vnode).is_chosen or is_first(mark.generation)):
+            elif not (disk.restored.pop(vnode).is_chosen or is_first(copy_state.generation)):
                 self._fail(f"{disk.volume.root} serves its files of vnode {vnode} without force")
 
     def deleting(self, disk, vnode):
@@ -109,5 +109,5 @@ class UnmarkedData:
             return
         # Files that no operator has seen could be leftovers.  A handoff overwrites them, as does a
         # previous owner that takes over from an abandoned worker.
-        if files.is_protected or disk.marks[vnode].kind not in ("arriving", "dropped"):
+        if files.is_protected or disk.copy_states[vnode].kind not in ("arriving", "dropped"):
             self._fail(f"{disk.volume.root} deletes its restored files of vnode {vnode}")

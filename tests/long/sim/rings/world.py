@@ -262,11 +262,11 @@ class RingWorld(World):
 
     def _may_be_committed(self, machine, number):
         """Return whether the machine must keep a received copy, although its move was cancelled."""
-        mark = machine.disk.marks[number]
+        copy_state = machine.disk.copy_states[number]
         parties = machine.session and machine.session._received.get(number)
-        if mark.kind != "received" or parties is None:
+        if copy_state.kind != "received" or parties is None:
             return False
-        return parties.may_commit(machine.session.state, number, mark.generation)
+        return parties.may_commit(machine.session.state, number, copy_state.generation)
 
     def _may_keep_copies(self):
         return not (self.must_stay_tidy or self.operator.discards)
@@ -279,7 +279,9 @@ class RingWorld(World):
             return f"the ring lists the copies {listed}"
         for machine in self.machines:
             disk = machine.disk
-            found = {it for it in range(self.ring_size) if disk.data[it] or disk.marks[it].is_copy}
+            found = {
+                it for it in range(self.ring_size) if disk.data[it] or disk.copy_states[it].is_copy
+            }
             found -= {it for it, files in disk.restored.items() if not files.is_protected}
             found -= {it for it in found if self._may_be_committed(machine, it)}
             unlisted = [it for it in found - machine.vnodes if (machine.name, it) not in listed]

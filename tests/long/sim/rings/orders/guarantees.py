@@ -99,7 +99,9 @@ class OrderGuarantees(Guarantees):
     def _check_closed_for_old_workers(self, number, vnode):
         """A worker of 0.13.0 does not see the order."""
         seen = replace(vnode, order=None)
-        is_usable = any(seen.is_usable(seen.owner, it.marks[number]) for it in self.world.disks)
+        is_usable = any(
+            seen.is_usable(seen.owner, it.copy_states[number]) for it in self.world.disks
+        )
         self._check(not is_usable, f"an earlier copy of vnode {number} could be served")
 
     def _keep_tenure(self, number, before):
@@ -114,7 +116,7 @@ class OrderGuarantees(Guarantees):
             return
         self.freshness.decided(number)
         if before.is_only_in_backup and number in self._revived:
-            # Only the first loader's marks show that the order was carried out.
+            # Only the first loader's copy states show that the order was carried out.
             self.freshness.forget_decision(number)
         if not (before.is_only_in_backup or self.freshness.is_forked(number)):
             self._check_no_survivor(number, before)
@@ -130,11 +132,11 @@ class OrderGuarantees(Guarantees):
         last = self._last_write.get(number)
         is_unwritten = is_replace and self._swapped_after[order.manifest] == last
         for disk in self.world.usable_disks():
-            mark = disk.marks[number]
-            if is_unwritten and mark.is_covered_by(before.generation - 1):
-                continue  # it died between its swap and its mark, so it has only the backup's files
+            copy_state = disk.copy_states[number]
+            if is_unwritten and copy_state.is_covered_by(before.generation - 1):
+                continue  # it died before it recorded its swap, so it has only the backup's files
             is_newest = last in disk.data[number]
-            is_held = mark.kind == "held"
+            is_held = copy_state.kind == "held"
             if is_held and self._has_escaped_bar(disk):
                 self.freshness.forget_decision(number)
             else:

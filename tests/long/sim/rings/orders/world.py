@@ -93,7 +93,7 @@ class OrderWorld(RingWorld):
             return "discarded files remain"
         for machine in filter(lambda each: each.has_session, self.machines):
             for name, number in self.ownership.copies():
-                if name == machine.name and not machine.disk.marks[number].has_data:
+                if name == machine.name and not machine.disk.copy_states[number].has_data:
                     return f"the ring lists a copy of vnode {number} that {name} has dropped"
         return self.ordered() and f"the orders of {self.ordered()} are open"
 

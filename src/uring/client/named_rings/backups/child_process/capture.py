@@ -27,7 +27,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from uring.client.named_rings.backups.child_process.manifests import Draft
+from uring.client.named_rings.backups.child_process.manifests import ManifestWriter
 from uring.client.named_rings.backups.child_process.scratch import (
     Changed,
     Copy,
@@ -77,17 +77,17 @@ class Capture:
         folder: str,
         request: Stage,
         patterns: Patterns,
-        draft: Draft,
+        writer: ManifestWriter,
         scratch: Scratch,
         mirrors: Mirrors,
         last_resort: LastResort,
         adopted_at: float,
     ) -> None:
-        previous = draft.previous
+        previous = writer.previous
         self._folder = folder
         self._request = request
         self._patterns = patterns
-        self._draft = draft
+        self._writer = writer
         self._adopted_at = adopted_at
         is_same_owner = previous is not None and _continues(previous, request)
         self.replaces_other_disk = False
@@ -95,7 +95,7 @@ class Capture:
         if previous is not None and is_same_owner:
             self.replaces_other_disk = previous.adopted_at not in (0, adopted_at)
         self._is_same_tenure = is_same_owner and not self.replaces_other_disk
-        self._contents = Contents(folder, self._previous_entries(), patterns, draft, scratch)
+        self._contents = Contents(folder, self._previous_entries(), patterns, writer, scratch)
         previous_at = None if previous is None else previous.moment
         self._databases = Databases(self._contents, last_resort, mirrors, previous_at)
 
@@ -109,7 +109,7 @@ class Capture:
         return self._manifest()
 
     def _previous_entries(self) -> dict[str, Entry]:
-        entries = {} if self._draft.previous is None else self._draft.previous.entries
+        entries = {} if self._writer.previous is None else self._writer.previous.entries
         if self._is_same_tenure:
             return entries
         # The status of another tenure's file proves nothing.
@@ -134,13 +134,13 @@ class Capture:
 
     def _manifest(self) -> Manifest:
         request = self._request
-        previous = self._draft.previous
+        previous = self._writer.previous
         stale = self._contents.stale
         now = time.time()
         manifest = Manifest(
-            backup=self._draft.folder.backup.header.id,
+            backup=self._writer.folder.backup.header.id,
             vnode=request.vnode,
-            number=self._draft.number,
+            number=self._writer.number,
             owner=request.owner,
             time=now,
             complete_at=None if stale else request.began,
@@ -299,7 +299,7 @@ class Contents:
         folder: str,
         previous: Mapping[str, Entry],
         patterns: Patterns,
-        draft: Draft,
+        writer: ManifestWriter,
         scratch: Scratch,
     ) -> None:
         self.scratch = scratch
@@ -312,7 +312,7 @@ class Contents:
         self.kept: dict[str, Entry] = {}
         """The earlier entries that stay, unless the name has a new one."""
         self._folder = folder
-        self._draft = draft
+        self._writer = writer
 
     def list(self, group: Group) -> Listing:
         return Listing(self._folder, self.previous, group, self.group_of, self.scratch.heartbeat)
@@ -324,7 +324,7 @@ class Contents:
         entry = self.entries.get(name) or self.previous.get(name)
         if entry is None or (entry.status, entry.log) != (status_text(status), log):
             return None
-        return entry if self._draft.has_chunks(entry) else None
+        return entry if self._writer.has_chunks(entry) else None
 
     def store(self, copy: Copy, status: os.stat_result, seen_at: float) -> Entry:
         is_settled = status.st_ctime < seen_at - SETTLED_SECONDS
@@ -332,7 +332,7 @@ class Contents:
             status.st_mode,
             copy.size,
             status.st_mtime_ns,
-            self._draft.store(copy),
+            self._writer.store(copy),
             status=status_text(status) if is_settled else "",
         )
 

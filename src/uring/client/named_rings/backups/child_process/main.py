@@ -22,7 +22,11 @@ from msgspec.structs import replace
 from uring.client.named_rings.backups.child_process.capture import Capture
 from uring.client.named_rings.backups.child_process.downloading import Downloader
 from uring.client.named_rings.backups.child_process.identity import Identity, Sequence
-from uring.client.named_rings.backups.child_process.manifests import BasisCache, Draft, OwnedVnode
+from uring.client.named_rings.backups.child_process.manifests import (
+    LatestManifestCache,
+    ManifestWriter,
+    OwnedVnode,
+)
 from uring.client.named_rings.backups.child_process.pruning import BackupClock, Pruner
 from uring.client.named_rings.backups.child_process.scratch import (
     HEARTBEAT_SECONDS,
@@ -101,7 +105,7 @@ class Copier:
         add_cache(mirrors)
         self._mirrors = Mirrors(mirrors, self._scratch)
         self._id = ""
-        self._staged: Draft | None = None
+        self._staged: ManifestWriter | None = None
         self._vnodes: dict[int, OwnedVnode] = {}
         self._loaded: set[int] = set()
         """These vnodes have the backup's own files, although a new cluster can repeat a token."""
@@ -198,7 +202,9 @@ class Copier:
 
     def _look_up(self, request: Open) -> dict[int, float]:
         """Return the times of the unknown vnodes.  In a bucket, also fill the others' caches."""
-        caches = {vnode: BasisCache(self._backup.vnode(vnode)) for vnode in request.unknown}
+        caches = {
+            vnode: LatestManifestCache(self._backup.vnode(vnode)) for vnode in request.unknown
+        }
         for vnode, owner in request.owners.items() if self._store.is_remote else ():
             cache = self._recall(vnode, owner).cache
             if vnode in self._publishing:
@@ -208,7 +214,7 @@ class Copier:
 
         def time_of(vnode: int) -> float | None:
             with suppress(BackupError, OSError):  # if it matters, the vnode's pass says so
-                if (newest := caches[vnode].read().newest) is not None:
+                if (newest := caches[vnode].read().manifest) is not None:
                     return complete_at(newest, passes_of(vnode, self._progress))
             return None
 
@@ -223,16 +229,16 @@ class Copier:
     def _stage(self, request: Stage) -> Staged:
         assert request.vnode not in self._publishing
         vnode = self._recall(request.vnode, request.owner)
-        draft = vnode.begin_draft()
+        writer = vnode.begin_manifest()
         try:
-            return self._capture(request, draft, vnode)
+            return self._capture(request, writer, vnode)
         except BackupError:
-            vnode.clean_up(draft)
+            vnode.clean_up(writer)
             raise
         finally:
             self._scratch.clear()
             if self._staged is None:
-                draft.discard()
+                writer.discard()
 
     def _recall(self, vnode: int, owner: Owner) -> OwnedVnode:
         known = self._vnodes.get(vnode)
@@ -249,12 +255,12 @@ class Copier:
             )
         return self._vnodes[vnode]
 
-    def _capture(self, request: Stage, draft: Draft, vnode: OwnedVnode) -> Staged:
+    def _capture(self, request: Stage, writer: ManifestWriter, vnode: OwnedVnode) -> Staged:
         capture = Capture(
             self._folder_of(request.vnode),
             request,
             self._opening.patterns,
-            draft,
+            writer,
             self._scratch,
             self._mirrors,
             vnode.last_resort,
@@ -263,14 +269,14 @@ class Copier:
         if capture.replaces_other_disk and request.vnode not in self._loaded:
             self._sequence.note_replaced_files()
         manifest = capture.run()
-        if draft.previous is None or _must_publish(request, manifest, draft.previous):
-            draft.stage(replace(manifest, lag=self._clock.lag()))
-        elif draft.has_retired and vnode.may_prune:
-            draft.stage_again(draft.previous, manifest.complete_at)
+        if writer.previous is None or _must_publish(request, manifest, writer.previous):
+            writer.stage(replace(manifest, lag=self._clock.lag()))
+        elif writer.has_retired and vnode.may_prune:
+            writer.stage_again(writer.previous, manifest.complete_at)
         else:
-            draft.check_basis()
-            return self._describe(draft.previous, is_new=False)
-        self._staged = draft
+            writer.check_latest()
+            return self._describe(writer.previous, is_new=False)
+        self._staged = writer
         return self._describe(manifest, is_new=True)
 
     def _folder_of(self, vnode: int) -> str:
@@ -282,10 +288,10 @@ class Copier:
         damage = describe_damage(manifest.damaged, self._opening.ring, "BACKUP", manifest.vnode)
         return Staged(manifest.number, is_new, next(stale, ""), next(damage, ""))
 
-    def _publish(self, draft: Draft) -> Published:
+    def _publish(self, writer: ManifestWriter) -> Published:
         """In a bucket, this continues during the next vnodes' passes."""
-        vnode = draft.folder.vnode
-        publish = partial(self._vnodes[vnode].publish, draft)
+        vnode = writer.folder.vnode
+        publish = partial(self._vnodes[vnode].publish, writer)
         self._publishing[vnode] = self._store.tasks.submit(publish)
         return self._collect([it for it, future in self._publishing.items() if future.done()])
 

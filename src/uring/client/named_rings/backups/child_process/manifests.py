@@ -42,23 +42,27 @@ from uring.client.named_rings.errors import BackupError, CopiedDisk, DamagedBack
 # -- reading the latest manifest -------------------------------------------------------------------
 
 
-class Basis(NamedTuple):
+class LatestManifest(NamedTuple):
+    """A vnode's newest manifest, if it has one, and the listing in which that was found."""
+
     listed: Listed
-    newest: Manifest | None
+    manifest: Manifest | None
     damage: str = ""
     """Why the newest manifest is unusable.  The next one then stores every file again."""
     is_inferred: bool = False
     """Whether ``listed`` is only an earlier listing, plus what its owner has published since."""
 
 
-def read_basis(folder: VnodeFolder) -> Basis:
+def read_latest_manifest(folder: VnodeFolder) -> LatestManifest:
     listed = folder.list()
     if folder.store.is_remote:  # fences are left to pruning, so that a pass needs no deletion
         listed.staged.clear()
     try:
-        return Basis(listed, folder.read_manifest(listed.newest) if listed.newest else None)
+        return LatestManifest(
+            listed, folder.read_manifest(listed.newest) if listed.newest else None
+        )
     except DamagedBackup as error:
-        return Basis(listed, None, str(error))
+        return LatestManifest(listed, None, str(error))
 
 
 def next_look_at(folder: VnodeFolder) -> float:
@@ -66,7 +70,7 @@ def next_look_at(folder: VnodeFolder) -> float:
     return time.monotonic() + folder.store.remember_seconds * random.uniform(0.75, 1)
 
 
-class BasisCache:
+class LatestManifestCache:
     """It is valid for one ownership.  Any other owner would publish, and prune what it names."""
 
     def __init__(self, folder: VnodeFolder) -> None:
@@ -79,30 +83,30 @@ class BasisCache:
     def is_valid(self) -> bool:
         return bool(self._packed) and time.monotonic() < self._expires_at
 
-    def read(self) -> Basis:
+    def read(self) -> LatestManifest:
         if self.is_valid:
-            return msgspec.json.decode(zlib.decompress(self._packed), type=Basis)
-        basis = read_basis(self._folder)
-        self.remember(basis)
-        return basis
+            return msgspec.json.decode(zlib.decompress(self._packed), type=LatestManifest)
+        latest = read_latest_manifest(self._folder)
+        self.remember(latest)
+        return latest
 
-    def remember(self, basis: Basis) -> None:
+    def remember(self, latest: LatestManifest) -> None:
         if not self._folder.store.remember_seconds:
             return
-        listed = basis.listed
-        used = set() if basis.newest is None else basis.newest.chunks
+        listed = latest.listed
+        used = set() if latest.manifest is None else latest.manifest.chunks
         usable = {
             name: number
             for name, number in listed.chunks.items()
             if name in used or number > listed.newest
         }
-        basis = basis._replace(listed=listed._replace(chunks=usable, staged={}))
-        self._packed = zlib.compress(msgspec.json.encode(basis), zlib.Z_BEST_SPEED)
-        if not basis.is_inferred:  # only a listing shows that the chunks still exist
+        latest = latest._replace(listed=listed._replace(chunks=usable, staged={}))
+        self._packed = zlib.compress(msgspec.json.encode(latest), zlib.Z_BEST_SPEED)
+        if not latest.is_inferred:  # only a listing shows that the chunks still exist
             self._expires_at = next_look_at(self._folder)
 
     def clear(self) -> None:
-        """Unlike after :meth:`forget`, a basis that is inferred from this one can replace it."""
+        """Unlike after :meth:`forget`, a state that is inferred from this one can replace it."""
         self._packed = b""
 
     def forget(self) -> None:
@@ -112,7 +116,7 @@ class BasisCache:
 # -- writing the next one --------------------------------------------------------------------------
 
 
-class Draft:
+class ManifestWriter:
     """The successor of the newest manifest.  Any number of workers can compete for its number.
 
     It uses only that manifest's chunks and its own.  Pruning spares both until another successor
@@ -122,11 +126,13 @@ class Draft:
     manifest: Manifest
     """It is set by :meth:`stage`."""
 
-    def __init__(self, folder: VnodeFolder, basis: Basis, retired: Set[int] = frozenset()) -> None:
-        listed = basis.listed
+    def __init__(
+        self, folder: VnodeFolder, latest: LatestManifest, retired: Set[int] = frozenset()
+    ) -> None:
+        listed = latest.listed
         self.folder = folder
         self.number = listed.newest + 1
-        self.previous = basis.newest
+        self.previous = latest.manifest
         self._listed = listed
         self._retired = retired
         orphans = [name for name, number in listed.chunks.items() if number == self.number]
@@ -179,19 +185,19 @@ class Draft:
         self._staging.add_manifest(manifest_name(self.number), seal(self.manifest))
         # Pruning frees a number only after deleting what was staged for it.  So from here on, a
         # folder's link cannot succeed if another worker has used this number.
-        self.check_basis()
+        self.check_latest()
 
     def stage_again(self, previous: Manifest, complete_at: float | None) -> None:
         """Stage the same state under the next number, in place of the previous manifest."""
         self._retired |= {previous.number}
         self.stage(replace(previous, number=self.number, complete_at=complete_at))
 
-    def check_basis(self) -> None:
+    def check_latest(self) -> None:
         """In a bucket, the listing after this owner's last manifest has to be enough."""
         if not self.folder.store.is_remote:
             self._list_expecting(self.number - 1)
 
-    def publish(self) -> Basis:
+    def publish(self) -> LatestManifest:
         """Make the staged manifest the backup.  Raises Overtaken if another worker was faster."""
         self._staging.publish()
         folder = self.folder
@@ -200,7 +206,7 @@ class Draft:
             # Nobody has used this number before, so the manifest is no stray.
             chunks = known.chunks | dict.fromkeys(self._new, self.number)
             listed = known._replace(manifests=[*known.manifests, self.number], chunks=chunks)
-            return Basis(listed, self.manifest, is_inferred=True)
+            return LatestManifest(listed, self.manifest, is_inferred=True)
         has_pages = known.length + len(self._new) >= folder.store.page_names
         fence = folder.store_fence(self.number) if has_pages else None
         listed = self._list_expecting(self.number)._replace(fence=fence)
@@ -209,7 +215,7 @@ class Draft:
                 "something has deleted chunks from its backup, so the next pass stores them again; "
                 "make sure that no lifecycle rule or cleanup job removes current files there"
             )
-        return Basis(listed, self.manifest)
+        return LatestManifest(listed, self.manifest)
 
     def discard(self) -> None:
         self._staging.discard()
@@ -251,7 +257,7 @@ class OwnedVnode:
     ) -> None:
         self.owner = owner
         self.last_resort = last_resort
-        self.cache = BasisCache(folder)
+        self.cache = LatestManifestCache(folder)
         self._folder = folder
         self._store = folder.store
         self._pruner = pruner
@@ -266,34 +272,34 @@ class OwnedVnode:
         """Whether a pass that has found no change may make requests for pruning."""
         return time.monotonic() >= self._prune_at
 
-    def begin_draft(self) -> Draft:
+    def begin_manifest(self) -> ManifestWriter:
         is_known = self.cache.is_valid
         if not is_known:
             self._check_identity()
-        basis = self.cache.read() if is_known else self._store.tasks.run(self.cache.read)
-        draft = Draft(self._folder, basis, self._pruner.retired)
-        if self.may_prune and self._pruner.is_due and not draft.has_retired:
+        latest = self.cache.read() if is_known else self._store.tasks.run(self.cache.read)
+        writer = ManifestWriter(self._folder, latest, self._pruner.retired)
+        if self.may_prune and self._pruner.is_due and not writer.has_retired:
             self._start_pruning()
         # This follows those deletions, because they can make room in a full backup.
         self._store.check_publishing()
-        if basis.damage:
-            self._warn(basis.damage)
+        if latest.damage:
+            self._warn(latest.damage)
             self._pruner.forget()
-        return draft
+        return writer
 
-    def publish(self, draft: Draft) -> None:
+    def publish(self, writer: ManifestWriter) -> None:
         self.cache.clear()
         try:
             self._check_identity()
             self._check_disk()
-            self._pruner.note_manifest(draft.number)
-            self.cache.remember(draft.publish())
+            self._pruner.note_manifest(writer.number)
+            self.cache.remember(writer.publish())
         finally:
-            draft.discard()
-        if self._begins_period(draft):
+            writer.discard()
+        if self._begins_period(writer):
             self._start_pruning()
 
-    def clean_up(self, failed: Draft) -> None:
+    def clean_up(self, failed: ManifestWriter) -> None:
         """Use up a killed pass's number, so that pruning can free the space of its chunks.
 
         That changes no file of the backup, so it is safe even after the ownership has ended.  In a
@@ -303,19 +309,21 @@ class OwnedVnode:
         if self._store.is_remote or not failed.has_orphans:
             return
         folder = self._folder
-        draft = Draft(folder, read_basis(folder))
-        if (newest := draft.previous) is not None:
+        writer = ManifestWriter(folder, read_latest_manifest(folder))
+        if (newest := writer.previous) is not None:
             known = complete_at(newest, passes_of(folder.vnode, folder.backup.read_progress()[0]))
-            draft.stage_again(newest, known)
-            self.publish(draft)
+            writer.stage_again(newest, known)
+            self.publish(writer)
 
-    def _begins_period(self, draft: Draft) -> bool:
+    def _begins_period(self, writer: ManifestWriter) -> bool:
         """The manifests' own times decide, so that frequent restarts cannot prevent pruning."""
         period = self._store.prune_seconds
-        if not period or draft.previous is None:
+        if not period or writer.previous is None:
             return not period
         offset = period * self._folder.vnode / self._folder.backup.header.size
-        return (draft.previous.time + offset) // period != (draft.manifest.time + offset) // period
+        return (writer.previous.time + offset) // period != (
+            writer.manifest.time + offset
+        ) // period
 
     def _start_pruning(self) -> None:
         if self._pruning is None or self._pruning.done():

@@ -59,7 +59,7 @@ class WorkerBackup:
         self._problem = Problem(
             resources.context, resources.subject, fails_health=False, topic="backup"
         )
-        size = len(resources.directory.marks)
+        size = len(resources.stored_state.copy_states)
         opening = Open(resources.ring, size, resources.name, options.interval, options.patterns)
         child = Child(options, resources.options.directory)
         self._rounds = Rounds(resources, options, child, opening)
