@@ -65,7 +65,9 @@ class EntryTests(SynchronousTestCase):
     @slow
     def test_a_blocking_method_links_to_the_module_that_implements_it(self):
         entries = all_entries()
-        self.assertEqual(entries["uring.client.sync.Lock.put"].source, "uring.client.fencing")
+        self.assertEqual(
+            entries["uring.client.sync.Lock.put"].source, "uring.client.leases.fencing"
+        )
         self.assertNotIn("uring.client.sync.generated", {each.source for each in entries.values()})
 
     @slow

@@ -55,11 +55,10 @@ A node, from its ports down to its disk:
 A program:
 
 - ``client``: the blocking, asyncio and Twisted clients.  Its own modules have their configuration,
-  the calls for keys and for the cluster, lease renewal, fencing, groups, live settings and
-  ``health()``.
+  groups, live settings and ``health()``.
 
-  - ``local_search`` and ``local_choice``: find the node of ``uring up`` for a program without
-    endpoints.  ``local_cluster`` and ``local_announcements``: the files that they read.
+  - ``calls``: the methods for keys and for the cluster.  ``leases``: their renewal, and fencing.
+  - ``local_cluster``: finds the node of ``uring up`` for a program without endpoints.
   - ``sync``: the blocking classes, most of which are generated from the asynchronous ones.
   - ``transport``: sends calls, with retries, and searches the endpoints for a node that responds.
   - ``etcd``: runs ``etcd_engine`` inside the program, for an ``etcd://`` address.

@@ -23,8 +23,8 @@ from uring.cli.exit_codes import Stop
 from uring.cli.main import main
 from uring.cli.settings import Settings
 from uring.client import local_cluster
+from uring.client.calls.keys import KeyCalls
 from uring.client.errors import ProtocolError
-from uring.client.key_calls import KeyCalls
 from uring.client.transport.node_transport import NodeTransport
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.core.diagnosis.partitions_and_rings import as_text

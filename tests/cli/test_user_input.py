@@ -21,8 +21,8 @@ from uring.cli.main import main
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.client import local_cluster
+from uring.client.calls.keys import KeyCalls
 from uring.client.configuration import configure
-from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.sync import Client
 from uring.core.keyspace.limits import VALUE_BYTES_MAX

@@ -8,7 +8,7 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.waiting import WAIT_SECONDS
-from uring.client import local_cluster, local_search, sync
+from uring.client import local_cluster, sync
 from uring.client.local_cluster import Access, announced, record_service
 
 
@@ -21,7 +21,7 @@ class ServiceTestCase(SynchronousTestCase):
         self.blog.mkdir()
         self.patch(local_cluster, "DIRECTORY", self.root / "up")
         self.patch(local_cluster, "RECORDS", self.root / "records")
-        self.patch(local_search, "DEFAULT_ENDPOINT", "127.0.0.1:1")
+        self.patch(local_cluster, "DEFAULT_ENDPOINT", "127.0.0.1:1")
         self.enterContext(patch.dict(os.environ, HOME=str(self.root / "home")))
         self._starts = 0
 

@@ -4,9 +4,10 @@ from twisted.internet.defer import Deferred
 
 from tests.client.base import TTL, MemoryClusterTestCase
 from tests.selection import slow
-from uring.client import abandoned_leases, put_op
-from uring.client.key_calls import KeyCalls
-from uring.client.lease_renewal import RELEASE_SECONDS
+from uring.client import put_op
+from uring.client.calls.keys import KeyCalls
+from uring.client.leases import abandoned
+from uring.client.leases.renewal import RELEASE_SECONDS
 
 OUTAGE = 40.0
 
@@ -140,7 +141,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
 
     @slow
     def test_only_a_limited_number_of_leases_is_remembered(self):
-        self.patch(abandoned_leases, "LEASES_MAX", 2)
+        self.patch(abandoned, "LEASES_MAX", 2)
         self.released_in_outage("a", "b", "c")
         self.recover()
         self.assertEqual(len(self.keys()), 1)

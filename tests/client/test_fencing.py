@@ -4,7 +4,7 @@ from twisted.internet.defer import CancelledError, Deferred
 
 from tests.client.partitions.base import TTL, PartitionsTestCase
 from uring.client import LockLost, compare, put_op
-from uring.client.fencing import FencedKey
+from uring.client.leases.fencing import FencedKey
 from uring.client.locks.lock import Lock
 from uring.core.keyspace.commands import Compact
 from uring.core.partitions.model import stored

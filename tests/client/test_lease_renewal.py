@@ -1,7 +1,7 @@
 """A held lease is reported as lost, exactly once, as soon as it cannot be relied on."""
 
 from tests.client.base import TTL, MemoryClusterTestCase
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.witness.program import BY_WITNESS
 from uring.core.recipes.known_cluster import REPLACED
 

@@ -17,8 +17,7 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, local_cluster, sync
 from uring.client.internal import context_of
-from uring.client.local_choice import choose
-from uring.client.local_cluster import announced, running
+from uring.client.local_cluster import announced, choose, running
 from uring.errors import Unavailable
 from uring.testing.node import fresh_node
 

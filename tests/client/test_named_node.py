@@ -8,9 +8,16 @@ from unittest.mock import patch
 from tests.client.local_services import ServiceTestCase
 from uring.client import local_cluster
 from uring.client.internal import context_of
-from uring.client.local_announcements import LocalCluster, published
-from uring.client.local_choice import choose, choose_named
-from uring.client.local_cluster import ANNOUNCEMENT, announced, record_service, running
+from uring.client.local_cluster import (
+    ANNOUNCEMENT,
+    LocalCluster,
+    announced,
+    choose,
+    choose_named,
+    published,
+    record_service,
+    running,
+)
 from uring.errors import Unavailable
 
 

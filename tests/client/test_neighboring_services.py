@@ -10,9 +10,7 @@ from unittest.mock import Mock, patch
 from tests.client.local_services import ServiceTestCase
 from uring.cli.one_machine import node
 from uring.cli.settings import Settings
-from uring.client.local_choice import choose
-from uring.client.local_cluster import announced
-from uring.client.local_search import LocalSearch
+from uring.client.local_cluster import LocalSearch, announced, choose
 from uring.client.transport.node_transport import NodeTransport
 from uring.errors import OtherCluster, Unavailable
 

@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 
 from tests.support.memory_cluster import ADDRESS, MemoryCluster
 from uring.client import Client
-from uring.client.session import Session
+from uring.client.leases.session import Session
 from uring.errors import Unavailable
 
 

@@ -15,8 +15,8 @@ from uring.cli.routing_fallback import complete_ring, complete_router
 from uring.cli.settings import Settings
 from uring.client import ProtocolError, TlsFailed
 from uring.client.base import BaseClient
+from uring.client.calls.job_summary import omissions, read_summary
 from uring.client.internal import context_of, requester_of
-from uring.client.job_summary import omissions, read_summary
 from uring.client.routers.calls import list_routers
 from uring.client.wrappers import core_of
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult, plain

@@ -29,8 +29,7 @@ from uring.utils.inputs.misspellings import mistaken_variables
 from uring.utils.runtime.endpoints import ETCD, SECURE, endpoint
 
 if TYPE_CHECKING:
-    from uring.client.local_announcements import LocalCluster
-    from uring.client.local_choice import Choice
+    from uring.client.local_cluster import Choice, LocalCluster
     from uring.client.sync import Client
 
 NO_CLUSTER = """\
@@ -131,8 +130,7 @@ class Settings:
 
     @cached_property
     def _choice(self) -> Choice:
-        from uring.client.local_choice import choose, choose_named
-        from uring.client.local_cluster import current_directory, named_folder
+        from uring.client.local_cluster import choose, choose_named, current_directory, named_folder
 
         if (folder := named_folder()) is None:
             return choose(current_directory())
@@ -151,7 +149,7 @@ class Settings:
         if self.endpoints:
             return None
         from uring.client import local_cluster
-        from uring.client.local_choice import shared_directory_warning
+        from uring.client.local_cluster import shared_directory_warning
 
         found = self._choice.cluster
         if self._uses_named_node:
@@ -283,7 +281,7 @@ class Settings:
             nodes, seconds, None, retry, False, self.authority, token, cert=cert, key=key
         )
         if follows_node:  # it can restart on another port while "uring cron" keeps running
-            from uring.client.local_search import LocalSearch
+            from uring.client.local_cluster import LocalSearch
 
             found = found._replace(locator=LocalSearch(found.ca, TokenSource(token)))
         if retry and timeout == inf:

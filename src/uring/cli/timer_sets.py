@@ -15,8 +15,8 @@ from uring.cli.job_history import traceback_text
 from uring.cli.output import one_line
 from uring.cli.progress import warn
 from uring.client import Timer
+from uring.client.calls.job_summary import omissions, read_summary, recent_names
 from uring.client.internal import requester_of
-from uring.client.job_summary import omissions, read_summary, recent_names
 from uring.client.jobs.timers.records import as_timer
 from uring.client.sync import Client
 from uring.core.recipes.timer_limits import PublishedLimits

@@ -10,7 +10,9 @@ For example::
 A failed call raises a ``UringError``, which each of these modules offers with its subclasses.  If
 the exception's ``definite`` attribute is False, the call may still take effect.
 
-Start with ``base.py``, which defines the methods that all three clients share.
+Start with ``base.py``, which defines the methods that all three clients share.  Each feature, such
+as ``locks``, ``jobs``, ``named_rings`` or ``routers``, has a package or a module of its own, and
+builds on ``calls``, ``leases`` and ``watches``.  Those reach the nodes through ``transport``.
 """
 
 from __future__ import annotations
@@ -19,13 +21,13 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from uring.client.public_names import *  # noqa: F403
+    from uring.client.exports.async_names import *  # noqa: F403
     from uring.client.twisted import Client as Client
 
 _MODULES = {
     "assignments.assignment": ("Assignment",),
     "assignments.assignments": ("AssignmentInfo", "Assignments"),
-    "fencing": ("LockLost",),
+    "leases.fencing": ("LockLost",),
     "groups": ("Group", "Member"),
     "locks.elections": ("Election", "Leader", "Leadership"),
     "locks.errors": ("LockTimeout", "LockUnavailable", "SelfDeadlock"),
@@ -36,7 +38,7 @@ _MODULES = {
     "named_rings.worker": ("RingWorker",),
     "partitions.partition": ("Partition",),
     "partitions.partitions": ("Partitions",),
-    "public_errors": (
+    "exports.errors": (
         *("BadRequest", "CertificateExpired", "CertificateNotValidYet", "CertificateRefused"),
         *("Compacted", "Conflict", "DiskFull", "Forbidden"),
         *("FutureRevision", "IdempotencyKeyReused", "InternalError", "InvalidType"),

@@ -16,7 +16,7 @@ from uring.client.context import Context
 from uring.utils.runtime.asyncio import AsyncioRuntime
 
 if TYPE_CHECKING:
-    from uring.client.public_names import *  # noqa: F403
+    from uring.client.exports.async_names import *  # noqa: F403
 
 if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
     __all__ = [*uring.client.__all__, "ReactorInUse"]

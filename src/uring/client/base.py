@@ -19,11 +19,11 @@ from uring.client.argument_checks import (
     check_seconds,
     check_text,
 )
-from uring.client.cluster_calls import ClusterCalls
+from uring.client.calls.cluster import ClusterCalls
+from uring.client.calls.keys import KeyCalls
+from uring.client.calls.values import Data, Decoded, Value
 from uring.client.context import Context, process_name
 from uring.client.context_managers import can_await, end_block
-from uring.client.key_calls import KeyCalls
-from uring.client.values import Data, Decoded, Value
 
 if TYPE_CHECKING:
     from datetime import timedelta

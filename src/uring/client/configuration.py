@@ -205,7 +205,7 @@ def _locator(ca: str | None, token: TokenSource | None) -> Locator | None:
     """Start the search for a cluster that ``uring up`` runs on this machine."""
     if not has_posix():
         return None
-    from uring.client.local_search import LocalSearch
+    from uring.client.local_cluster import LocalSearch
 
     return LocalSearch(ca, token)
 

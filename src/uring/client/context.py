@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from uring.client import endpoint_override
-from uring.client.abandoned_leases import FormerLeases, LeaseCalls
+from uring.client.calls.keys import KeyCalls
 from uring.client.configuration import Configuration
-from uring.client.key_calls import KeyCalls
+from uring.client.leases.abandoned import FormerLeases, LeaseCalls
 from uring.client.transport.failover import Transport
 from uring.client.transport.node_transport import NodeTransport
 from uring.utils.runtime.base import Runtime

@@ -8,12 +8,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.argument_checks import check_flag, check_length, check_text, check_ttl
+from uring.client.calls.values import Value, check_value
 from uring.client.context_managers import InLoop, end_block
+from uring.client.leases.session import Session
 from uring.client.locks.queue import check_name, read_queue
 from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.problems import Problem
-from uring.client.session import Session
-from uring.client.values import Value, check_value
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.client.workers.joining import JoinLoop, join_once
 from uring.core.recipes.locks import GROUPS_PREFIX, SUFFIX_LENGTH

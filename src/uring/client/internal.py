@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any
 from uring.client.wrappers import core_of
 
 if TYPE_CHECKING:
+    from uring.client.calls.keys import KeyCalls
     from uring.client.configuration import (
         Configuration,
     )
     from uring.client.context import Context
     from uring.client.data_types import DataType
     from uring.client.jobs.run import Executing, GiveUpCall
-    from uring.client.key_calls import KeyCalls
     from uring.core.recipes.rings import RingState
 
 

@@ -1,28 +1,114 @@
-"""Registers and finds the clusters that ``uring up`` runs on this machine.
+"""How a program without endpoints finds the cluster that ``uring up`` runs on this machine.
 
 A *service* is a ``uring up -- COMMAND``.  Its folder identifies its node, and has the announcement
 of its address.  A *record* leads there from the directory that the service was started in.
 
 Every cluster is also announced in a per-user directory under /tmp, or in URING_UP_DIR.  Three-node
 clusters and releases up to 0.13.0 use nothing else.
+
+``cli/one_machine`` writes these files, and takes their names from here.
 """
 
 from __future__ import annotations
 
 import fcntl
 import hashlib
+import logging
 import os
+import shlex
 import socket
 import stat
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
+from urllib.parse import quote, unquote_to_bytes
 
-from uring.client.local_announcements import LocalCluster, published, read
+from uring.client.transport.destination import Destination
+from uring.client.transport.json_text import decode, encode
+from uring.client.transport.token_source import TokenSource
 from uring.utils.inputs.environment import getenv
 from uring.utils.inputs.files import exists, expand
+from uring.utils.inputs.token_files import read_token
 from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, host_and_port
+
+# -- announcements ---------------------------------------------------------------------------------
+#
+# An announcement counts only while its process keeps it locked.
+
+
+class LocalCluster(NamedTuple):
+    """A cluster started by ``uring up``."""
+
+    endpoints: tuple[str, ...]
+    data: str
+    """Its folder, which identifies it on any port."""
+    ca: str | None = None
+    token_file: str | None = None
+    directory: Path | None = None
+    """Where ``uring up`` was started.  Releases up to 0.12.0 do not announce it."""
+    started: float = 0
+
+    @property
+    def is_service(self) -> bool:
+        return len(self.endpoints) == 1 and self.token_file is not None and self.ca is None
+
+
+@contextmanager
+def published(path: Path, cluster: LocalCluster) -> Iterator[None]:
+    """Write the file, and keep it locked for the duration of the block.  Raises OSError."""
+    content = {
+        "endpoints": list(cluster.endpoints),
+        "data": _as_text(cluster.data),
+        "access": [each and _as_text(each) for each in (cluster.ca, cluster.token_file)],
+    }
+    if cluster.directory is not None:
+        content["directory"] = _quote(cluster.directory)
+    # Clients of 0.13.0 know the folder as it was spelled, but a deployment can change its links.
+    if (resolved := os.path.realpath(cluster.data)) != content["data"]:
+        content["resolved"] = _quote(resolved)
+    with path.with_suffix(".new").open("wb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.write(encode(content))
+        file.flush()
+        os.rename(file.name, path)  # rename last, so that readers never see the file unlocked
+        yield
+
+
+def read(path: Path) -> LocalCluster | None:
+    """Return None if the file's process has exited.  Raises OSError or ValueError."""
+    with path.open("rb") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return _parse(decode(file.read()), os.fstat(file.fileno()).st_mtime)
+    return None
+
+
+def _parse(content: dict[str, Any], started: float) -> LocalCluster:
+    if "data" not in content or "endpoints" not in content:
+        raise ValueError("this is not an announcement")
+    directory = Path(_unquote(content["directory"])) if "directory" in content else None
+    data = _unquote(content["resolved"]) if "resolved" in content else content["data"]
+    ca, token_file = content.get("access", (None, None))
+    endpoints = tuple(content["endpoints"])
+    return LocalCluster(endpoints, os.path.realpath(data), ca, token_file, directory, started)
+
+
+def _as_text(path: str) -> str:
+    return os.fsencode(path).decode(errors="replace")
+
+
+def _quote(path: str | Path) -> str:
+    return quote(os.fsencode(path))  # a name need not be valid UTF-8
+
+
+def _unquote(text: str) -> str:
+    return os.fsdecode(unquote_to_bytes(text))
+
+
+# -- registering and finding clusters --------------------------------------------------------------
 
 DIRECTORY = Path(getenv("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
 RECORDS = (
@@ -285,3 +371,203 @@ def default_node() -> tuple[str, ...]:
     except OSError:
         return ()
     return (DEFAULT_ENDPOINT,)
+
+
+# -- choosing one of them --------------------------------------------------------------------------
+
+_IF_REFUSED = 'If its program refuses to start, put "uring up --" in front of this command'
+_UNREADABLE = "which this user cannot read (Permission denied); run as the service's user"
+
+
+class Choice(NamedTuple):
+    cluster: LocalCluster | None
+    is_own: bool = False
+    """Whether the cluster is the named one, or belongs to the program's directory."""
+    obstacle: str | None = None
+    """Why the program must use no cluster at the moment, not even the default address."""
+
+    @property
+    def warning(self) -> str | None:
+        found = self.cluster
+        if found is None or self.is_own or not found.is_service:
+            return None
+        return (
+            f'no "uring up" was started in this directory; using the node of another service, at '
+            f"{found.endpoints[0]} ({found.data})"
+        )
+
+
+def choose_named(folder: Path) -> Choice:
+    """Choose the cluster in the folder that URING_NODE_DIR names, and never another one."""
+    if found := cluster_in(folder):
+        return Choice(found, is_own=True)
+    return Choice(None, obstacle=f"{FOLDER_VARIABLE} names {folder}, {_why_absent(folder)}")
+
+
+def _why_absent(folder: Path) -> str:
+    try:
+        names = os.listdir(folder)
+        if has_lost_data(folder):
+            return (
+                "whose data is missing; if it has moved to a separate node, unset the variable.  "
+                'Otherwise, "uring up" explains how to restore it'
+            )
+    except FileNotFoundError:
+        names = []
+    except PermissionError:
+        return _UNREADABLE
+    except OSError as error:
+        return f"which cannot be used ({error.strerror}); correct the variable"
+    if TOKEN in names or NODE_DATA in names:  # a restore leaves no token
+        return f'whose "uring up -- COMMAND" is not running; start it.  {_IF_REFUSED}'
+    if "journal" in names and folder.name == NODE_DATA:
+        return f"which is only a part of the node's folder; set it to {folder.parent}"
+    return 'where no node has run yet; start "uring up -- COMMAND" with it, or correct the variable'
+
+
+def choose(directory: Path | None) -> Choice:
+    """Choose the cluster for a program or command that runs in ``directory``.
+
+    The nearest directory with a running cluster or a stopped service decides.  Within a directory,
+    the service that has been running longest wins, so that a second ``uring up`` does not take its
+    programs.
+    """
+    found = clusters()
+    for place in places(directory):
+        own = [each for each in found if each.directory == place]
+        if place == directory:
+            own += [it for it in found if it.directory is None and Path(it.data).parent == place]
+        folders = folders_of(place)
+        # The service may have been restarted from elsewhere, or by an earlier release.
+        own = own or list(filter(None, map(cluster_in, folders)))
+        if own:
+            services = [each for each in own if each.is_service]
+            return Choice(min(services, key=lambda it: it.started, default=own[0]), is_own=True)
+        if folders and is_unreadable(folders[0]):
+            return Choice(None, obstacle=f"the service of {place} uses {folders[0]}, {_UNREADABLE}")
+        if folders:
+            obstacle = (
+                f'the "uring up -- COMMAND" of {place} is not running (data: {folders[0]}); '
+                f"start it, or choose another cluster with {FOLDER_VARIABLE} or URING_ENDPOINTS.  "
+                f"{_IF_REFUSED}"
+            )
+            return Choice(None, obstacle=obstacle)
+    return _choose_newest([it for it in found if Path(it.data).parent == directory] or found)
+
+
+def _choose_newest(found: list[LocalCluster]) -> Choice:
+    services = sorted(each.data for each in found if each.is_service)
+    if len(services) < 2 or not found[0].is_service:
+        return Choice(found[0] if found else None)
+    obstacle = (
+        f"{len(services)} services are running, and none was started in this directory; choose "
+        f"one with {' or '.join(map(assignment, services))}"
+    )
+    return Choice(None, obstacle=obstacle)
+
+
+def assignment(folder: str | Path) -> str:
+    """Return the shell's syntax for choosing a node."""
+    return f"{FOLDER_VARIABLE}={shlex.quote(str(folder))}"
+
+
+def shared_directory_warning(directory: Path | None) -> str | None:
+    """Return a warning if several running clusters were started in ``directory``."""
+    number = sum(each.directory == directory for each in clusters())
+    if directory is None or number < 2 or (chosen := choose(directory).cluster) is None:
+        return None
+    return (
+        f'{number} "uring up" clusters were started in {directory}; programs and commands without '
+        f"endpoints or {FOLDER_VARIABLE} use the one at {chosen.endpoints[0]} ({chosen.data})"
+    )
+
+
+def places(directory: Path | None) -> list[Path]:
+    """Return ``directory`` and its parents, except those that unrelated programs have in common."""
+    if directory is None:
+        return []
+    common = {Path("/")}
+    with suppress(OSError):
+        common.add(Path(os.path.realpath(os.path.expanduser("~"))))
+    return [directory, *(each for each in directory.parents if each not in common)]
+
+
+# -- a client's search -----------------------------------------------------------------------------
+#
+# A client may start before its ``uring up``.
+
+
+class LocalSearch:
+    """The :class:`~uring.client.transport.destination.Locator` of a client without endpoints.
+
+    ``ca`` and ``token`` are the program's own, if any.  They replace those of a local cluster.
+    """
+
+    def __init__(self, ca: str | None, token: TokenSource | None) -> None:
+        self._ca = ca
+        self._token = token
+        self._directory = current_directory()  # the program may leave it later
+        self._folder = named_folder()
+        self._is_settled = False
+        choice = self._choose()
+        self.destination = self._destination(choice.cluster)._replace(obstacle=choice.obstacle)
+        if choice.warning is not None:
+            _warn_once(f"{choice.warning}.  To choose a cluster, set URING_NODE_DIR.")
+
+    def look_again(self) -> Destination:
+        known = self.destination
+        found = self._follow(known) if self._is_settled else self._search(known)
+        if self.destination is known:  # otherwise, another thread was quicker
+            self.destination = found
+        return self.destination
+
+    def is_own(self, endpoint: str) -> bool:
+        data = self.destination.data
+        return data is None or endpoint in running(Path(data))
+
+    def settle(self, reached: Destination) -> bool:
+        if not self._is_settled:
+            self._is_settled = True
+            self.destination = reached._replace(obstacle=None)
+        return reached.data == self.destination.data
+
+    def _choose(self) -> Choice:
+        return choose_named(self._folder) if self._folder else choose(self._directory)
+
+    def _search(self, known: Destination) -> Destination:
+        choice = self._choose()
+        if choice.obstacle is not None:
+            return known._replace(obstacle=choice.obstacle)
+        return self._destination(choice.cluster) if choice.is_own else known
+
+    def _follow(self, known: Destination) -> Destination:
+        """Find the same data again, because services can swap their ports when they restart."""
+        if known.data is None:
+            return known
+        folder = Path(known.data)
+        if found := cluster_in(folder):
+            return self._destination(found)
+        # A cluster that is announced only in /tmp may still be running after a sweep.
+        services = (each.endpoints for each in clusters() if each.is_service)
+        is_certain = self._folder or os.path.exists(folder / ANNOUNCEMENT)
+        if is_certain or known.endpoints in services:
+            return known._replace(obstacle=f'the "uring up" with data in {folder} is not running')
+        return known._replace(obstacle=None)
+
+    def _destination(self, cluster: LocalCluster | None) -> Destination:
+        if cluster is None:
+            return Destination((DEFAULT_ENDPOINT,), self._ca, self._token or TokenSource())
+        token = self._token or _stored_token(cluster.token_file)
+        return Destination(cluster.endpoints, self._ca or cluster.ca, token, cluster.data)
+
+
+def _stored_token(file: str | None) -> TokenSource:
+    try:
+        return TokenSource(file and read_token(file, file), file)
+    except ValueError:  # the file is read again when the node asks for a token
+        return TokenSource(None, file)
+
+
+@cache
+def _warn_once(text: str) -> None:
+    logging.getLogger("uring.client").warning(text)

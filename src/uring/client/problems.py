@@ -7,7 +7,7 @@ from collections.abc import Hashable
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
-from uring.client.session import Session
+from uring.client.leases.session import Session
 from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.problems import (
     PREFIX,

@@ -6,8 +6,8 @@ import operator
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal
 
+from uring.client.calls.values import Value, from_json, key_to_json, to_json, value_bytes
 from uring.client.errors import InvalidType
-from uring.client.values import Value, from_json, key_to_json, to_json, value_bytes
 
 if TYPE_CHECKING:
     from uring.client.results import Item

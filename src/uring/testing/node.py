@@ -17,11 +17,11 @@ from typing import Any
 from attrs import frozen
 
 from uring.client.argument_checks import check_seconds
+from uring.client.calls.keys import KeyCalls
 from uring.client.context_managers import InLoop
 from uring.client.endpoint_override import redirected_to
 from uring.client.jobs import time_travel
 from uring.client.jobs.time_travel import TestNode, Worker
-from uring.client.key_calls import KeyCalls
 from uring.client.locks.holders import holders_of
 from uring.client.locks.queue import queue_of
 from uring.client.sync import Client

@@ -7,7 +7,7 @@ from tests.client.all_classes.relay import OLD_NODE, SHARED
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout
-from uring.client.fencing import FencedKey
+from uring.client.leases.fencing import FencedKey
 from uring.utils.runtime.base import Runtime
 
 

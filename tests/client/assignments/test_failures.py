@@ -12,7 +12,7 @@ from uring.client import put_op
 from uring.client.assignments import follower
 from uring.client.assignments.error_store import RETRY_SECONDS, ErrorStore
 from uring.client.assignments.runner import RETURNED, STUCK, STUCK_SECONDS
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.client.workers.restarts import RECOVERED_SECONDS

@@ -9,9 +9,9 @@ from twisted.logger import capturedLogs
 from tests.client.jobs.timer_support import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client import NO_KEY, GiveUp, Overloaded, Unavailable, put_op
+from uring.client.calls.keys import KeyCalls
 from uring.client.jobs.store import ClientStore, as_operations
 from uring.client.jobs.timers.pausing import PauseFollower
-from uring.client.key_calls import KeyCalls
 from uring.core.recipes.timers import Record, WorkerInfo
 
 

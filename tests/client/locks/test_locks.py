@@ -11,7 +11,7 @@ from tests.selection import slow
 from tests.support.memory_cluster import TICK
 from uring.client import Client, Lock, LockLost, LockTimeout, compare, put_op
 from uring.client.configuration import TIMEOUT_SECONDS
-from uring.client.lease_renewal import RELEASE_SECONDS, HeldLease
+from uring.client.leases.renewal import RELEASE_SECONDS, HeldLease
 from uring.errors import BadRequest, Unavailable
 
 

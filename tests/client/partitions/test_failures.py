@@ -13,7 +13,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from tests.client.partitions.base import TTL, PartitionsTestCase
 from tests.selection import slow
 from uring.client import Partition, TxnResult
-from uring.client.key_calls import KeyCalls
+from uring.client.calls.keys import KeyCalls
 from uring.client.partitions.partitions import HURRY_SECONDS
 from uring.client.transactions import delete_op
 from uring.client.workers.restarts import PAUSE_SECONDS_MAX

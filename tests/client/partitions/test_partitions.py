@@ -11,7 +11,7 @@ from twisted.internet.task import deferLater
 from tests.client.partitions.base import TTL, PartitionsTestCase
 from tests.selection import slow
 from uring.client import LockLost, Partition, TxnResult
-from uring.client.key_calls import KeyCalls
+from uring.client.calls.keys import KeyCalls
 from uring.core.partitions.keeper import SETTLE_SECONDS
 from uring.errors import BadRequest, NotFound
 

@@ -7,8 +7,8 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.client.partitions.base import TTL, PartitionsTestCase
 from tests.selection import slow
+from uring.client.calls.keys import KeyCalls
 from uring.client.health import Health, check_health
-from uring.client.key_calls import KeyCalls
 from uring.client.partitions.worker import Membership
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.engine.requests import read

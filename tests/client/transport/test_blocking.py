@@ -12,8 +12,8 @@ from contrib.certificates import Authority
 from tests.client.transport.threaded_server import Answer, Server
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
+from uring.client.calls.keys import KeyCalls
 from uring.client.errors import TlsFailed
-from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Limits
 from uring.client.transport.node_transport import NodeTransport
 from uring.client.transport.requests import Request

@@ -12,7 +12,7 @@ from websockets.frames import Frame, Opcode
 from websockets.streams import StreamReader
 
 from uring.client import Client
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.transport.websocket_connection import UNREAD_FROM
 from uring.errors import OutcomeUnknown
 

@@ -13,7 +13,7 @@ from tests.client.routers.scenario import OPTIONS
 from tests.long.sim.rings.machine import PORT, TTL, Machine
 from tests.long.sim.rings.process import WorkerProcess
 from tests.selection import slow
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.named_rings.options import check_worker_options
 from uring.client.routers.recorded_owners import RecordedOwners
 from uring.client.routers.ring_owners import RingOwners

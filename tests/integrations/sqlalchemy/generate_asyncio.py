@@ -113,7 +113,7 @@ from uring.client.asyncio import Client
 from uring.client.jobs.timers.editing.filters import KeyFilter
 from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace
-from uring.client.values import Data
+from uring.client.calls.values import Data
 from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.integrations.application.jobs import STORED
 from uring.integrations.application.options import (

@@ -7,7 +7,7 @@ from sqlalchemy import create_engine, text
 from sqlalchemy.orm import Session, sessionmaker
 
 from tests.integrations.sqlalchemy.support import Base, DatabaseTestCase
-from uring.client.key_calls import KeyCalls
+from uring.client.calls.keys import KeyCalls
 from uring.client.sync import Client
 from uring.errors import DiskFull
 from uring.integrations.sql.outbox_table import OutboxTable

@@ -11,7 +11,7 @@ from tests.server.api.job_support import JobsTestCase
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from tests.support.job_keys import schedule_keys, timer_keys
-from uring.client.job_summary import read_sets, read_summary
+from uring.client.calls.job_summary import read_sets, read_summary
 from uring.core.engine.timer_activity import TimerActivity
 from uring.errors import Forbidden, NotFound, Overloaded, Unavailable
 from uring.request_handlers import named_sets, pacing

@@ -19,8 +19,8 @@ from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
+from uring.client.calls.values import key_bytes
 from uring.client.sync import Client
-from uring.client.values import key_bytes
 from uring.core.recipes import ephemeral_keys, rate_limits
 
 PAGE_KEYS = 1000

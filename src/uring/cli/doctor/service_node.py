@@ -13,8 +13,13 @@ from attrs import evolve
 from uring.cli.doctor.local_node import LocalNode, parse_command
 from uring.cli.one_machine.node import HOST, PORTS
 from uring.cli.one_machine.objections import CLUSTER, file_of, read_overruled
-from uring.client.local_choice import places
-from uring.client.local_cluster import NODE_DATA, current_directory, folders_of, named_folder
+from uring.client.local_cluster import (
+    NODE_DATA,
+    current_directory,
+    folders_of,
+    named_folder,
+    places,
+)
 from uring.core.diagnosis.cluster_view import ClusterView, MemberView
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.diagnosis.procfs import Machine

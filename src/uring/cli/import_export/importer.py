@@ -13,7 +13,7 @@ from uring.cli.import_export.file_format import KeyRecord
 from uring.cli.import_export.timer_importer import DeferredCalls, TimerImport, is_pause
 from uring.client import Item, compare, get_op, put_op
 from uring.client.base import BaseClient
-from uring.client.values import key_bytes, key_to_json
+from uring.client.calls.values import key_bytes, key_to_json
 from uring.core.keyspace.limits import TXN_OPERATIONS_MAX
 from uring.core.recipes import divergence, ephemeral_keys, partitions, routers
 from uring.core.recipes.schedules import state as schedule_state

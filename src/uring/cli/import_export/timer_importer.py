@@ -15,7 +15,7 @@ from attrs import define, evolve, field
 from uring.cli.import_export.file_format import KeyRecord
 from uring.client import compare, get_op, put_op
 from uring.client.base import BaseClient
-from uring.client.values import key_to_json
+from uring.client.calls.values import key_to_json
 from uring.core.recipes import timers
 from uring.core.recipes.give_up_calls import ANY_SET, FOLDER
 from uring.core.recipes.keyed_timers import SlotInfo

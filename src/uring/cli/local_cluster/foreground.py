@@ -30,13 +30,13 @@ from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
-from uring.client.local_choice import shared_directory_warning
 from uring.client.local_cluster import (
     Access,
     announced,
     current_directory,
     lock_ports,
     running,
+    shared_directory_warning,
 )
 from uring.errors import UringError
 from uring.utils.inputs.files import read_text

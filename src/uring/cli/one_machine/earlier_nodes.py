@@ -12,12 +12,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from uring.cli.one_machine.folder import NodeFolder
-from uring.client.local_choice import assignment, places
 from uring.client.local_cluster import (
+    assignment,
     cluster_in,
     current_directory,
     folders_of,
     is_unreadable,
+    places,
     record_service,
     recorded_data,
 )

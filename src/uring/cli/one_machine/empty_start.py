@@ -27,10 +27,10 @@ from uring.cli.one_machine.earlier_nodes import (
 from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.one_machine.objections import CLUSTER, Objection, file_of
 from uring.cli.progress import warn
-from uring.client.local_choice import assignment
 from uring.client.local_cluster import (
     FOLDER_VARIABLE,
     SERVICE_FOLDER,
+    assignment,
     cluster_in,
     has_lost_data,
     is_backup_folder_on_record,

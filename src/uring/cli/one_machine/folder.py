@@ -14,8 +14,7 @@ from attrs import frozen
 
 from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file
 from uring.cli.one_machine import backup_folder
-from uring.client.local_choice import assignment
-from uring.client.local_cluster import NODE_DATA, TOKEN, UNFINISHED_DATA
+from uring.client.local_cluster import NODE_DATA, TOKEN, UNFINISHED_DATA, assignment
 from uring.utils.inputs.files import exists
 from uring.utils.system.volumes import VOLUME_ENTRIES
 

@@ -31,16 +31,17 @@ from uring.cli.one_machine.objections import Objection, note_overruled
 from uring.cli.one_machine.placement import placement_warnings
 from uring.cli.progress import warn
 from uring.client.configuration import ONE_MACHINE_VARIABLE
-from uring.client.local_announcements import LocalCluster, published
-from uring.client.local_choice import shared_directory_warning
 from uring.client.local_cluster import (
     ANNOUNCEMENT,
     FOLDER_VARIABLE,
     SERVICE_FOLDER,
     Access,
+    LocalCluster,
     announced,
     current_directory,
     named_folder,
+    published,
+    shared_directory_warning,
 )
 from uring.utils.inputs.escaping import printable
 

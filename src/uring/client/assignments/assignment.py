@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Generic
 
-from uring.client.fencing import FencedKey
+from uring.client.calls.values import Data
+from uring.client.leases.fencing import FencedKey
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
 from uring.client.transactions import compare, holds
-from uring.client.values import Data
 from uring.utils.runtime.base import Condition
 
 

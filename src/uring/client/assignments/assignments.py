@@ -22,6 +22,7 @@ from uring.client.argument_checks import (
 from uring.client.assignments.assignment import Assignment
 from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
+from uring.client.calls.values import Data
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
 from uring.client.partitions.partitions import Partitions
@@ -29,7 +30,6 @@ from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.results import Item, Owner
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.transport import json_text
-from uring.client.values import Data
 from uring.client.workers.tracing import WorkScopes
 from uring.core.recipes.assignments import (
     COUNT_MAX,

@@ -7,6 +7,7 @@ from copy import copy
 from functools import partial
 from typing import Any
 
+from uring.client.calls.values import from_json, value_bytes
 from uring.client.configuration import Configuration
 from uring.client.etcd.connection import Conversation, DirectConnection
 from uring.client.etcd.engine import EngineHost
@@ -15,7 +16,6 @@ from uring.client.transport.commands import Command
 from uring.client.transport.node_transport import COMMAND_BYTES_MAX
 from uring.client.transport.requests import Answer, Sendable
 from uring.client.transport.rest_operations import Operation
-from uring.client.values import from_json, value_bytes
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.core.recipes.known_cluster import REPLACED, KnownCluster
 from uring.errors import TooLarge, Unavailable, UringError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from uring.client.cluster_time import TRUST_VARIABLE, read_origin, trusts_own_clock
+from uring.client.calls.cluster_time import TRUST_VARIABLE, read_origin, trusts_own_clock
 from uring.client.jobs.time_travel import job_time
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition

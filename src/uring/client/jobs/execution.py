@@ -26,7 +26,7 @@ from uring.client.jobs.results import (
 from uring.client.jobs.retry_options import Snooze
 from uring.client.jobs.run import RUN, Phase, Run
 from uring.client.jobs.stalls import FIRST_PAUSE_SECONDS
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.rate_limits.rate_limit import RateLimited, granted_limits, join_queue
 from uring.client.witness.program import MARGIN
 from uring.client.workers.error_text import describe_error, describe_traceback

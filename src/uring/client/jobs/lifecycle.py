@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Hashable, Iterable
 from typing import TYPE_CHECKING, Any
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.jobs import time_travel
 from uring.client.jobs.drain import Drain
 from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
-from uring.client.key_calls import KeyCalls
 from uring.client.workers.error_text import describe_error
 from uring.utils.runtime.base import Task
 

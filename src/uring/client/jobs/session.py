@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.clock import JobClock
+from uring.client.leases.session import Session
 from uring.client.problems import LapsingProblem, Problem
-from uring.client.session import Session
 from uring.client.workers.joining import JoinLoop
 from uring.errors import UringError
 

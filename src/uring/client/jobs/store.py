@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from attrs import frozen
 
-from uring.client.key_calls import KeyCalls
+from uring.client.calls.keys import KeyCalls
 from uring.client.results import Item, cursor_after, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.transport.json_text import encode_trusted

@@ -8,8 +8,8 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 from weakref import WeakKeyDictionary, WeakSet
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.context_managers import InLoop
-from uring.client.key_calls import KeyCalls
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Any
 from attrs import define, field, frozen
 
 from uring.client.argument_checks import check_ttl
+from uring.client.calls.values import Value, check_value
 from uring.client.context import process_name
-from uring.client.fencing import FencedKey, LockLost
+from uring.client.leases.fencing import FencedKey, LockLost
 from uring.client.locks.lock import Lock
 from uring.client.locks.queue import Place, check_name, read_queue
 from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.problems import LapsingProblem
 from uring.client.results import Item
 from uring.client.transactions import put_op
-from uring.client.values import Value, check_value
 from uring.client.workers.joining import JoinLoop
 from uring.utils.runtime.base import Task
 

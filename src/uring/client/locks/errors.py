@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from uring.client.values import Value
+from uring.client.calls.values import Value
 from uring.errors import Conflict, OutcomeUnknown, Unavailable
 
 

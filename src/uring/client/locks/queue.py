@@ -16,15 +16,15 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from uring.client.argument_checks import check_length, check_text
+from uring.client.calls.keys import KeyCalls, read_pages
+from uring.client.calls.values import Value, key_bytes, to_json
 from uring.client.errors import InvalidValue, parsing
-from uring.client.key_calls import KeyCalls, read_pages
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.transport.commands import Command
 from uring.client.transport.failover import PAUSE_SECONDS
 from uring.client.transport.requests import Answer, Feed
-from uring.client.values import Value, key_bytes, to_json
 from uring.client.watches.watch import Snapshot, watch
 from uring.core.recipes.locks import (
     NAME_RULE,

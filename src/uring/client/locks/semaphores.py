@@ -9,11 +9,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from uring.client.lease_renewal import HeldLease
+from uring.client.calls.values import Value
+from uring.client.leases.renewal import HeldLease
 from uring.client.locks.holders import limit_of
 from uring.client.locks.queue import Place, read_queue
 from uring.client.transport.failover import PAUSE_SECONDS
-from uring.client.values import Value
 from uring.client.watches.watch import Snapshot, watch
 from uring.core.recipes.locks import count_holders, with_limit
 from uring.errors import Unavailable

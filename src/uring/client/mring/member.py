@@ -16,7 +16,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from uring.client.argument_checks import check_seconds
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.mring.handoff import Receiver, Vnodes, factory, send_vnode
 from uring.client.problems import Problem
 from uring.client.tls import Trust

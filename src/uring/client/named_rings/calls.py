@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from uring.client.cluster_calls import ClusterCalls
+from uring.client.calls.cluster import ClusterCalls
 from uring.client.errors import field, parsing
 from uring.client.transport.requests import Answer
 from uring.core.recipes.rings import UPGRADE_NEEDED, RingState

@@ -15,7 +15,7 @@ from typing import Protocol
 from attrs import define
 
 from uring.client.context_managers import InLoop
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.problems import ProblemGroup
 from uring.utils.backoff import backoff_delay
 

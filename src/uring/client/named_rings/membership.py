@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import partial
 
 from uring.client.errors import field
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.named_rings.copies import DataSearch, Reconciler
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.resources import Resources, Session

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from attrs import define, field
 
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.named_rings import rules
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.follower import RingFollower

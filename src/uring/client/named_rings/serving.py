@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
-from uring.client.fencing import LockLost
+from uring.client.leases.fencing import LockLost
 from uring.client.named_rings.errors import NotOwner
 from uring.client.named_rings.gates import Gates, Ownership
 from uring.client.named_rings.membership import Membership, recovery_advice

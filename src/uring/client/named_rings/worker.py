@@ -19,7 +19,7 @@ from attrs import define, field
 from uring.client.argument_checks import check_number, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.lease_renewal import RELEASE_SECONDS
+from uring.client.leases.renewal import RELEASE_SECONDS
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.membership import Membership

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from attrs import define, field
 
-from uring.client.key_calls import KeyCalls
+from uring.client.calls.keys import KeyCalls
 from uring.client.partitions.load_meter import SAMPLE_SECONDS, LoadMeter
 from uring.client.transactions import put_op
 from uring.errors import UringError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
-from uring.client.cluster_calls import ClusterCalls
+from uring.client.calls.cluster import ClusterCalls
 from uring.errors import Forbidden, NotFound
 
 

@@ -10,10 +10,10 @@ from typing import Any, TypeVar
 import msgspec
 from attrs import define, field
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.fencing import FencedKey
-from uring.client.key_calls import KeyCalls
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.fencing import FencedKey
+from uring.client.leases.renewal import HeldLease
 from uring.client.partitions.load_meter import LoadMeter
 from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.transactions import put_op

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 
 from uring.client.argument_checks import check_number
-from uring.client.key_calls import KeyCalls
+from uring.client.calls.keys import KeyCalls
 from uring.client.transactions import compare, get_op, put_op
 from uring.core.recipes.assignments import count_max
 from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys

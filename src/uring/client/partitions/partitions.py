@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field
 
-from uring.client.abandoned_leases import LeaseCalls
 from uring.client.argument_checks import check_length, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidValue
+from uring.client.leases.abandoned import LeaseCalls
 from uring.client.partitions import partition_count
 from uring.client.partitions.owner_lookup import OwnerMap
 from uring.client.partitions.partition import Partition

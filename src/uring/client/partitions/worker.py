@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from attrs import define, field
 
-from uring.client.abandoned_leases import LeaseCalls
-from uring.client.lease_renewal import RENEWALS, HeldLease
+from uring.client.leases.abandoned import LeaseCalls
+from uring.client.leases.renewal import RENEWALS, HeldLease
 from uring.client.partitions.load_meter import LoadMeter
 from uring.client.partitions.load_reports import LoadReporter
 from uring.client.partitions.namesakes import report_namesake

@@ -11,12 +11,12 @@ from attrs import define
 from msgspec.structs import replace
 
 from uring.client.argument_checks import TTL_SECONDS_MAX
-from uring.client.cluster_time import read_origin, trusts_own_clock
+from uring.client.calls.cluster_time import read_origin, trusts_own_clock
+from uring.client.calls.keys import KeyCalls
+from uring.client.calls.values import Value, from_json
 from uring.client.errors import parsing
-from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.transport.commands import Command
-from uring.client.values import Value, from_json
 from uring.core.recipes.rate_limits import PREFIX, State
 from uring.errors import Conflict
 from uring.utils.runtime.base import Future, resolve

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from uring.client.cluster_calls import ClusterCalls
+from uring.client.calls.cluster import ClusterCalls
 from uring.client.errors import field, parsing
 from uring.core.recipes.routers import UPGRADE_NEEDED
 from uring.errors import NotFound, PreconditionFailed

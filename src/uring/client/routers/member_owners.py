@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.routers.drain import DrainStatus
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.membership import Membership

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from uring.client.errors import InvalidValue
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
+from uring.client.leases.session import Session
 from uring.client.problems import Problem
 from uring.client.results import Item
 from uring.client.routers.calls import RouterCalls
-from uring.client.session import Session
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.client.workers.joining import JoinLoop
 from uring.client.workers.port_options import is_loopback

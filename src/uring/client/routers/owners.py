@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import NamedTuple, Protocol
 
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.refusal import NO_CLUSTER, Refusal

@@ -18,7 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.problems import LapsingProblem
 from uring.client.results import Item
 from uring.client.routers.capacity import Capacity

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from uring.client.key_calls import KeyCalls
-from uring.client.lease_renewal import HeldLease
+from uring.client.calls.keys import KeyCalls
+from uring.client.leases.renewal import HeldLease
 from uring.client.routers.membership import Membership
 from uring.client.transactions import compare, delete_op
 from uring.errors import UringError

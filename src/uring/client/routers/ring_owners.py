@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
 from uring.client.named_rings.membership import Membership

@@ -44,8 +44,8 @@ from uring.client.sync.generated import Watch as Watch
 from uring.utils.runtime.threaded import ThreadedRuntime
 
 if TYPE_CHECKING:
+    from uring.client.exports.shared_names import *  # noqa: F403
     from uring.client.named_rings.folders.storage import FolderStorage as FolderStorage
-    from uring.client.shared_names import *  # noqa: F403
 
 if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
     # FolderStorage is left out, so that `import *` does not load the code for files.

@@ -7,9 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, Self, TypeAlias, overload
 
 from uring.client.argument_checks import CONCURRENCY, TTL_SECONDS
+from uring.client.calls.values import Data, Decoded
 from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.sync.facade import Facade, JobResult
-from uring.client.values import Data, Decoded
 
 if TYPE_CHECKING:
     from collections.abc import Callable, ItemsView, KeysView, Sequence, ValuesView
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from uring.client.assignments.assignments import Assignments as CoreAssignments
     from uring.client.base import BaseClient as CoreBaseClient
     from uring.client.base import Hook
-    from uring.client.fencing import P
+    from uring.client.calls.values import Value
     from uring.client.groups import Group as CoreGroup
     from uring.client.groups import Member as CoreMember
     from uring.client.health import Health
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.timers.editing.filters import KeyFilter
     from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
     from uring.client.jobs.timers.timers import Timers as CoreTimers
+    from uring.client.leases.fencing import P
     from uring.client.live_settings import Settings as CoreSettings
     from uring.client.locks.elections import Election as CoreElection
     from uring.client.locks.elections import Leader
@@ -47,7 +48,6 @@ if TYPE_CHECKING:
     from uring.client.partitions.partitions import Partitions as CorePartitions
     from uring.client.rate_limits.rate_limit import RateLimit as CoreRateLimit
     from uring.client.results import Item, Owner, Page, Reply, RingNode, Swap, TxnResult
-    from uring.client.values import Value
     from uring.client.watches.subscription import T
     from uring.client.watches.watch import News
     from uring.client.watches.watch import Watch as CoreWatch

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Self
 
+from uring.client.calls.keys import read_pages
 from uring.client.errors import RETRY_SECONDS
-from uring.client.key_calls import read_pages
 from uring.client.results import Item
 from uring.client.watches.recipe_watch import Raises, RecipeWatch
 from uring.client.watches.watch import Change

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from attrs import define, field, frozen
 
+from uring.client.calls.values import Value, from_json, key_from_json
 from uring.client.errors import InvalidValue, error_from
 from uring.client.results import Item, parse_item
 from uring.client.transport.requests import Feed
-from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.sources import open_watch
 from uring.client.watches.subscription import Subscription
 from uring.core.recipes.known_cluster import KnownCluster

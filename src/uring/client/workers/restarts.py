@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 
-from uring.client.fencing import FencedKey, LockLost
+from uring.client.leases.fencing import FencedKey, LockLost
 from uring.client.workers.tracing import WorkScopes
 from uring.utils.backoff import backoff_delay
 

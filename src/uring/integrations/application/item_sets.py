@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from attrs import define, field, frozen
 
+from uring.client.calls.values import Data
 from uring.client.context import Context
 from uring.client.internal import serve_items
 from uring.client.jobs.background import BackgroundWorker
-from uring.client.values import Data
 from uring.client.wrappers import core_of
 from uring.errors import NotFound
 from uring.integrations.application.base import Application

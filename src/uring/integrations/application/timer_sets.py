@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from attrs import define, field, frozen
 
+from uring.client.calls.values import Data
 from uring.client.internal import add_give_up_callback
 from uring.client.jobs.timers.editing.filters import KeyFilter
 from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace
-from uring.client.values import Data
 from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.errors import NotFound
 from uring.integrations.application.base import Application

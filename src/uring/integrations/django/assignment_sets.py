@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, overload
 
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.client.values import Data
+from uring.client.calls.values import Data
 from uring.integrations.application.item_sets import BaseAssignmentSet
 from uring.integrations.application.options import AssignmentOptions, ItemHandlerOptions
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast, overload
 
 from uring.client import TimerArguments
 from uring.client.argument_checks import TTL_SECONDS
+from uring.client.calls.values import Data
 from uring.client.jobs.timers.records import Replace
-from uring.client.values import Data
 from uring.integrations.application.options import HandlerOptions
 from uring.integrations.application.timer_sets import BaseTimerSet
 from uring.integrations.django.project import project

@@ -12,7 +12,7 @@ from logging import Logger
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 from urllib.parse import quote_from_bytes, unquote
 
-from uring.client.values import key_bytes
+from uring.client.calls.values import key_bytes
 from uring.client.workers.tracing import without_root_spans
 from uring.integrations.sql.bounded_calls import BoundedCalls
 from uring.integrations.sql.database_errors import driver_codes, is_read_only

@@ -15,9 +15,9 @@ import msgspec
 
 from uring.client import Item, compare, delete_op, get_op, put_op
 from uring.client.assignments.assignments import check_item_name, encode_item
+from uring.client.calls.keys import KeyCalls
 from uring.client.internal import context_of, data_type_of, tries_of
 from uring.client.jobs.timers.editing.changes import Changed, TimerChange
-from uring.client.key_calls import KeyCalls
 from uring.client.transactions import holds
 from uring.client.wrappers import core_of
 from uring.core.recipes.assignments import AssignmentKeys

@@ -17,9 +17,9 @@ from typing import Any, Self, TypeAlias
 from attrs import evolve, frozen
 
 from uring.client import Item, compare, put_op
+from uring.client.calls.keys import KeyCalls
 from uring.client.internal import tries_of
 from uring.client.jobs.timers.editing.changes import TimerChange
-from uring.client.key_calls import KeyCalls
 from uring.core.recipes import assignments, timers
 from uring.core.recipes.stored_json import Stored
 from uring.integrations.sql.item_backend import item_set_name

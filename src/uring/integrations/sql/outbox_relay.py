@@ -24,10 +24,10 @@ from typing import NamedTuple, Protocol, TypeVar, cast
 from attrs import define, evolve, field
 
 from uring.client import get_op
+from uring.client.calls.keys import KeyCalls
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.editing.changes import Changed, TimerChange, change_timers
 from uring.client.jobs.timers.history import store_keep
-from uring.client.key_calls import KeyCalls
 from uring.core.recipes import assignments
 from uring.core.recipes.quota_hints import Hint
 from uring.errors import DiskFull

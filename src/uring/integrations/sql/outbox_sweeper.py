@@ -15,9 +15,9 @@ from functools import partial
 from threading import Event
 from typing import TypeVar
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.errors import is_transient
 from uring.client.jobs import time_travel
-from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend
 from uring.integrations.sql.outbox_guards import Keys, KnownGuards, keys_of

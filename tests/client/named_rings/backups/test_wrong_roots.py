@@ -13,7 +13,7 @@ from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import content
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli.main import main
-from uring.client.fencing import LockLost
+from uring.client.leases.fencing import LockLost
 from uring.client.named_rings import storage_watch
 from uring.client.named_rings.backups.shared.restoring import Reader
 from uring.client.named_rings.errors import BackupError

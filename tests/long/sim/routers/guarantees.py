@@ -9,7 +9,7 @@ from attrs import Factory, define
 
 from tests.long.sim.actors import violated
 from tests.long.sim.routers.cluster_view import Lease, Record
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.stages import Stage

@@ -14,7 +14,7 @@ from attrs import define, field
 from uring.client.jobs.batching import Operations, all_hold
 from uring.client.jobs.schedules.session import ScheduleSession
 from uring.client.jobs.schedules.writer import HAS_DETAILS, Written
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.core.recipes.schedules.history import history_key

@@ -17,6 +17,7 @@ from uring.client.argument_checks import (
     check_timeout,
     check_ttl,
 )
+from uring.client.calls.keys import KeyCalls
 from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
@@ -26,7 +27,6 @@ from uring.client.jobs.run import Run
 from uring.client.jobs.schedules.runner import Runner
 from uring.client.jobs.store import ClientStore
 from uring.client.jobs.time_arguments import check_time, make_timetable, now_ms
-from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import check_name
 from uring.client.transactions import compare, delete_op, get_op
 from uring.core.recipes.due_times import Timetable

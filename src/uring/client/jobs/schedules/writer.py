@@ -11,7 +11,7 @@ from attrs import evolve
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import LINGER_SECONDS, Exchange, Found, Operations, Step
 from uring.client.jobs.session import JobSession
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.transactions import get_op, put_op
 from uring.core.recipes.quota_hints import Hint
 from uring.core.recipes.retry_and_crash_rules import short_error

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.jobs.past_run import PastRun
-from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timer_history import Event, History, SetOptions, keep_of

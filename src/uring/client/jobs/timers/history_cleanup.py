@@ -5,11 +5,11 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.errors import InvalidValue
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.history import store_keep
 from uring.client.jobs.timers.state import WorkerState
-from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op
 from uring.client.transport.rest_operations import Operation

@@ -12,10 +12,10 @@ import msgspec
 from attrs import field, frozen
 
 from uring.client.argument_checks import check_name, check_seconds, encode_data
+from uring.client.calls.values import Data
 from uring.client.data_types import UNTYPED, DataType
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.time_arguments import check_time, check_zone, make_timetable
-from uring.client.values import Data
 from uring.core.recipes.due_times import TIME_MAX, Timetable
 from uring.core.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
 from uring.core.recipes.timers import Record

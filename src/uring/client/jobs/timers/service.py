@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.data_types import DataType
 from uring.client.jobs.lifecycle import Service
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.worker import TimerWorker
-from uring.client.key_calls import KeyCalls
 from uring.core.recipes.keyed_timers import PERIOD_MS
 from uring.core.recipes.timers import TimerKeys
 

@@ -16,6 +16,8 @@ from uring.client.argument_checks import (
     check_text,
     check_ttl,
 )
+from uring.client.calls.keys import read_pages
+from uring.client.calls.values import Data
 from uring.client.context import process_name
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidType, InvalidValue
@@ -52,9 +54,7 @@ from uring.client.jobs.timers.records import (
 )
 from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.worker import TimerWorker
-from uring.client.key_calls import read_pages
 from uring.client.rate_limits.rate_limit import RateLimit
-from uring.client.values import Data
 from uring.client.workers.tracing import current_trace
 from uring.core.recipes.job_actions import FoundTimer, TimerAction, resume_timers, retry_timers
 from uring.core.recipes.timer_cancellation import Cancellation

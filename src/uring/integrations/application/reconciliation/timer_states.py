@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from functools import partial
 from typing import NamedTuple
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.jobs.store import ClientStore
-from uring.client.key_calls import KeyCalls
 from uring.core.recipes.give_up_calls import calls_keys, is_withdrawn, timer_of
 from uring.core.recipes.timer_store import Scan
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys, is_creator_registered

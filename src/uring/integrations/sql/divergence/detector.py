@@ -15,8 +15,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeAlias
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.configuration import TESTING_VARIABLE
-from uring.client.key_calls import KeyCalls
 from uring.client.problems import Problem
 from uring.client.workers.error_text import describe_error
 from uring.core.recipes.celery_names import DELAYED_TASKS

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple, TypeVar
 from attrs import define, evolve, field, frozen
 
 from uring.client import compare, put_op
+from uring.client.calls.keys import KeyCalls
 from uring.client.jobs.store import ClientStore
-from uring.client.key_calls import KeyCalls
 from uring.core.recipes import assignments
 from uring.core.recipes.divergence import Counter, Store
 from uring.core.recipes.timer_store import OPERATIONS_MAX, Versioned

@@ -17,7 +17,7 @@ from uring.client.jobs.timers.attempts.release import OwnRelease
 from uring.client.jobs.timers.queues.due_queue import Due
 from uring.client.jobs.timers.rate_limits.grants import Choice
 from uring.client.jobs.timers.state import WorkerState
-from uring.client.lease_renewal import HeldLease
+from uring.client.leases.renewal import HeldLease
 from uring.client.results import Item, parse_item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.core.recipes.due_times import is_known_zone

@@ -10,13 +10,13 @@ from typing import Any, NamedTuple
 from attrs import define, evolve, field, frozen
 from msgspec.structs import replace
 
+from uring.client.calls.keys import KeyCalls
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.results import lack_of_space
 from uring.client.jobs.store import BULK_WINDOW, as_operations
 from uring.client.jobs.timers.editing.job_space import JobSpace
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
-from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds
 from uring.client.transport.json_text import encode_trusted

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 from msgspec.structs import replace
 
+from uring.client.calls.keys import KeyCalls, read_pages
 from uring.client.errors import InvalidValue
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.editing.changes import BULK_BATCH, TimerUpdate, change_timers
-from uring.client.key_calls import KeyCalls, read_pages
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys

@@ -24,15 +24,15 @@ from itertools import islice
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
+from uring.client.calls.keys import read_pages
+from uring.client.calls.values import Value, from_json, key_from_json
 from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.queues.backlog import Backlog
 from uring.client.jobs.timers.queues.due_queue import Due
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
-from uring.client.key_calls import read_pages
 from uring.client.results import Item, Page, cursor_after
-from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.recipe_watch import Raises, RecipeWatch
 from uring.client.watches.watch import Change
 from uring.core.recipes.due_times import TIME_MAX

@@ -14,10 +14,10 @@ from zlib import crc32
 
 from attrs import define, field
 
+from uring.client.calls.values import Value, from_json, key_from_json
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.results import Page
-from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.recipe_watch import Raises, RecipeWatch
 from uring.client.watches.watch import Change
 from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES

@@ -1,7 +1,7 @@
 """The names that are the same in all three clients.  Only type checkers import this."""
 
 from uring.client.assignments.assignments import AssignmentInfo as AssignmentInfo
-from uring.client.fencing import LockLost as LockLost
+from uring.client.exports.errors import *  # noqa: F403
 from uring.client.health import Health as Health
 from uring.client.health import HealthProblem as HealthProblem
 from uring.client.jobs.log_filter import JobLogFilter as JobLogFilter
@@ -10,13 +10,13 @@ from uring.client.jobs.retry_options import GiveUp as GiveUp
 from uring.client.jobs.retry_options import Snooze as Snooze
 from uring.client.jobs.timers.records import Timer as Timer
 from uring.client.jobs.timers.records import TimerArguments as TimerArguments
+from uring.client.leases.fencing import LockLost as LockLost
 from uring.client.locks.elections import Leader as Leader
 from uring.client.locks.errors import LockTimeout as LockTimeout
 from uring.client.locks.errors import LockUnavailable as LockUnavailable
 from uring.client.locks.errors import SelfDeadlock as SelfDeadlock
 from uring.client.named_rings.errors import NotOwner as NotOwner
 from uring.client.named_rings.storage import VnodeStorage as VnodeStorage
-from uring.client.public_errors import *  # noqa: F403
 from uring.client.rate_limits.errors import RateLimited as RateLimited
 from uring.client.results import Item as Item
 from uring.client.results import Owner as Owner

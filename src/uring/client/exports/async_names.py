@@ -2,6 +2,7 @@
 
 from uring.client.assignments.assignment import Assignment as Assignment
 from uring.client.assignments.assignments import Assignments as Assignments
+from uring.client.exports.shared_names import *  # noqa: F403
 from uring.client.groups import Group as Group
 from uring.client.groups import Member as Member
 from uring.client.jobs.run import Run as Run
@@ -17,7 +18,6 @@ from uring.client.named_rings.worker import RingWorker as RingWorker
 from uring.client.partitions.partition import Partition as Partition
 from uring.client.partitions.partitions import Partitions as Partitions
 from uring.client.rate_limits.rate_limit import RateLimit as RateLimit
-from uring.client.shared_names import *  # noqa: F403
 from uring.client.watches.subscription import Subscription as Subscription
 from uring.client.watches.watch import Watch as Watch
 from uring.client.websocket_session import WebSocketSession as WebSocketSession
