@@ -1,23 +1,29 @@
 """Gives each key of a web application to one process.  ``integrations/asgi`` builds on this.
 
-Start with ``recorded_owners.py``.  docs/reference/router.md has the guarantees.
+A service that keeps a chat or a session in memory needs all requests for that *key* in one worker,
+the key's *owner*.  But a load balancer sends a request to any worker.  That worker is the request's
+*entry*: it finds the owner, and forwards the request over a direct connection.  An entry remembers
+owners, so the cluster is not on the path of most requests.  What it remembers can be outdated, so
+a worker refuses a request for a key that it cannot serve.  The application has not seen a refused
+request, which makes it safe for the entry to try another worker.
 
-- ``live_key.py`` runs one ownership of a key through its ``stages.py``.  ``key_table.py`` has a
-  worker's keys, and ``shared.py`` what they have in common.
-- ``endings.py`` has the rules by which a key ends, in terms of its ``uses.py``.  ``stopping.py``,
-  ``moves.py`` and ``interruptions.py`` carry them out.
-- ``capacity.py`` enforces ``max_keys``, and chooses the key that ends for a new one.
-- ``file_budget.py`` ends idle keys when ``descriptors.py`` counts too many open files.
-- ``owners.py`` is the interface through which a request finds its key's owner.
-- ``recorded_owners.py`` implements it for ``Router``: ``membership.py`` registers the worker,
-  ``records.py`` claims keys, ``releases.py`` gives them up, and ``search.py`` decides which worker
-  to ask.
-- ``ring_owners.py`` implements it for ``RingRouter``, and ``vnode_keys.py`` ties keys to vnodes.
-- ``session_owners.py`` implements it for ``SessionRouter``, whose ``tags.py`` name the
-  ``known_processes.py``.
-- ``member_owners.py`` has the base class of ``RecordedOwners`` and ``SessionOwners``.
-- ``drain.py`` decides how long a worker goes on serving before its stop.
-- ``counting`` shows operators what a worker does.
-- ``links.py`` defines connections between workers, and ``pools.py`` has those of an entry.  Only
-  these two need asyncio.  The rest runs in any runtime, and thus in the simulator.
+The three routers differ in how a key gets its owner:
+
+- With ``Router``, a worker claims the key by writing a record to the cluster, under its lease.
+- With ``RingRouter``, the owner is the worker that stores the key's vnode.
+- With ``SessionRouter``, the client returns a tag that names the process.
+
+An ownership lasts for one run of the key's lifespan, which loads the state and saves it again.
+Requests, sockets and tasks are the key's *uses*.  Normally, a key ends after it has had none for a
+while.  If its worker stops or its vnode moves, the key must end sooner, so its uses get a limited
+time to finish, and are then interrupted.  In all these cases, the lifespan exits before another
+worker can have the key.  Only after a lost lease can the next owner start before this one has
+ended, which is why each ownership has a fencing token.
+
+Start with ``owners.py``, the interface through which a request finds its owner, and
+``recorded_owners.py``, which implements it for ``Router``.  ``live_key.py`` runs one ownership, and
+``endings.py`` has the rules by which it ends.  docs/reference/router.md has the guarantees.
+
+Only the connections between workers, in ``links.py`` and ``pools.py``, need asyncio.  The rest runs
+in any runtime, and thus in the simulator.
 """
