@@ -247,11 +247,11 @@ MEMBERS = {
         "owners addresses reactor endpoints timeout trust token waiting start stop serves"
     ),
     "uring.client.ring.Vnodes": "opened frozen chunk closed begin store complete",
-    "uring.integrations.asgi.Router": "claim client app",
-    "uring.integrations.asgi.RingRouter": "leave client app",
-    "uring.integrations.asgi.SessionRouter": "client app",
+    "uring.integrations.asgi.Router": "claim is_stopping client app",
+    "uring.integrations.asgi.RingRouter": "leave is_stopping client app",
+    "uring.integrations.asgi.SessionRouter": "is_stopping client app",
     "uring.integrations.asgi.FolderStorage": "path dump load drop has_data",
-    "uring.integrations.asgi.Owned": "key state spawn release is_held token vnode",
+    "uring.integrations.asgi.Owned": "key state spawn release is_held is_stopping token vnode",
     f"{SYNC}.FolderStorage": "path dump load drop has_data",
     "uring.errors.UringError": "code status definite unconfirmed retry_after",
     "uring.server.embedded.EmbeddedNode": (

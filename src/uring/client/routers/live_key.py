@@ -100,6 +100,11 @@ class LiveKey:
         return bool(self.closed_for) or self.stage in (Stage.ENDING, Stage.RELEASING)
 
     @property
+    def is_stopping(self) -> bool:
+        """Whether the key's worker has begun to stop."""
+        return self._shared.is_stopping
+
+    @property
     def is_idle(self) -> bool:
         return self.stage is Stage.LIVE and not (self._is_needed or self.closed_for)
 

@@ -6,7 +6,7 @@ import asyncio
 import contextvars
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 from http import HTTPStatus
 
@@ -62,7 +62,23 @@ class Middleware(ABC):
         self._drain = check_seconds("drain", drain, 0, TTL_SECONDS_MAX)
         self._workers: dict[asyncio.AbstractEventLoop, AsgiWorker] = {}
         self._lifespan_loops: list[asyncio.AbstractEventLoop] = []
+        self._latest_workers: dict[asyncio.AbstractEventLoop, AsgiWorker | None] = {}
+        """Like ``_workers``, but with None during a startup, and kept until the next startup."""
         warn_if_bypassed(app, type(self).__name__)
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether this worker's stop has begun.  Any thread can read it.
+
+        It is false during a drain.  Once true, it stays so until the router starts again.  If the
+        router runs in several event loops, each of them sees its own stop, and other threads see
+        true once all of them have begun to stop.
+        """
+        latest = self._latest_workers.copy()  # another thread can change it
+        workers = list(latest.values())
+        with suppress(RuntimeError, KeyError):  # this thread has no loop, or another one
+            workers = [latest[asyncio.get_running_loop()]]
+        return bool(workers) and all(each is not None and each.is_stopping for each in workers)
 
     @abstractmethod
     def _create_owners(self) -> Owners: ...
@@ -135,6 +151,10 @@ class Middleware(ABC):
         running = self._run(scope, contextvars.copy_context())
         loop = asyncio.get_running_loop()
         self._lifespan_loops.append(loop)
+        self._latest_workers[loop] = self._workers.get(loop)
+        for each in self._latest_workers.copy():
+            if each not in self._lifespan_loops:
+                self._latest_workers.pop(each, None)
         try:
             with inside_router():
                 await ServerLifespan(running, receive, send).run(self.app, scope)
@@ -163,6 +183,7 @@ class Middleware(ABC):
             await owners.start(worker)
             stack.enter_context(worker.monitor.running())
             self._workers[loop] = worker
+            self._latest_workers[loop] = worker
             stack.callback(self._workers.pop, loop)
             if server is None:
                 stack.enter_context(on_exit_signal(worker.stop))

@@ -101,6 +101,15 @@ class Owned:
         """Whether this process still owns the key, as far as it knows.  Any thread can read it."""
         return self._live.is_held
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether this worker's stop has begun, as in :attr:`Router.is_stopping`.
+
+        A task can check it between its steps, and return before the stop cancels it.  Any thread
+        can read it.
+        """
+        return self._live.is_stopping
+
     def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run ``coroutine`` as a task, which keeps the key in this process until it finishes.
 

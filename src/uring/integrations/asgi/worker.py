@@ -151,6 +151,10 @@ class AsgiWorker:
 
     # -- stopping ----------------------------------------------------------------------------------
 
+    @property
+    def is_stopping(self) -> bool:
+        return self._table.shared.is_stopping
+
     def has_lasting_relays(self) -> bool:
         """Return whether a stop could cut a socket or a long request of another worker."""
         lasting_since = self.host.seconds() - LASTING_SECONDS
