@@ -11,11 +11,10 @@ from pathlib import Path
 from typing import Annotated
 
 import httpx
-import stopping
 import store
 from fastapi import BackgroundTasks, FastAPI, HTTPException, Query, Request
 from fastapi.responses import FileResponse, StreamingResponse
-from runner import Runner, resume
+from runner import DRAIN_SECONDS, LAST_STEP_SECONDS, Runner, resume
 from sqlalchemy.exc import OperationalError
 
 from uring.client.asyncio import TimerRun
@@ -26,7 +25,6 @@ Topic = Annotated[str, Query(pattern=r"^[^\x00]{1,100}$")]  # PostgreSQL cannot 
 
 @asynccontextmanager
 async def lifespan(api: FastAPI) -> AsyncIterator[None]:
-    stopping.watch()
     async with store.client:
         await store.create_tables()
         async with store.database:  # runs the wakeups
@@ -43,8 +41,8 @@ app = Router(
     lifespan=resume,
     client=store.client,
     ttl=10,
-    drain=stopping.DRAIN_SECONDS,
-    shutdown_timeout=stopping.LAST_STEP_SECONDS,
+    drain=DRAIN_SECONDS,
+    shutdown_timeout=LAST_STEP_SECONDS,
 )
 
 

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 import steps
-import stopping
 import store
 from seats import CRASHES_MAX, seated
 
@@ -16,6 +15,8 @@ from uring.integrations.asgi import Owned
 PAUSE_SECONDS = [0, 5, 30]  # before each attempt at a step
 STEP_TIMEOUT_SECONDS = 300
 HEARTBEAT_SECONDS = 10
+DRAIN_SECONDS = 30  # after SIGTERM, the worker's runs go on for this long
+LAST_STEP_SECONDS = 30  # and then their running steps have this long to finish
 
 logger = logging.getLogger("runs")
 
@@ -31,7 +32,7 @@ class Runner:
     async def work(self) -> None:
         try:
             await self.take_over()
-            while self.run.status == "running" and not stopping.has_begun:
+            while self.run.status == "running" and not self.owned.is_stopping:
                 if self.run.crashes >= CRASHES_MAX:
                     await self.save(status="failed", reason="The step keeps killing its process.")
                 elif self.run.errors >= len(PAUSE_SECONDS):
@@ -39,7 +40,7 @@ class Runner:
                 else:
                     await asyncio.sleep(PAUSE_SECONDS[self.run.errors])
                     async with seated(self.run.crashes):
-                        if not stopping.has_begun:
+                        if not self.owned.is_stopping:
                             await self.attempt_step()
             if self.run.status == "failed":
                 logger.error("run %s has failed: %s", self.run.id, self.run.reason)

@@ -17,7 +17,6 @@ from uuid import uuid4
 
 import runner
 import steps
-import stopping
 import store
 from sqlalchemy import event
 from sqlalchemy.orm import Session
@@ -27,8 +26,8 @@ steps.STEP_SECONDS = 0
 store.WAKE_SECONDS = float(os.environ.get("WAKE_SECONDS", store.WAKE_SECONDS))
 runner.STEP_TIMEOUT_SECONDS = float(os.environ.get("STEP_TIMEOUT", runner.STEP_TIMEOUT_SECONDS))
 runner.HEARTBEAT_SECONDS = float(os.environ.get("HEARTBEAT", runner.HEARTBEAT_SECONDS))
-stopping.DRAIN_SECONDS = float(os.environ.get("DRAIN", stopping.DRAIN_SECONDS))
-stopping.LAST_STEP_SECONDS = float(os.environ.get("LAST_STEP", stopping.LAST_STEP_SECONDS))
+runner.DRAIN_SECONDS = float(os.environ.get("DRAIN", runner.DRAIN_SECONDS))
+runner.LAST_STEP_SECONDS = float(os.environ.get("LAST_STEP", runner.LAST_STEP_SECONDS))
 example = import_module("app")  # its router reads the last two
 app = example.app
 pollers = defaultdict(asyncio.Lock)
