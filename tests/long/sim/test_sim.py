@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import builtins
+import dis
 import gc
 import os
 import subprocess
@@ -83,6 +85,14 @@ class BugTests(SynchronousTestCase):
         for name in BUGS:
             with planted(name):
                 pass
+
+    @slow
+    def test_no_bug_is_found_only_because_it_uses_an_outdated_name(self) -> None:
+        for name, edits in BUGS.items():
+            for function, code in (edit.compiled() for edit in edits):
+                steps = dis.get_instructions(code)
+                used = {step.argval for step in steps if step.opname == "LOAD_GLOBAL"}
+                self.assertEqual(used - {*function.__globals__, *vars(builtins)}, set(), name)
 
     @slow
     def test_planted_bugs_leave_no_trace(self) -> None:
