@@ -3,6 +3,7 @@
 Warnings are errors, so a link that leads nowhere ends the build.
 """
 
+import os
 import re
 import shutil
 from pathlib import Path
@@ -13,8 +14,15 @@ from sphinx.application import Sphinx
 import uring
 
 HERE = Path(__file__).parent
-CHANGELOG = "topics/changelog.markdown"
-"""The site's copy of CHANGELOG.md.  Its suffix hides it from the tests that read all pages."""
+ROOT = HERE.parent
+COPIES = {
+    ROOT / "CHANGELOG.md": HERE / "topics/changelog.markdown",
+    **{
+        page: HERE / "topics" / f"{'-'.join(page.parent.relative_to(ROOT).parts)}.markdown"
+        for page in [*ROOT.glob("bench/**/README.md"), ROOT / "tests/long/README.md"]
+    },
+}
+"""The site's copies of pages outside docs.  Their suffix hides them from the tests of all pages."""
 
 project = "uring"
 version = release = uring.__version__
@@ -43,14 +51,20 @@ linkcheck_timeout = 20
 linkcheck_ignore = [r"https?://(127\.0\.0\.1|localhost)[:/].*"]
 
 
-def with_changelog_links(text: str) -> str:
-    """Point a page's links to the changelog at the site's copy."""
-    return text.replace("../CHANGELOG.md", CHANGELOG)
+def with_site_links(text: str, source: Path, destination: Path) -> str:
+    """Adapt the links of a page from the folder ``source`` to its folder on the site."""
+
+    def adapt(link: re.Match[str]) -> str:
+        target = Path(os.path.normpath(source / link[0]))
+        return Path(os.path.relpath(COPIES.get(target, target), destination)).as_posix()
+
+    return re.sub(r"(?<=\]\()[\w./-]+(?=[#)])", adapt, text)
 
 
 def topics(index: str) -> dict[str, tuple[str, list[str]]]:
     """Return the title and the pages of each list in ``index``, by the name of its own page."""
-    lists = re.findall(r"^###? (.*)\n\n((?:- .*\n)+)", with_changelog_links(index), re.MULTILINE)
+    index = with_site_links(index, HERE, HERE)
+    lists = re.findall(r"^###? (.*)\n\n((?:- .*\n)+)", index, re.MULTILINE)
     return {
         "topics/" + re.sub(r"\W+", "-", title.lower()): (
             title,
@@ -70,10 +84,11 @@ def write_topics(app: Sphinx) -> None:
         (HERE / f"{name}.rst").write_text(text)
 
 
-def write_changelog(app: Sphinx) -> None:
-    text = (HERE.parent / "CHANGELOG.md").read_text("utf-8")
-    text = re.sub(r"\]\((?!\w+:|#)", "](../../", text).replace("](../../docs/", "](../")
-    (HERE / CHANGELOG).write_text(text, "utf-8")
+def write_copies(app: Sphinx) -> None:
+    """Copy the pages outside docs.  As orphans, they need no entry in the sidebar."""
+    for page, copy in COPIES.items():
+        text = with_site_links(page.read_text("utf-8"), page.parent, copy.parent)
+        copy.write_text(f"---\norphan: true\n---\n{text}", "utf-8")
 
 
 def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
@@ -87,14 +102,15 @@ def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
             source[0] += f"\n```{{toctree}}\n:hidden:\n{caption}\n{pages}\n```\n"
 
 
-def link_changelog(app: Sphinx, name: str, source: list[str]) -> None:
-    source[0] = with_changelog_links(source[0])
+def link_copies(app: Sphinx, name: str, source: list[str]) -> None:
+    folder = (HERE / name).parent
+    source[0] = with_site_links(source[0], folder, folder)
 
 
 def setup(app: Sphinx) -> None:
     # Pygments has no lexer for HAProxy.  The tests find its block in the manual by this name.
     app.add_lexer("haproxy", TextLexer)
     app.connect("builder-inited", write_topics)
-    app.connect("builder-inited", write_changelog)
+    app.connect("builder-inited", write_copies)
     app.connect("source-read", add_navigation)
-    app.connect("source-read", link_changelog)
+    app.connect("source-read", link_copies)

@@ -1,7 +1,7 @@
 """Tests of real worker processes that share partitions: ``tox -e partitions``.
 
 Each worker logs the periods in which it was certain that it owned a partition. Two workers' periods
-must never overlap for the same partition. docs/performance.md describes the timed scenarios. The
+must never overlap for the same partition. tests/long/README.md describes the timed scenarios. The
 other scenarios are:
 
 - ``join``: when a worker joins or leaves, as few partitions as possible may move, and the others
