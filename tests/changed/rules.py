@@ -36,6 +36,7 @@ EXAMPLE_TESTS = {
     "README.md": "test_the_readme_and_then_the_daemon_page_work_in_one_folder",
     "docs/daemon.md": "test_the_readme_and_then_the_daemon_page_work_in_one_folder",
     "docs/operations/production.md": "test_the_drill_restores_the_service_of_the_checklist",
+    "docs/reference/ring.md": "test_mring",
     "docs/tutorial.md": "test_the_examples_of_the_tutorial_work",
 }
 

@@ -133,6 +133,9 @@ class PageTests(ReaderTestCase):
         reader.follow(Block("console", "$ uring up -- uring get color\nblue"))
         reader.finish()
 
+    def test_mring(self):
+        self.read("docs/reference/ring.md")
+
     def test_ring_data(self):
         def copy_service(reader):
             shutil.copy(ROOT / "examples/sharded_store/service.py", reader.folder)
@@ -236,7 +239,7 @@ class PlumbingTests(SynchronousTestCase):
     def test_no_guide_shows_a_command_that_serves_only_its_test(self):
         found = [
             f"{path.name}: {command.line}"
-            for path in GUIDES
+            for path in [*GUIDES, ROOT / "docs/reference/ring.md"]
             for block in blocks(path.read_text("utf-8"))
             for command in block.commands
             if PLUMBING.search(command.line)
