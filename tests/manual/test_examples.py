@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from urllib.request import ProxyHandler, build_opener
 
+from click import Context
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.manual.base import WEB_PORT, ReaderTestCase
@@ -16,6 +17,7 @@ from tests.selection import slow
 from tests.support.buckets.servers import shared_moto
 from tests.support.waiting import WAIT_SECONDS
 from uring.cli.commands.watch import watch
+from uring.cli.main import main
 from uring.request_handlers.encoding.watch_events import CHANNELS
 
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
@@ -158,7 +160,7 @@ class PageTests(ReaderTestCase):
 
         self.read("docs/guides/ring-resize.md", prepare=copy_script, adapt=after_backup_guide)
 
-    def test_ring_recovery(self):
+    def test_ring_drill(self):
         """The backup's interval and the silence before a takeover are shortened."""
 
         def write_command(reader):
@@ -169,7 +171,7 @@ class PageTests(ReaderTestCase):
             page = page.replace("<!-- stop:", f"```bash\n{AWAIT_BACKUP}\n```\n<!-- stop:")
             return after_backup_guide(page.replace("$ good=", f"$ {AWAIT_BACKUP}; sleep 1; good="))
 
-        self.read("docs/guides/ring-recovery.md", prepare=write_command, adapt=adapt)
+        self.read("docs/guides/ring-drill.md", prepare=write_command, adapt=adapt)
 
     def test_the_drill_restores_the_service_of_the_checklist(self):
         """Production keeps running, and a folder stands for its bucket."""
@@ -189,7 +191,7 @@ class PageTests(ReaderTestCase):
                 r"aws s3 sync .*\n.*aws s3 sync .*", "rm -rf copy; cp -a bucket copy", page
             )
             page = re.sub(r"-- uring (?=.*--everything)", "-- python hurried.py ", page)
-            return page.replace("## After a loss", BEFORE_DRILL)
+            return page.replace("## Rehearse a restore", BEFORE_DRILL)
 
         self.read("docs/operations/production.md", False, write_files, adapt)
 
@@ -233,6 +235,21 @@ class CopyTests(SynchronousTestCase):
         source = (ROOT / "examples/tenants/app.py").read_text("utf-8")
         _docstring, code = source.split('"""\n\n', 1)
         self.assertEqual(guide("ring.md")[0].text, f"# app.py\n{code}")
+
+
+class RecoveryPageTests(SynchronousTestCase):
+    def test_each_complete_command_has_valid_options(self):
+        """The page has no blocks to run, because its steps need a real loss."""
+        page = (ROOT / "docs/guides/ring-recovery.md").read_text("utf-8")
+        lines = re.findall(r"uring ring (\w+) ([^`]+)`", page)
+        self.assertGreater(len(lines), 20)
+        ring = main.get_command(Context(main), "ring")
+        for name, arguments in lines:
+            command = ring.get_command(Context(ring), name)
+            given, extra, _ = command.make_parser(Context(command)).parse_args(arguments.split())
+            required = {each.name for each in command.params if each.required}
+            self.assertEqual((required - given.keys(), extra), (set(), []), arguments)
+            self.assertIn("--ring tenants", arguments)
 
 
 class PlumbingTests(SynchronousTestCase):
