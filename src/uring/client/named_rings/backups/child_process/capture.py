@@ -2,11 +2,11 @@
 
 The program keeps writing meanwhile, so each kind of file needs its own way to a consistent copy:
 
-- The *set* has all ordinary files.  They may depend on each other, so they are copied together, and
-  only if none of them changes meanwhile.
+- The *set* has all ordinary files.  A mix of old and new ones would corrupt a store such as
+  LevelDB, so they count only if none of them appears, changes or vanishes between two listings.
 - Each SQLite *database* is copied on its own, and checked for damage.
-- Each *independent* file, as named by ``backup_independent``, is copied on its own, after the
-  databases that may refer to it.
+- Each *independent* file, as named by ``backup_independent``, is copied on its own.  A database
+  may refer to it, so that happens both before and after the databases.
 
 A changed file is copied to scratch space first, and from there into the backup.  One that cannot be
 copied is *stale*: the new manifest keeps its previous entry, and says why.
@@ -271,6 +271,7 @@ class Listing:
             return _read_start(f"{database_path}-shm").startswith(_WAL_INDEX_HEADER)
 
     def _is_database(self, name: str, path: str, status: os.stat_result) -> bool:
+        """A database has SQLite's header, or was one in the previous pass."""
         known = self._known.get(name)
         if known is not None and known.status == status_text(status):
             return known.is_database
@@ -321,6 +322,7 @@ class Contents:
         return os.path.join(self._folder, path_of(name))
 
     def unchanged(self, name: str, status: os.stat_result, log: str = "") -> Entry | None:
+        """Return a file's entry if its status and its log are the same, and its chunks exist."""
         entry = self.entries.get(name) or self.previous.get(name)
         if entry is None or (entry.status, entry.log) != (status_text(status), log):
             return None

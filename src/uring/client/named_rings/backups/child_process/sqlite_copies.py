@@ -4,7 +4,24 @@ A connection would keep the application's last ``close()`` from folding the log 
 renaming, copying or replacing that file would then lose commits.  So this copies the file and then
 its log or journal, which gives what a crash could have left, and lets SQLite recover the copy.
 
-An attempt counts only if the database has held still.  Later attempts help it to, with read locks.
+An attempt counts only if, after each chunk:
+
+- the file still has its name and its journal mode;
+- the header of the log or journal is unchanged, so that it has not started again;
+- the file is unchanged, or the same log still has its name, and so has every page that a checkpoint
+  has written.
+
+Without a log, no writer may have the exclusive lock when the attempt begins.  As in SQLite, a
+journal is hot if it has a header, and nobody has the reserved lock.
+
+The first attempt takes no lock.  Later ones take read locks, to help the database hold still:
+
+- With WAL, from the second attempt on, a lock in the log's index defers checkpoints.
+- Without WAL, from the fourth on, the database's shared lock makes writers wait.
+- After two failed passes, the *last resort* takes the shared lock with WAL too.  Like a connection,
+  it makes the last ``close()`` leave its log.
+
+A write lock would fail programs that have no busy timeout, so none is ever taken.
 """
 
 from __future__ import annotations

@@ -4,11 +4,19 @@ A pass updates a mirror in one of two ways:
 
 - A *comparison* reads the whole database, and writes only the blocks that differ.  The result has
   the same bytes as a new copy, and is recovered and checked like one.
-- If the database's file is unchanged, and its write-ahead log has only grown, applying that log is
-  enough.  Such a state is not checked, so a comparison follows within ten minutes.
+- *Applying the log* is enough if the database's file is as it was at the last comparison, and its
+  write-ahead log still begins with the bytes that were applied last.  That comparison must have
+  passed the check less than ten minutes ago, and the backup must have an earlier state.
 
-Either way, only the chunks that were written to are hashed again.  Mirrors are a cache: whatever
-happens to one, the pass can fall back to a new copy.
+Either way, only the chunks that were written to are hashed again.
+
+A state from the log alone is not checked, so its entry names the last checked state, which pruning
+keeps.  A comparison follows within ten minutes, even if nothing changes.  An owner with a release
+up to 0.18.0 ignores that field, and keeps only the tenure's last manifest.
+
+Mirrors are a cache.  After an error, a failed check, or another program's change to a mirror, the
+pass deletes it, and makes a new copy.  Only a write during one of this process's own goes
+unnoticed, until the next comparison.
 """
 
 from __future__ import annotations

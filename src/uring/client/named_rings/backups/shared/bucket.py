@@ -3,6 +3,9 @@
 :class:`BucketStore` retries requests, and limits them to what the link carries.
 :class:`BucketClient` makes them with obstore, which only this module imports.  obstore ignores or
 obscures many mistakes, so the settings are checked first, and each failure gets a cause.
+
+After any failure of a conditional PUT, the store reads the object.  Its own bytes mean success,
+other bytes mean that another worker was faster, and no object means a retry.
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ chunks.
 - ``VNODE/N.json``: a :class:`Manifest`.  The one with the highest number counts.
 - ``VNODE/N-SHA256``: a chunk, which was first stored for the manifest N.
 - ``VNODE/N-*.tmp``: a staged chunk or manifest in a folder, or a :class:`Fence` in a bucket.
+- ``.probe``: in a bucket, the object that tests conditional PUT.
+
+Manifests and progress files are JSON, wrapped together with their SHA-256.  A manifest names its
+backup, vnode and number, so a misplaced one counts as damaged.
 """
 
 from __future__ import annotations
@@ -285,7 +289,11 @@ def check_ring(backup: str, header: Header, ring: str) -> None:
 class Fence(NamedTuple):
     """An empty object with a staged file's name, which pruning deletes before it frees a number.
 
-    So while it exists, no number above the highest in a later listing has been freed.
+    So while it exists, no number above the highest in a later listing has been freed, and a
+    conditional PUT that succeeds is no stray.  That saves a large vnode a listing after each pass.
+
+    Releases up to 0.18.0 delete a fence in parallel with manifests, but have already tried to
+    delete it in the pruning that retired those.
     """
 
     name: str
