@@ -22,7 +22,7 @@ from tests.client.all_classes.ring_fixture import (
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Conflict, LockLost, NotFound, NotOwner, Unavailable
-from uring.client.named_rings import sending
+from uring.client.named_rings import handoff_sender
 from uring.client.named_rings import stored_state as directory_module
 from uring.client.workers.channel import PIECE_BYTES_MAX
 from uring.core.recipes.partitions import partition_number
@@ -307,11 +307,11 @@ class RingTests(RingFixture):
         large = range(56, 60)
         first_data = Pieces()
         first_data.data = {vnode: [b"data"] for vnode in large}
-        self.patch(sending, "CLOSED_SECONDS_MAX", sending.CLOSED_SECONDS)
+        self.patch(handoff_sender, "CLOSED_SECONDS_MAX", handoff_sender.CLOSED_SECONDS)
 
         def dump_slowly(method, vnode):
             if method == "dump" and vnode in large:
-                time.sleep(2 * sending.CLOSED_SECONDS)
+                time.sleep(2 * handoff_sender.CLOSED_SECONDS)
 
         first_data.before = dump_slowly
         self.start_worker("a", first_data, parallel=1)

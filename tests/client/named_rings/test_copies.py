@@ -9,7 +9,7 @@ from tests.long.sim.rings.machine import TTL
 from tests.selection import slow
 from uring.client.named_rings import membership
 from uring.client.named_rings.calls import RingCalls
-from uring.client.named_rings.sending import Handoffs, Transfer
+from uring.client.named_rings.handoff_sender import Handoffs, Transfer
 from uring.client.named_rings.storage import Storage
 from uring.client.named_rings.stored_state import StoredState
 from uring.client.workers.errors import StepFailed

@@ -3,7 +3,7 @@
 from tests.client.named_rings.scenario import Scenario
 from tests.selection import slow
 from uring.client.named_rings.errors import FilesInUse, StorageRefused
-from uring.client.named_rings.sending import SHORT_SECONDS
+from uring.client.named_rings.handoff_sender import SHORT_SECONDS
 from uring.client.named_rings.stored_state import StoredState
 from uring.core.recipes.rings import CopyState
 

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from tests.client.named_rings.scenario import SIZE, Peer, Scenario
-from uring.client.named_rings import receiving
+from uring.client.named_rings import handoff_receiver
 from uring.client.workers.channel import (
     BATCH_MAX,
     STRANGER_BYTES,
@@ -70,7 +70,7 @@ class ReceiverTests(Scenario):
             self.assert_fails(StepFailed, "unknown ones", offering)
 
     def test_an_offer_of_too_many_vnodes_is_refused(self):
-        self.patch(receiving, "BATCH_MAX", 1)
+        self.patch(handoff_receiver, "BATCH_MAX", 1)
         offering = self.peer.offer(self.greet(), dict.fromkeys(range(2), self.generation))
         self.assert_fails(StepFailed, "too many vnodes", offering)
 

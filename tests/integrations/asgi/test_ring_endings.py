@@ -29,7 +29,7 @@ from tests.selection import slow
 from tests.support.servers import HOST
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_SECONDS
-from uring.client.named_rings.sending import Transfer
+from uring.client.named_rings.handoff_sender import Transfer
 from uring.client.routers import endings, moves
 from uring.client.routers.refusal import STOPPING
 from uring.integrations.asgi.exchange import BrokenResponse

@@ -33,8 +33,8 @@ from tests.support.waiting import WAIT_SECONDS
 from uring.client.asyncio import Client
 from uring.client.named_rings import stored_state
 from uring.client.named_rings.errors import JoinRefused
+from uring.client.named_rings.handoff_sender import Transfer
 from uring.client.named_rings.membership import Membership
-from uring.client.named_rings.sending import Transfer
 from uring.client.routers import endings, moves, ring_owners
 from uring.client.routers.links import SILENCE_SECONDS
 from uring.client.workers.channel import Channel, Hello

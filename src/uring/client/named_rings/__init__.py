@@ -10,7 +10,7 @@ Start with ``ring.py`` and ``worker.py``, the public classes.  Then follow a wor
    ``stored_state.py``.  ``follower.py`` watches the ring's state.
 2. ``rules.py`` decides what to do with each vnode, and ``copies.py`` starts ``tasks.py`` for that.
 3. ``serving.py`` lets the program use a vnode, while its gate in ``gates.py`` is open.
-4. ``sending.py`` and ``receiving.py`` move a vnode, through the program's ``storage.py``.
+4. ``handoff_sender.py`` and ``handoff_receiver.py`` move a vnode, through ``storage.py``.
 5. ``orders.py`` loads a vnode from the backup, if an operator says so.
 
 ``folders`` is a ready-made storage for files, and ``backups`` backs those up.  ``RingMember``, the

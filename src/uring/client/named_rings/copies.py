@@ -16,10 +16,10 @@ from typing import Literal
 from msgspec.structs import replace
 
 from uring.client.named_rings import rules
+from uring.client.named_rings.handoff_sender import Handoffs
 from uring.client.named_rings.orders import Loads
 from uring.client.named_rings.resources import Resources, Session
 from uring.client.named_rings.rules import Action, Situation
-from uring.client.named_rings.sending import Handoffs
 from uring.client.named_rings.tasks import Retries, WorkerTasks
 from uring.client.workers.errors import StepFailed
 from uring.core.recipes.problems import FAILING_STEP

@@ -17,9 +17,9 @@ from typing import TypeAlias, TypeVar
 from uring.client.named_rings import rules
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.gates import POLL_SECONDS
+from uring.client.named_rings.handoff_sender import create_drain_policy
 from uring.client.named_rings.resources import Resources, Session
 from uring.client.named_rings.rules import Action, Situation
-from uring.client.named_rings.sending import create_drain_policy
 from uring.client.named_rings.storage import BackupSource, Load
 from uring.client.named_rings.tasks import Retries, WorkerTasks
 from uring.client.workers.errors import SessionEnded, StepFailed

@@ -22,9 +22,9 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.client.leases.renewal import RELEASE_SECONDS
 from uring.client.named_rings.errors import JoinRefused
 from uring.client.named_rings.follower import RingFollower
+from uring.client.named_rings.handoff_receiver import Reception
 from uring.client.named_rings.membership import Membership
 from uring.client.named_rings.options import JoinOptions
-from uring.client.named_rings.receiving import Reception
 from uring.client.named_rings.resources import Resources, RouterHooks, Session
 from uring.client.named_rings.serving import Admission, AsyncBlock, BlockingBlock
 from uring.client.named_rings.storage import Binding, VnodeStorage, explaining_denial

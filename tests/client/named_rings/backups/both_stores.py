@@ -8,8 +8,8 @@ from pathlib import PurePosixPath
 from tests.selection import slow
 from tests.support.buckets.proxy import running_proxy
 from tests.support.buckets.servers import shared_moto
-from uring.client.named_rings.backups.shared import bucket, stores
-from uring.client.named_rings.backups.shared.bucket import BucketStaging, BucketStore
+from uring.client.named_rings.backups.shared import bucket_store, stores
+from uring.client.named_rings.backups.shared.bucket_store import BucketStaging, BucketStore
 
 
 class ObjectPath:
@@ -96,8 +96,8 @@ class _LikeFolder(InBucket):
     """Each pass looks at the backup and prunes it, so that the same steps have the same effects."""
 
     def create_backup(self):
-        self.patch(bucket, "PRUNE_SECONDS", 0)
-        self.patch(bucket, "REMEMBER_SECONDS", 0)
+        self.patch(bucket_store, "PRUNE_SECONDS", 0)
+        self.patch(bucket_store, "REMEMBER_SECONDS", 0)
         self.patch(BucketStore, "has_late_writes", False)
         self.prune_in_the_calling_thread()
         self.patch(BucketStaging, "add_chunk", _add_chunk_and_wait)

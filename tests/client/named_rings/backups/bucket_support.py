@@ -12,8 +12,8 @@ from tests.client.named_rings.folders.support import FolderTestCase
 from tests.support.buckets.endpoints import ACCESS_KEY, SECRET_KEY
 from tests.support.buckets.faults import refusal
 from tests.support.buckets.proxy import running_proxy
-from uring.client.named_rings.backups.shared import bucket
-from uring.client.named_rings.backups.shared.bucket import PRUNE_SECONDS
+from uring.client.named_rings.backups.shared import bucket_store
+from uring.client.named_rings.backups.shared.bucket_store import PRUNE_SECONDS
 from uring.client.named_rings.backups.shared.location import open_store
 from uring.client.named_rings.errors import BucketError
 
@@ -70,8 +70,8 @@ class MessageTestCase(FolderTestCase):
         self.proxy.handle = lambda request: refusal(404, "NoSuchKey")
         self.enterContext(self.proxy.endpoint.selected())
         os.environ["AWS_SESSION_TOKEN"] = TOKEN
-        self.patch(bucket, "PAUSES", ())
-        self.patch(bucket, "RETRIES", {**bucket.RETRIES, "max_retries": 0})
+        self.patch(bucket_store, "PAUSES", ())
+        self.patch(bucket_store, "RETRIES", {**bucket_store.RETRIES, "max_retries": 0})
 
     def assert_no_secret(self, text):
         self.assertEqual([it for it in (ACCESS_KEY, SECRET_KEY, TOKEN) if it in text], [])

@@ -15,8 +15,8 @@ from tests.support.buckets.faults import SLOW_DOWN, refusal
 from tests.support.buckets.proxy import Reply, running_proxy
 from uring.cli import exit_codes
 from uring.cli.main import main
-from uring.client.named_rings.backups.shared import bucket, location
-from uring.client.named_rings.backups.shared.bucket import explain, read_client_options
+from uring.client.named_rings.backups.shared import bucket_store, location
+from uring.client.named_rings.backups.shared.bucket_store import explain, read_client_options
 from uring.client.named_rings.backups.shared.location import open_store
 from uring.client.named_rings.backups.shared.options import backup_of
 from uring.client.named_rings.errors import BucketError
@@ -114,7 +114,7 @@ class ReplyTests(MessageTestCase):
         ended = Event()
         self.addCleanup(ended.set)
         self.proxy.handle = lambda request: ended.wait() and None
-        self.patch(bucket, "SILENCE_SECONDS", 0.05)
+        self.patch(bucket_store, "SILENCE_SECONDS", 0.05)
         self.assertTrue(self.assert_names("timed out").is_temporary)
 
     def test_a_closed_port_is_named(self):

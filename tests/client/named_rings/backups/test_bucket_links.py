@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from tests.client.named_rings.backups.bucket_support import URL, MessageTestCase
 from tests.support.buckets.proxy import Reply
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.named_rings.backups.shared import bucket
-from uring.client.named_rings.backups.shared.bucket import STALLED_RETRIES, THREADS
+from uring.client.named_rings.backups.shared import bucket_store
+from uring.client.named_rings.backups.shared.bucket_store import STALLED_RETRIES, THREADS
 from uring.client.named_rings.backups.shared.format import CHUNK_BYTES
 from uring.client.named_rings.backups.shared.location import open_store
 from uring.client.named_rings.errors import BucketError
@@ -25,7 +25,7 @@ class LinkTests(MessageTestCase):
     def setUp(self):
         super().setUp()
         self.now = 0
-        self.patch(bucket, "time", SimpleNamespace(monotonic=lambda: self.now))
+        self.patch(bucket_store, "time", SimpleNamespace(monotonic=lambda: self.now))
         self.store = open_store(URL)
         self.threads = self.enterContext(ThreadPoolExecutor(THREADS))
         self.requests = []
@@ -79,9 +79,9 @@ class LinkTests(MessageTestCase):
         self.assertEqual(self.most_in_parallel(self.upload, CHUNK_BYTES / SLOW_RATE), 1)
 
     def test_small_uploads_share_a_slow_link_only_as_far_as_their_timeout_allows(self):
-        size = bucket.SMALL_BYTES
+        size = bucket_store.SMALL_BYTES
         count = self.most_in_parallel(lambda: self.upload(bytes(size)), size / SLOW_RATE)
-        self.assertLess(count * size / SLOW_RATE, bucket.SILENCE_SECONDS)
+        self.assertLess(count * size / SLOW_RATE, bucket_store.SILENCE_SECONDS)
 
     def test_quick_small_uploads_do_not_make_a_slow_link_look_fast(self):
         self.most_in_parallel(lambda: self.upload(bytes(1000)), 0)

@@ -9,7 +9,7 @@ from tests.client.named_rings.backups.support import HOUR
 from tests.client.named_rings.folders.support import content
 from tests.selection import slow
 from uring.client.named_rings.backups.child_process.manifests import OwnedVnode
-from uring.client.named_rings.backups.shared.bucket import PRUNE_SECONDS, BucketStore
+from uring.client.named_rings.backups.shared.bucket_store import PRUNE_SECONDS, BucketStore
 from uring.client.named_rings.errors import BackupError
 
 PAGE_NAMES = 4

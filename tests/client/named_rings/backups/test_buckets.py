@@ -22,7 +22,7 @@ from tests.selection import slow
 from tests.support.buckets.faults import refusal
 from tests.support.buckets.proxy import Reply
 from uring.client.named_rings.backups.child_process.capture import Capture
-from uring.client.named_rings.backups.shared.bucket import PRUNE_SECONDS
+from uring.client.named_rings.backups.shared.bucket_store import PRUNE_SECONDS
 from uring.client.named_rings.backups.shared.messages import Done, Download, Identify, StoreProgress
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders.swapping import PREFETCHED_NAME, Swap

@@ -8,7 +8,7 @@ from twisted.internet.task import Clock
 from tests.client.named_rings.backups.both_stores import InBucket
 from tests.client.named_rings.folders.support import FolderTestCase
 from tests.support.buckets.faults import CONFLICT, SLOW_DOWN, refusal, with_short_page
-from uring.client.named_rings.backups.shared import bucket
+from uring.client.named_rings.backups.shared import bucket_store
 from uring.client.named_rings.backups.shared.location import open_store
 from uring.client.named_rings.errors import BackupError, Overtaken
 
@@ -68,7 +68,9 @@ class BucketStoreTests(StoreContract, InBucket, FolderTestCase):
         super().setUp()
         self.backup = self.create_backup()
         self.store = open_store(str(self.backup))
-        self.patch(bucket, "time", SimpleNamespace(monotonic=lambda: 0, sleep=lambda seconds: None))
+        self.patch(
+            bucket_store, "time", SimpleNamespace(monotonic=lambda: 0, sleep=lambda seconds: None)
+        )
 
     def answer_first_put(self, reply, is_stored=False):
         def handle(request):
@@ -109,14 +111,16 @@ class BucketStoreTests(StoreContract, InBucket, FolderTestCase):
 
     def test_a_request_that_has_used_up_its_time_is_not_retried(self):
         def handle(request):
-            clock.advance(bucket.RETRY_SECONDS)
+            clock.advance(bucket_store.RETRY_SECONDS)
             return CONFLICT
 
         clock = Clock()
-        self.patch(bucket, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance))
+        self.patch(
+            bucket_store, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance)
+        )
         self.proxy.handle = handle
         self.assert_fails(BackupError, "409", self.store.read, "name")
-        self.assertEqual(clock.seconds(), bucket.RETRY_SECONDS)
+        self.assertEqual(clock.seconds(), bucket_store.RETRY_SECONDS)
 
     def test_no_manifest_is_published_without_all_of_its_chunks(self):
         denied = refusal(403, "AccessDenied")

@@ -73,7 +73,7 @@ BUGS = {
     "other-bytes": Bug(
         "a failed PUT counts as a success because the object exists",
         late_put_takes_the_number,
-        [Edit("shared/bucket.py", "self.read(name) == data", "bool(self.read(name))")],
+        [Edit("shared/bucket_store.py", "self.read(name) == data", "bool(self.read(name))")],
     ),
     "stray-read": Bug(
         "a restore can choose a stray",

@@ -7,10 +7,12 @@ from tests.long.backups.site import Site, running_site
 from tests.support.buckets.endpoints import without_aws
 from tests.support.buckets.proxy import running_proxy
 from tests.support.buckets.servers import running_moto
-from uring.client.named_rings.backups.shared.bucket import PRUNE_SECONDS
+from uring.client.named_rings.backups.shared.bucket_store import PRUNE_SECONDS
 
-FREQUENT_PRUNING = Edit("shared/bucket.py", f"PRUNE_SECONDS = {PRUNE_SECONDS}", "PRUNE_SECONDS = 3")
-ALWAYS_FENCES = Edit("shared/bucket.py", "page_names = 1000", "page_names = 1")
+FREQUENT_PRUNING = Edit(
+    "shared/bucket_store.py", f"PRUNE_SECONDS = {PRUNE_SECONDS}", "PRUNE_SECONDS = 3"
+)
+ALWAYS_FENCES = Edit("shared/bucket_store.py", "page_names = 1000", "page_names = 1")
 
 
 class BucketSite(Site):

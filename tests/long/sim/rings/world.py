@@ -26,7 +26,7 @@ from tests.long.sim.rings.storage import Storage
 from tests.long.sim.syncs import patch_file_system
 from tests.long.sim.world import World
 from uring.client import context
-from uring.client.named_rings import sending, state_file
+from uring.client.named_rings import handoff_sender, state_file
 from uring.client.routers import endings
 from uring.core.recipes.rings import FORMAT_VERSION
 
@@ -130,7 +130,7 @@ class RingWorld(World):
             if self.key_options is not None:
                 stack.enter_context(patch.multiple(endings, **ENDING_TIMES))
             if self.cuts_batches:
-                stack.enter_context(patch.object(sending, "OVERRUN_MAX", 0.01))
+                stack.enter_context(patch.object(handoff_sender, "OVERRUN_MAX", 0.01))
             yield
 
     def _form(self):

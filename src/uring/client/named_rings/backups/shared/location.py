@@ -44,7 +44,7 @@ def locate(backup: str) -> str:
 
 def open_store(location: str, heartbeat: Callable[[], None] = lambda: None) -> Store:
     if is_bucket(location):
-        from uring.client.named_rings.backups.shared.bucket import BucketStore
+        from uring.client.named_rings.backups.shared.bucket_store import BucketStore
 
         return BucketStore(location, heartbeat)
     from uring.client.named_rings.backups.shared.stores import FolderStore

@@ -1,6 +1,6 @@
 """The interface of a place that holds a backup, and its implementation for a folder.
 
-Only a :class:`Store` calls the file system or S3 for a backup.  ``bucket.py`` has the other
+Only a :class:`Store` calls the file system or S3 for a backup.  ``bucket_store.py`` has the other
 implementation, and ``location.py`` chooses between the two.
 """
 

@@ -1,7 +1,7 @@
 """The sending end of a handoff, which moves vnodes to another worker.
 
 :class:`Handoffs` decides which vnodes are sent next, and how many at a time.  A :class:`Transfer`
-is one attempt to hand such a batch over.  ``receiving.py`` has the other end.
+is one attempt to hand such a batch over.  ``handoff_receiver.py`` has the other end.
 
 A batch is sized from the previous one.  If it takes too long, it leaves its remaining vnodes to the
 next batch.  After a failure, a vnode gets twice the timeouts, so that a slow vnode succeeds
