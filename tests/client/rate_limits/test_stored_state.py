@@ -21,12 +21,12 @@ from uring.client import RateLimited, delete_op
 from uring.core.recipes.rate_limits import PREFIX
 
 MODULES = ("recipes.rate_limits", "client.rate_limits.storage", "client.rate_limits.rate_limit")
-MOVED = re.compile(rb"from uring\.(runtime|inputs|batching|recipes(?!\.rate_limits))")
+MOVED = {
+    rb"uring\.(runtime|inputs|batching)": rb"uring.utils.\1",
+    rb"uring\.recipes(?!\.rate_limits)": rb"uring.core.recipes",
+    rb"uring\.client\.(cluster_time|values)": rb"uring.client.calls.\1",
+}
 """The release's imports of modules that are now in another package."""
-
-
-def moved(match):
-    return b"from uring.%b.%b" % (b"core" if match[1] == b"recipes" else b"utils", match[1])
 
 
 def rate_limit_of_release(commit):
@@ -40,7 +40,9 @@ def rate_limit_of_release(commit):
             except (OSError, subprocess.CalledProcessError):
                 raise SkipTest("needs the history of the repository") from None
             module = sys.modules[f"uring.{name}"] = ModuleType(f"uring.{name}")
-            exec(compile(MOVED.sub(moved, source), f"{commit}:{path}", "exec"), vars(module))
+            for old, new in MOVED.items():
+                source = re.sub(b"from " + old, b"from " + new, source)
+            exec(compile(source, f"{commit}:{path}", "exec"), vars(module))
     return module.RateLimit
 
 
