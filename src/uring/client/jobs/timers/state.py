@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 
-@define(eq=False)
+@define(eq=False, kw_only=True)
 class WorkerState:
     context: Context
     name: str

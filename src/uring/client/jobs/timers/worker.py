@@ -84,18 +84,18 @@ class TimerWorker(JobSession):
         self._selection = Selection(context, name, limits, queue, in_thread)
         self._pause = PauseFollower(context, keys, self._note_news)
         self._shared = WorkerState(
-            context,
-            name,
-            keys,
-            job,
-            self,
-            self._selection,
-            self._exchange,
-            in_thread,
-            data_type,
-            self._pause,
-            self._unusable,
-            TracebackBudget(self.runtime.seconds),
+            context=context,
+            name=name,
+            keys=keys,
+            job=job,
+            session=self,
+            selection=self._selection,
+            exchange=self._exchange,
+            in_thread=in_thread,
+            data_type=data_type,
+            pause=self._pause,
+            unusable=self._unusable,
+            tracebacks=TracebackBudget(self.runtime.seconds),
         )
         self._orphans = OrphanRecovery(self._shared)
         self._cleanup = HistoryCleanup(self._shared)
