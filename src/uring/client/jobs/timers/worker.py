@@ -75,14 +75,14 @@ class TimerWorker(JobSession):
         self._claim_class = claim_class
         self._process = process_name()
         self._numbers = count(1)
-        self._exchange = Exchange(self, self._note_news)
+        self._exchange = Exchange(self, self._wake_loop)
         in_thread: InThread = self.runtime._run_in_thread
         if context.reuses_threads:
             in_thread = ReusedThreads(in_thread).run
         self._unusable = UnusableTimers(context, self.clock, name)
-        queue = FairQueue(context, self, keys, limits, self._unusable, self._note_news)
+        queue = FairQueue(context, self, keys, limits, self._unusable, self._wake_loop)
         self._selection = Selection(context, name, limits, queue, in_thread)
-        self._pause = PauseFollower(context, keys, self._note_news)
+        self._pause = PauseFollower(context, keys, self._wake_loop)
         self._shared = WorkerState(
             context=context,
             name=name,
@@ -102,11 +102,12 @@ class TimerWorker(JobSession):
         self._hanging_jobs = HangingJobs(self._shared, limits.concurrency)
         self._full_marker = FullMarker(self._shared)
         self._full_workers: Iterable[str] = ()
-        self._suspects: list[Due] = []
+        self._awaiting_isolation: list[Due] = []
         """Due timers that keep crashing, and wait because only one such timer runs at a time."""
         self._claimed_at = -HOLD_SECONDS
-        self._has_news = False
-        self._news = Condition(self.runtime)
+        self._is_woken = False
+        """Whether anything has changed since the loop began its current iteration."""
+        self._wakeup = Condition(self.runtime)
         self._stopped = Condition(self.runtime)
 
     @property
@@ -147,15 +148,15 @@ class TimerWorker(JobSession):
         return is_idle and (self._job.is_stopping or self.error is not None)
 
     def wake(self) -> None:
-        for due in self._suspects:
+        for due in self._awaiting_isolation:
             self._selection.queue.put_back(due)
-        self._suspects.clear()
+        self._awaiting_isolation.clear()
         self._selection.queue.wake()
-        self._note_news()
+        self._wake_loop()
 
-    def _note_news(self) -> None:
-        self._has_news = True
-        self._news.notify()
+    def _wake_loop(self) -> None:
+        self._is_woken = True
+        self._wakeup.notify()
         if self._job.is_stopping or self.error is not None:
             self._stopped.notify()
 
@@ -166,17 +167,17 @@ class TimerWorker(JobSession):
         # Check for an error explicitly, because with Twisted a task that closes its own session is
         # not cancelled.
         while self.error is None:
-            self._has_news = False
+            self._is_woken = False
             claims = self._claim_due_timers()
             self._mark_if_full()
             hold = self._claimed_at + HOLD_SECONDS - runtime.seconds()
             if not self._exchange.pending:
-                await self._news.until(lambda: self._has_news, self._until_next_turn())
+                await self._wakeup.until(lambda: self._is_woken, self._until_next_turn())
             elif hold > 0 and all(step.can_wait for step in self._exchange.pending):
                 # No pending step is urgent, so wait for a claim that can share their transaction.
-                await self._news.until(lambda: self._has_news, min(hold, self._until_next_turn()))
+                await self._wakeup.until(lambda: self._is_woken, min(hold, self._until_next_turn()))
             else:
-                is_full = not self._free_places()
+                is_full = not self._free_capacity()
                 await self._exchange.send()
                 self._give_up_if_overdue()
                 if claims:
@@ -188,14 +189,14 @@ class TimerWorker(JobSession):
         """Queue claims for as many due timers as this worker has capacity for, and return them."""
         claims: list[Claim] = []
         lease = self.lease
-        free = self._free_places()
+        free = self._free_capacity()
         now = self.clock.now_ms()
         while lease is not None and len(claims) < free:
             if (choice := self._selection.take(now, free - len(claims))) is None:
                 break
             due = choice.due
             if not self._job.isolation.acquire(due.entry.crashes, self.wake):
-                self._suspects.append(due)
+                self._awaiting_isolation.append(due)
                 self._selection.give_back(choice.grant)
                 continue
             info = ClaimInfo(
@@ -212,7 +213,8 @@ class TimerWorker(JobSession):
             self._exchange.add(claims[-1])
         return claims
 
-    def _free_places(self) -> int:
+    def _free_capacity(self) -> int:
+        """Return how many more jobs this worker may start now."""
         job = self._job
         is_ready = self.registered_at and self._shared.keep is not None
         if not is_ready or job.is_stopping or job.stalls.is_paused or self._pause.is_paused:
@@ -222,14 +224,14 @@ class TimerWorker(JobSession):
         return max(0, self._limits.concurrency - self._shared.busy - max(0, job.stuck - STUCK_MAX))
 
     def _until_next_turn(self) -> float:
-        turn = self._selection.queue.next_turn if self._free_places() else None
+        turn = self._selection.queue.next_turn if self._free_capacity() else None
         if turn is None:
             return LOOK_SECONDS
         return min(max((turn - self.clock.now_ms()) / 1000, 0.001), LOOK_SECONDS)
 
     async def _linger(self, claims: Sequence[Claim]) -> None:
         """Wait briefly for the jobs that were just started, to batch their results."""
-        await self._news.until(
+        await self._wakeup.until(
             lambda: not any(each.is_running for each in reversed(claims)), LINGER_SECONDS
         )
 
@@ -246,7 +248,7 @@ class TimerWorker(JobSession):
         elif self.runtime.seconds() > since + self.ttl:
             self.lose_lease("its runs could not be handed over")
             self._exchange.abandon()
-            self._note_news()
+            self._wake_loop()
 
     # -- the other workers -----------------------------------------------------------------------
 
@@ -261,7 +263,7 @@ class TimerWorker(JobSession):
         # timers are waiting for capacity or for that limit.
         has_limit = self._limits.per_key is not None or self._limits.rate_limit is not None
         has_readers = len(self.keys) > 1 or has_limit
-        is_full = is_busy and has_readers and not self._free_places()
+        is_full = is_busy and has_readers and not self._free_capacity()
         marker.wanted = self._selection.capacity(is_full)
         if marker not in self._exchange.pending and marker.plan():
             self._exchange.add(marker)
@@ -281,7 +283,7 @@ class TimerWorker(JobSession):
                 key.replace(self._layout.full, self._layout.worker, 1) for key in self._full_workers
             }
             self._selection.queue.share(workers.index(self.key), [each in full for each in workers])
-        self._note_news()
+        self._wake_loop()
 
     # -- the session -----------------------------------------------------------------------------
 
@@ -294,7 +296,7 @@ class TimerWorker(JobSession):
                 self._shared.keep = keep_of(keys.get(self._layout.options))
                 self._cleanup.request()
                 self._orphans.request()
-                self._note_news()
+                self._wake_loop()
 
     async def _store_keep(self, keep: int | None) -> int:
         """Store the option, and return the generation of the cluster that has it."""
@@ -328,11 +330,11 @@ class TimerWorker(JobSession):
 
     def _on_lease_lost(self) -> None:
         self._job.lose_runs("its lease expired or was revoked")
-        self._note_news()
+        self._wake_loop()
 
     def _on_closed(self) -> None:
         super()._on_closed()
         self._hanging_jobs.close()
         self._unusable.close()
         self._exchange.abandon()
-        self._note_news()
+        self._wake_loop()
