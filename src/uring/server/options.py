@@ -142,6 +142,7 @@ class Settings:
     client_compacts: bool = _option(
         False, "Leave history compaction to clients, unless a size limit is reached"
     )
+    # kubeadm configures etcd with the same interval.
     etcd_progress_ms: int = _number(
         5000, 500, MILLISECONDS_MAX, "Progress notification interval for etcd clients"
     )

@@ -9,6 +9,7 @@ from urllib.parse import unquote
 
 from hpack import Decoder, Encoder
 
+from tests.server.api.etcd.watch_support import PROGRESS_SECONDS
 from tests.support.http import RawClient, SiteTestCase
 from uring.core.etcd_protocol.encoding import Message, decode, encode
 from uring.core.etcd_protocol.http2_frames import (
@@ -31,7 +32,7 @@ def b64(text: str) -> str:
 
 class EtcdTestCase(SiteTestCase):
     def factory(self) -> EtcdFactory:
-        return EtcdFactory(self.site)
+        return EtcdFactory(self.site, PROGRESS_SECONDS)
 
     async def ask(self, path: str, body: Any, **headers: str) -> Any:
         """Return the JSON response to a call of the JSON API."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.selection import slow
-from tests.server.api.etcd.watch_support import WatchTestCase
+from tests.server.api.etcd.watch_support import PROGRESS_SECONDS, WatchTestCase
 from tests.support.commands import delete, put
 from uring.core.etcd_protocol.messages import (
     Empty,
@@ -16,7 +16,6 @@ from uring.core.watch.recent_changes import PIECE_BYTES
 from uring.core.watch.timeouts import STALL_SECONDS
 from uring.errors import NoLeader
 from uring.server.api.etcd.calls import receive
-from uring.server.api.etcd.server import PROGRESS_SECONDS
 from uring.server.api.etcd.watch import NO_WATCH, WATCHES_MAX
 
 

@@ -14,8 +14,9 @@ from uring.core.engine.requests import write
 from uring.core.etcd_protocol.encoding import decode
 from uring.core.etcd_protocol.messages import WatchCreateRequest, WatchRequest, WatchResponse
 from uring.server.api.etcd.errors import EtcdError
-from uring.server.api.etcd.server import PROGRESS_SECONDS
 from uring.server.api.etcd.watch import WatchStream
+
+PROGRESS_SECONDS = 5.0
 
 
 @define(eq=False)

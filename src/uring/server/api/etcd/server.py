@@ -22,10 +22,6 @@ from uring.server.api.etcd.json_api import JsonRequest
 from uring.server.api.http.connection import UringChannel
 from uring.server.api.site import SiteFactory, UringSite
 
-PROGRESS_SECONDS = 5.0
-"""The default interval between watch progress notifications.  kubeadm configures etcd with the same
-interval."""
-
 
 class EtcdChannel(UringChannel):
     """An etcd client's connection.  If it speaks HTTP/2, :class:`Http2Protocol` takes over."""
@@ -68,7 +64,7 @@ class EtcdChannel(UringChannel):
 class EtcdFactory(SiteFactory):
     channel = EtcdChannel
 
-    def __init__(self, site: UringSite, progress_seconds: float = PROGRESS_SECONDS) -> None:
+    def __init__(self, site: UringSite, progress_seconds: float) -> None:
         super().__init__(site)
         self.progress_seconds = progress_seconds
 
