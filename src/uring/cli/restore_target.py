@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -23,6 +22,7 @@ from uring.server.run_as_owner import as_owner
 from uring.utils.inputs.addresses import without_scheme
 from uring.utils.inputs.files import exists
 from uring.utils.inputs.token_files import read_token
+from uring.utils.system.file_locks import try_lock
 
 _DEFAULT_FOLDER = Path(SERVICE_FOLDER)
 _ANY_ADDRESS = "127.0.0.1:7481"
@@ -83,13 +83,11 @@ class ServiceTarget:
             for name in (PARENT_LOCK, NODE_LOCK):
                 descriptor = os.open(place / name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
                 stack.callback(os.close, descriptor)
-                try:
-                    fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                except BlockingIOError:
+                if not try_lock(descriptor):
                     raise ValueError(
                         f'{self.folder.path} is in use by a running "uring up", whose writes '
                         "would be lost; stop the service, and run this command again"
-                    ) from None
+                    )
             yield
 
 

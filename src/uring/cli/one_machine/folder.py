@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shlex
 import time
@@ -16,6 +15,7 @@ from uring.cli.init.atomic_writes import keep_out_of_git, rewrite_file
 from uring.cli.one_machine import backup_folder
 from uring.client.local_cluster import NODE_DATA, TOKEN, UNFINISHED_DATA, assignment
 from uring.utils.inputs.files import exists
+from uring.utils.system.file_locks import try_lock
 from uring.utils.system.volumes import VOLUME_ENTRIES
 
 PARENT_LOCK = "up.lock"
@@ -128,7 +128,7 @@ class NodeFolder:
     def _locked(self, name: str, seconds: float) -> Iterator[int]:
         deadline = time.monotonic() + seconds
         with self._private_file(self.path / name) as descriptor:
-            while not _try_lock(descriptor):
+            while not try_lock(descriptor):
                 if time.monotonic() >= deadline:
                     raise ValueError(
                         f'{self.path} is in use: another "uring up" is already running there; '
@@ -166,11 +166,3 @@ class NodeFolder:
             (self.path / UNFINISHED_DATA).mkdir(0o700, exist_ok=True)
             token = ".".join(new_id_and_secret())
         rewrite_file(self.token_file, f"{token}\n".encode())
-
-
-def _try_lock(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True

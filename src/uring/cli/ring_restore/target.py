@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -19,6 +18,7 @@ from uring.client.named_rings.folders.root import (
     is_sequence_name,
 )
 from uring.utils.system.durable_files import create_directory, sync_directory
+from uring.utils.system.file_locks import try_lock
 
 _IGNORED = {RECORD_NAME, RESTORED_NAME, RESTORING_NAME, MARKER_NAME, "lost+found"}
 """Even a worker that was refused leaves its record in the root."""
@@ -102,8 +102,6 @@ def _locked(staged: Path) -> Iterator[None]:
     with ExitStack() as stack:
         descriptor = os.open(staged, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         stack.callback(os.close, descriptor)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise BadTarget("another restore is writing to that target; wait for it") from None
+        if not try_lock(descriptor):
+            raise BadTarget("another restore is writing to that target; wait for it")
         yield

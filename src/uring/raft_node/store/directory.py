@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import shutil
 import stat
@@ -60,6 +59,7 @@ from uring.raft_node.store.snapshots import (
 from uring.raft_node.store.state import StateStore
 from uring.raft_node.store.value_log import open_values
 from uring.utils.system.durable_files import sync_directory
+from uring.utils.system.file_locks import try_lock
 
 LOCK = "LOCK"
 JOURNAL = "journal"
@@ -256,13 +256,11 @@ def lock_directory(directory: Path) -> BinaryIO:
     if not os.access(directory, os.W_OK | os.X_OK, effective_ids=True):
         raise PermissionError(f"no permission to write in {directory}")
     file = (directory / LOCK).open("ab")
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
+    if not try_lock(file.fileno()):
         file.close()
         raise DirectoryInUse(
             f"{directory}: is in use by another process; stop that one or name another directory"
-        ) from None
+        )
     return file
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import fcntl
 from collections.abc import Iterator
 from itertools import count
 from typing import IO, Any
+
+from uring.utils.system.file_locks import try_lock
 
 DEFAULT = "twistd"
 
@@ -24,9 +25,6 @@ def claim(file: IO[Any]) -> bool:
     It survives a daemon's forks, and decides between nodes that start at the same moment.
     """
     try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
+        return try_lock(file.fileno())
     except OSError:  # the file system has no locks
-        pass
-    return True
+        return True
