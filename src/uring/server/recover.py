@@ -32,7 +32,6 @@ from uring.server.run_as_owner import as_owner
 from uring.utils.inputs.files import exists
 from uring.utils.system.durable_files import sync_directory
 
-BATCH_BYTES = 4 * 1024 * 1024
 CONNECT_SECONDS = 1.0
 
 WARNING = """\
@@ -81,21 +80,11 @@ def copy_directory(path: Path) -> Path:
     return copy
 
 
-def _unapplied(directory: DataDirectory) -> Iterator[list[Entry]]:
-    """Yield the log entries that haven't been applied to the state yet, in batches."""
-    log = directory.log
-    applied = directory.state.applied_index
-    while applied < log.last_index():
-        entries = log.entries(applied + 1, log.last_index() + 1, BATCH_BYTES)
-        yield entries
-        applied = entries[-1].index
-
-
 def members_of(directory: DataDirectory) -> dict[int, MemberRecord]:
     """Return the members by node ID, including unapplied membership changes."""
     lines = directory.state.member_addresses
     members = {node_id: load_member(line) for node_id, line in lines.items()}
-    for entry in (each for entries in _unapplied(directory) for each in entries):
+    for entry in (each for entries in directory.unapplied_batches() for each in entries):
         if entry.kind is EntryKind.NORMAL:
             continue
         change = decode_conf_change(entry.data)
@@ -117,7 +106,7 @@ def apply_log(directory: DataDirectory) -> int:
     """
     machine = StateMachine()
     state = directory.state
-    for entries in _unapplied(directory):
+    for entries in directory.unapplied_batches():
         transaction = state.begin()
         for entry in entries:
             if entry.kind is not EntryKind.NORMAL:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from contextlib import closing
 from pathlib import Path
 
@@ -37,11 +36,10 @@ def has_user_data(path: Path) -> bool:
 def _latest_state(directory: DataDirectory) -> Readable:
     """A killed node's last writes are only in its log.  The transaction is never committed."""
     state = directory.state
-    log = directory.log
     machine = StateMachine()
     transaction = state.begin()
-    if state.applied_index < log.last_index():
-        for entry in log.entries(state.applied_index + 1, log.last_index() + 1, sys.maxsize):
+    for entries in directory.unapplied_batches():
+        for entry in entries:
             if entry.kind is EntryKind.NORMAL and entry.data:
                 apply_batch(machine, transaction, entry, state.cluster_version)
     return transaction

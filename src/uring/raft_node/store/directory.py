@@ -13,7 +13,7 @@ from typing import BinaryIO
 
 from attrs import define, evolve, field
 
-from uring.raft_node.raft.types import Snapshot
+from uring.raft_node.raft.types import Entry, Snapshot
 from uring.raft_node.store.database import Database
 from uring.raft_node.store.disk_thread import Job
 from uring.raft_node.store.failures import (
@@ -66,6 +66,7 @@ JOURNAL = "journal"
 JOURNAL_NEW = "journal.new"
 CONVERTING = "converting"
 """The name of the subdirectory that exists while a conversion from format 1 is unfinished."""
+_BATCH_BYTES = 4 * 1024 * 1024
 
 
 @define(eq=False)
@@ -98,6 +99,14 @@ class DataDirectory:
     def install(self, writer: SnapshotWriter) -> Job:
         """Return a job that installs a received snapshot; see :meth:`StateStore.install`."""
         return self.state.install(writer, self.identity)
+
+    def unapplied_batches(self) -> Iterator[list[Entry]]:
+        """Yield the log entries that the state lacks, whether or not they are committed."""
+        applied = self.state.applied_index
+        while applied < self.log.last_index():
+            entries = self.log.entries(applied + 1, self.log.last_index() + 1, _BATCH_BYTES)
+            yield entries
+            applied = entries[-1].index
 
     @property
     def failed(self) -> bool:
