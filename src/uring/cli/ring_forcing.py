@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
 from uring.cli.confirmation import confirm
 from uring.cli.progress import warn
@@ -16,7 +16,17 @@ from uring.client.sync import Client
 from uring.core.recipes.rings import DoubtfulVnode, ring_command
 from uring.errors import PreconditionFailed
 
+if TYPE_CHECKING:
+    from uring.core.named_rings.summary import Summary
+
 _POLL_SECONDS = 0.5
+
+
+class _Replacement(NamedTuple):
+    """The worker whose copy of a vnode would be given up, and the one whose copy would be used."""
+
+    loser: str
+    winner: str
 
 
 def review_forcing(client: Client, name: str, prefer: str | None, yes: bool) -> list[DoubtfulVnode]:
@@ -47,28 +57,28 @@ def _read_plan(client: Client, name: str, prefer: str | None) -> list[DoubtfulVn
         time.sleep(_POLL_SECONDS)
 
 
-def _owners(summary: Mapping[str, Any]) -> dict[int, str]:
+def _owners(summary: Summary) -> dict[int, str]:
     return {
         vnode: worker["name"]
         for worker in summary["workers"]
-        for first, last in worker.get("ranges", ())
+        for first, last in worker.get("ranges", ())  # older nodes do not send them
         for vnode in range(first, last + 1)
     }
 
 
-def _describe_losses(plan: Sequence[DoubtfulVnode], summary: Mapping[str, Any]) -> Iterator[str]:
+def _describe_losses(plan: Sequence[DoubtfulVnode], summary: Summary) -> Iterator[str]:
     owners = _owners(summary)
-    served: dict[tuple[str, str], list[int]] = {}
-    restored: dict[tuple[str, str], list[int]] = {}
+    served: dict[_Replacement, list[int]] = {}
+    restored: dict[_Replacement, list[int]] = {}
     for each in plan:
         for copy in each["copies"]:
             if each["choice"] is None or each["choice"] == copy["worker"]:
                 continue
-            parties = copy["worker"], each["choice"]
+            replacement = _Replacement(loser=copy["worker"], winner=each["choice"])
             if owners.get(each["vnode"]) == copy["worker"]:
-                served.setdefault(parties, []).append(each["vnode"])
+                served.setdefault(replacement, []).append(each["vnode"])
             elif copy["kind"] == "found":
-                restored.setdefault(parties, []).append(each["vnode"])
+                restored.setdefault(replacement, []).append(each["vnode"])
     for (loser, winner), vnodes in served.items():
         yield (
             f"{loser} is serving {describe_vnodes(vnodes)}, and the copies on {winner} would "
@@ -82,7 +92,7 @@ def _describe_losses(plan: Sequence[DoubtfulVnode], summary: Mapping[str, Any]) 
         )
 
 
-def started_empty(plan: Sequence[DoubtfulVnode], summary: Mapping[str, Any]) -> list[int]:
+def started_empty(plan: Sequence[DoubtfulVnode], summary: Summary) -> list[int]:
     """Return the vnodes that a forced recovery has resumed without data."""
     owners = _owners(summary)
     return [it["vnode"] for it in plan if it["outcome"] == "empty" and it["vnode"] in owners]

@@ -79,7 +79,7 @@ def show_ring(client: Client, settings: Settings, name: str) -> None:
     if name == RESERVED_NAME:
         _show_default(client, settings)
     else:
-        summary = read_summary(client, name)
+        summary = dict(read_summary(client, name))
         threaded.run(complete_ring(core_of(client), summary))
         _show_named(settings, summary)
         warn_if_unread(summary)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from attrs import frozen
 
@@ -19,6 +19,9 @@ from uring.core.recipes.partitions import ranges
 from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems, ring_suffix
 from uring.core.recipes.rings import RESERVED_NAME, missing_ring_text
 from uring.errors import NotFound, PreconditionFailed, UringError
+
+if TYPE_CHECKING:
+    from uring.core.named_rings.summary import Summary
 
 HANDOFFS_MAX = 20_000
 """How many handoffs of "mring" are listed.  The node reads the whole ring for each page."""
@@ -51,13 +54,17 @@ def ring_names(client: Client) -> list[str]:
     return default + [each["name"] for each in client.all_rings()]
 
 
-def read_summary(client: Client, name: str) -> dict[str, Any]:
-    """Return a named ring's summary, or exit with the names of the existing rings."""
+def read_summary(client: Client, name: str) -> Summary:
+    """Return a named ring's summary, or exit with the names of the existing rings.
+
+    The response is not validated, because an older node leaves out the fields that were added
+    later.  Read those with ``get``.
+    """
     for summary in client.all_rings():
         if summary["name"] == name:
             if error := summary.get("error"):
                 raise Stop(exit_codes.CONFLICT, error)
-            return summary
+            return cast("Summary", summary)
     raise _no_such_ring(name, ring_names(client))
 
 

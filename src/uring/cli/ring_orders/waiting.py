@@ -57,7 +57,7 @@ def show_outcome(
         )
 
 
-def _read_when_settled(client: Client, ring: Ring) -> dict[str, Any]:
+def _read_when_settled(client: Client, ring: Ring) -> Mapping[str, Any]:
     """The workers need a moment to list their replaced files, and to withdraw old problems."""
     deadline = time.monotonic() + SETTLE_SECONDS
     delays = poll_delays()
