@@ -81,7 +81,7 @@ class ImportTests(SynchronousTestCase):
         """trial runs an imported test case again, and ``--changed`` misses the importing module."""
         found = [
             f"{path.relative_to(ROOT)} imports {name}"
-            for folder in ("bench", "bin", "contrib", "docs", "tests")
+            for folder in ("bench", "bin", "codegen", "contrib", "docs", "tests")
             for path in (ROOT / folder).rglob("*.py")
             for name in imported_test_modules(path.read_text("utf-8"))
         ]

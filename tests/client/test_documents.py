@@ -10,8 +10,8 @@ import uring.client
 import uring.client.ring
 import uring.client.sync
 import uring.testing
+from codegen import sync_client
 from docs.generate.api.entries import all_entries, resolve
-from tests.client import generate_sync
 from tests.selection import slow
 from uring.integrations import django, sqlalchemy
 
@@ -63,11 +63,9 @@ class CompletenessTests(SynchronousTestCase):
 
     @slow
     def test_blocking_classes(self):
-        """They are up to date: otherwise, run ``python -m tests.client.generate_sync``."""
+        """They are up to date: otherwise, run ``python -m codegen.sync_client``."""
 
         def classes(source):
             return re.sub(r"[\s,'\"]", "", source[source.index("\nclass ") :])
 
-        self.assertEqual(
-            classes(generate_sync.TARGET.read_text()), classes(generate_sync.generate())
-        )
+        self.assertEqual(classes(sync_client.TARGET.read_text()), classes(sync_client.generate()))

@@ -2,7 +2,7 @@ import ast
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.integrations.sqlalchemy.generate_asyncio import TARGET, generate
+from codegen.sqlalchemy_asyncio import TARGET, generate
 
 
 def classes(source):
@@ -11,5 +11,5 @@ def classes(source):
 
 class GeneratedCodeTests(SynchronousTestCase):
     def test_asyncio_classes_match_the_blocking_ones(self):
-        """If not, run ``python -m tests.integrations.sqlalchemy.generate_asyncio``."""
+        """If not, run ``python -m codegen.sqlalchemy_asyncio``."""
         self.assertEqual(classes(TARGET.read_text()), classes(generate()))

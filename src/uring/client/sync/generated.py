@@ -1,4 +1,4 @@
-"""The blocking classes.  Do not edit: run ``python -m tests.client.generate_sync``."""
+"""The blocking classes.  Do not edit: run ``python -m codegen.sync_client``."""
 
 from __future__ import annotations
 

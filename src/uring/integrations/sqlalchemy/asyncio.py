@@ -1,6 +1,6 @@
 """The asyncio classes.
 
-Do not edit: run ``python -m tests.integrations.sqlalchemy.generate_asyncio``.
+Do not edit: run ``python -m codegen.sqlalchemy_asyncio``.
 """
 # mypy: disable-error-code="no-any-return"
 # ruff: noqa: E501

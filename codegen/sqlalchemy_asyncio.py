@@ -1,6 +1,6 @@
 """Writes SQLAlchemy's asyncio classes from the blocking ones.
 
-Run it with ``python -m tests.integrations.sqlalchemy.generate_asyncio``.  Each generated class has
+Run it with ``python -m codegen.sqlalchemy_asyncio``.  Each generated class has
 a blocking object, and calls it in a greenlet.  Signatures and docstrings are copied.
 """
 
@@ -81,7 +81,7 @@ CONSTRUCTORS = {
 }
 HEAD = '''"""The asyncio classes.
 
-Do not edit: run ``python -m tests.integrations.sqlalchemy.generate_asyncio``.
+Do not edit: run ``python -m codegen.sqlalchemy_asyncio``.
 """
 # mypy: disable-error-code="no-any-return"
 # ruff: noqa: E501

@@ -1,4 +1,4 @@
-"""Writes the blocking classes from those of the core: ``python -m tests.client.generate_sync``.
+"""Writes the blocking classes from those of the core: ``python -m codegen.sync_client``.
 
 Each public method, property and field gets a blocking twin with the same signature and docstring.
 """
@@ -78,7 +78,7 @@ SPECIAL = {
 STRICTER = {"VnodeStorage": "BlockingStorage"}
 """The protocols that have a blocking variant in the same module."""
 WORDS = {"async with": "with", "async for": "for", "await ": "", "An asynchronous": "An"}
-HEAD = '''"""The blocking classes.  Do not edit: run ``python -m tests.client.generate_sync``."""
+HEAD = '''"""The blocking classes.  Do not edit: run ``python -m codegen.sync_client``."""
 
 from __future__ import annotations
 
@@ -282,7 +282,7 @@ def names_of(module: str) -> Mapping[str, str]:
 
 def ruff(source: str, *command: str) -> str:
     arguments = [sys.executable, "-m", "ruff", *command, "-q", "--stdin-filename", str(TARGET), "-"]
-    root = Path(__file__).parents[2]
+    root = Path(__file__).parents[1]
     return subprocess.run(arguments, input=source, capture_output=True, text=True, cwd=root).stdout
 
 
