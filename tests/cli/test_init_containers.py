@@ -13,8 +13,9 @@ from click.testing import CliRunner
 from cryptography import x509
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.long.containers.image import CHECKOUT, instructions
+from contrib import ROOT
 from tests.selection import slow
+from tests.support.containerfile import instructions
 from uring.cli.exit_codes import FAILED
 from uring.cli.init import compose
 from uring.cli.main import main
@@ -84,7 +85,7 @@ class ComposeTests(FolderTestCase):
         self.assertEqual(list(services), ["uring-1", "uring-2", "uring-3"])
         for node_id, (name, service) in enumerate(services.items(), 1):
             self.assertEqual(service["ports"], [f"127.0.0.1:{6999 + node_id}:8080"])
-            self.assertEqual(service["build"]["context"], str(CHECKOUT))
+            self.assertEqual(service["build"]["context"], str(ROOT))
             self.assertEqual(service["pull_policy"], "never")
             self.assertEqual(service["networks"]["default"]["aliases"], ["uring", "locks"])
             self.assertLessEqual({name, "uring", "locks", "127.0.0.1"}, self.names(node_id))
@@ -205,11 +206,11 @@ class ComposeTests(FolderTestCase):
         self.assertEqual((service["image"], service.get("build")), ("mine:1", None))
 
     def test_development_stays_on_loopback(self):
-        (service,) = yaml.safe_load((CHECKOUT / "compose.yaml").read_text())["services"].values()
+        (service,) = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"].values()
         self.assertEqual(service["ports"], ["127.0.0.1:8080:8080"])
 
     def test_build_sees_what_it_copies(self):
-        rules = (CHECKOUT / ".dockerignore").read_text().splitlines()
+        rules = (ROOT / ".dockerignore").read_text().splitlines()
         self.assertIn("*", rules)
         for keyword, rest in instructions():
             if keyword == "COPY" and "--from" not in rest:

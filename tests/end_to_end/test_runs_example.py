@@ -11,9 +11,9 @@ import httpx
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.end_to_end.browsing import BrowserTestCase
-from tests.long.runs.service import EXAMPLE, Service
 from tests.manual.pages import guide
 from tests.selection import real_starts, slow
+from tests.support.runs_example.service import EXAMPLE, Service
 from tests.support.waiting import wait_until
 
 # The test of the manual looks for these blocks here.

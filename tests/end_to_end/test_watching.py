@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 
 from tests.end_to_end.base import ProcessTestCase
-from tests.long.watching import Trial
 from tests.selection import slow
+from tests.support.disturbed_watch import Trial
 
 
 @slow

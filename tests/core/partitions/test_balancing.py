@@ -4,8 +4,8 @@ from collections import Counter
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.core.partitions.experiments import balance
 from tests.core.partitions.fleet import Fleet, findings, zipf
-from tests.long.partitions.simulated import balance
 from tests.selection import slow
 from uring.client.partitions import partition_count
 from uring.core.engine.requests import write

@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.core.partitions.experiments import contain, kill_at_random
 from tests.core.partitions.fleet import Fleet, findings
-from tests.long.partitions.simulated import contain, kill_at_random
 from tests.selection import slow
 from uring.core.partitions import operator_actions
 

@@ -12,8 +12,8 @@ from pathlib import Path
 from attrs import define
 from cryptography import x509
 
+from contrib import ROOT
 from tests.long.containers.engine import PATIENCE, Container, Engine
-from tests.long.containers.image import CHECKOUT
 from tests.support.waiting import wait_until
 
 WRITER = """
@@ -36,7 +36,7 @@ with Client() as client, client.lock("writer") as lock:
 def uring(*words, **variables):
     """Run the command on the host."""
     command = [Path(sys.executable).with_name("uring"), *words]
-    return subprocess.run(command, cwd=CHECKOUT, env=variables, check=True, stdout=subprocess.PIPE)
+    return subprocess.run(command, cwd=ROOT, env=variables, check=True, stdout=subprocess.PIPE)
 
 
 def passed(text):

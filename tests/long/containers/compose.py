@@ -5,10 +5,10 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
+from contrib import ROOT
 from contrib.sandbox import run, works
 from tests.long.containers.checks import Cluster, passed, uring
 from tests.long.containers.engine import PATIENCE, Container
-from tests.long.containers.image import CHECKOUT
 from tests.support.programs import Program, find
 from tests.support.waiting import wait_until
 
@@ -54,7 +54,7 @@ def published(service, node):
 
 
 def development(engine):
-    (service,) = services(CHECKOUT / "compose.yaml").values()
+    (service,) = services(ROOT / "compose.yaml").values()
     node = container(engine, "development", "uring", service)
     node.start()
     health = engine.image.health_check

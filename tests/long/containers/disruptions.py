@@ -7,9 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.error import HTTPError
 
+from contrib import ROOT
 from tests.long.containers.checks import passed
 from tests.long.containers.engine import PATIENCE
-from tests.long.containers.image import CHECKOUT
 from tests.long.etcd_clients.control_plane import controller_manager, scheduler
 from tests.support.programs import Program, find
 from tests.support.waiting import wait_until
@@ -78,7 +78,7 @@ def _drain(server):
 
 
 def _upgrade(server, folder):
-    page = (CHECKOUT / "docs/operations/kubernetes.md").read_text("utf-8")
+    page = (ROOT / "docs/operations/kubernetes.md").read_text("utf-8")
     script = re.search(r"(?s)## Upgrading.*?```bash\n(.*?)```", page)[1]
     manifest = folder / "kubernetes/uring.yaml"
     manifest.write_text(manifest.read_text().replace("uring:1", "uring:2"))

@@ -10,19 +10,15 @@ from pathlib import Path
 
 from attrs import frozen
 
-CHECKOUT = Path(__file__).parents[3]
+from contrib import ROOT
+from tests.support.containerfile import instructions
+
 BASE_VARIABLES = {
     "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "LD_LIBRARY_PATH": "/usr/local/lib",
 }
 _FROM_MACHINE = ("ssl", "hosts", "resolv.conf", "pip.conf", "login.defs")
 _FOR_PIP = ("PIP_", "SSL_", "REQUESTS_", "HTTP", "NO_PROXY")
-
-
-def instructions():
-    """Return the keyword and the rest of each instruction."""
-    text = (CHECKOUT / "contrib/container/Containerfile").read_text().replace("\\\n", " ")
-    return [line.split(" ", 1) for line in text.splitlines() if line and not line.startswith("#")]
 
 
 def entering(root, mounts=(), read_only=False):
@@ -58,12 +54,12 @@ def _base(root):
 
 
 def _copy(words, root, stages):
-    origin = stages / words.pop(0).removeprefix("--from=") if "--from" in words[0] else CHECKOUT
+    origin = stages / words.pop(0).removeprefix("--from=") if "--from" in words[0] else ROOT
     *sources, target = words
     place = Path(f"{root}{target}")
     for source in (origin / each.lstrip("/") for each in sources):
         if source.is_dir():
-            ignored = ("__pycache__", "dropin.cache") if origin == CHECKOUT else ()
+            ignored = ("__pycache__", "dropin.cache") if origin == ROOT else ()
             shutil.copytree(source, place, True, shutil.ignore_patterns(*ignored))
         else:
             place.mkdir(exist_ok=True)

@@ -21,8 +21,8 @@ from typing import NamedTuple
 
 from tests.long.runner import Parser, Report, none_of
 from tests.long.runs import single
-from tests.long.runs.service import Service
 from tests.support.postgres import running_postgres
+from tests.support.runs_example.service import Service
 from tests.support.waiting import wait_until
 
 DATABASES = {"sqlite": nullcontext, "postgresql": running_postgres}

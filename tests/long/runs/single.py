@@ -11,8 +11,8 @@ import httpx
 
 from contrib.cluster import free_ports
 from tests.long.runner import none_of
-from tests.long.runs.service import Service
 from tests.support.programs import Program
+from tests.support.runs_example.service import Service
 from tests.support.servers import find_server, is_listening
 from tests.support.waiting import wait_until
 

@@ -19,7 +19,7 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 
 EXAMPLE = ROOT / "examples/runs"
-APP = "tests.long.runs.faulty_app:app"
+APP = "tests.support.runs_example.faulty_app:app"
 
 
 class Attempt(NamedTuple):

@@ -1,0 +1,1 @@
+"""Runs ``examples/runs`` with steps that can be made to fail.  Start with ``service.py``."""
