@@ -110,10 +110,10 @@ from uring.client import (
 )
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
+from uring.client.calls.values import Data
 from uring.client.jobs.timers.editing.filters import KeyFilter
 from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace
-from uring.client.calls.values import Data
 from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.integrations.application.jobs import STORED
 from uring.integrations.application.options import (
