@@ -25,6 +25,7 @@ MOVED = {
     rb"uring\.(runtime|inputs|batching)": rb"uring.utils.\1",
     rb"uring\.recipes(?!\.rate_limits)": rb"uring.core.recipes",
     rb"uring\.client\.(cluster_time|values)": rb"uring.client.calls.\1",
+    rb"uring\.client\.key_calls": rb"uring.client.calls.keys",
 }
 """The release's imports of modules that are now in another package."""
 
