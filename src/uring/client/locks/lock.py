@@ -147,6 +147,9 @@ class Lock(FencedKey):
         - Unavailable, if the cluster stays down for too long.  The limit is the client's timeout or
           ``ttl / 3``, whichever is longer.
         - SelfDeadlock, if an enclosing block already holds the lock.
+
+        If the lock is lost, the client logs a warning, but does not revoke its lease until you call
+        ``release()``, because your code may still be running.
         """
         self._check_caller(is_block=False, is_blocking=False)
         return await self._acquire()
