@@ -199,6 +199,10 @@ class BaseClient(KeyCalls, ClusterCalls):
         To acquire the lock, write ``async with client.lock("jobs")``.  Waiters get the lock in
         order of arrival.  Raises ValueError or TypeError for an invalid argument.
 
+        If processes pass different limits, each waiter uses the lowest ``limit`` among its own
+        request and the requests ahead of it.  Ordinary locks have a limit of 1, as do those of etcd
+        clients and of releases without semaphores.
+
         :param ttl: If the holder dies, the lock is released within this many seconds.  The minimum
             is 1.
         :param wait: How many seconds to wait for the lock before raising LockTimeout.  None waits
@@ -287,6 +291,10 @@ class BaseClient(KeyCalls, ClusterCalls):
         resume, trigger or remove a schedule, you need only its ``name``.  Raises ValueError or
         TypeError for an invalid argument.
 
+        Cron expressions follow Debian's rules, as implemented by the library cronsim.  Weekday
+        ranges such as ``FRI-SUN`` are valid.  As in cron, ``*/90 * * * *`` runs hourly, because the
+        step exceeds the field's range.
+
         :param cron: A cron expression with five fields, such as ``"0 3 * * *"``, or a name such as
             ``"@daily"``.  With six fields, the first one specifies seconds.
         :param every: The interval between runs, in seconds or as a timedelta.  Intervals are
@@ -329,6 +337,14 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         Any process can set, cancel or run the timers in the set.  This method sends no request.
         ``name`` cannot contain a slash.
+
+        With a ``data_type``, ``set`` raises ``TypeError`` if the job would not get the same data
+        back, as with an instance of a subclass, or a date in a field of type ``Any``.  Some changes
+        are allowed.  A value is converted to its field's type, for example a string to a ``UUID``,
+        and a tuple becomes a list unless the field is a tuple.  A datetime keeps its UTC offset,
+        but not its time zone.  Attributes that are not fields, such as pydantic's private
+        attributes, are not stored.  pydantic's validators run whenever data is read.  If stored
+        data does not fit, the attempt fails with an error that names the field.
 
         :param ttl: If a worker's machine fails, other workers retry its jobs after this many
             seconds.
@@ -395,6 +411,9 @@ class BaseClient(KeyCalls, ClusterCalls):
         The limit allows ``rate`` calls every ``per`` seconds.  After an idle period, up to
         ``burst`` calls can proceed without waiting.  Use the same numbers in every process.  This
         method sends no request.  Raises ValueError or TypeError for an invalid argument.
+
+        The key ``rate-limits/NAME`` expires once the rate limit is idle, unless the limit is paused
+        for more than 12 days, or needs that long to regain its full ``burst``.
         """
         from uring.client.rate_limits.rate_limit import RateLimit
 

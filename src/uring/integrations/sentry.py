@@ -55,6 +55,14 @@ def instrument(client: BaseClient | Client, monitors: bool = False) -> None:
     Call this at startup, in each process that sets timers or runs jobs.  Calling it again is
     harmless.
 
+    With ``monitors=True``, the schedule ``shop.export`` has the cron monitor ``shop-export`` in
+    Sentry.  A name longer than 50 characters ends in a hash.  Sentry creates the monitor
+    automatically, unless the schedule needs a precision of seconds.  Each run sends its monitor one
+    check-in, which stays in progress during snoozes and retries.  The check-in reports an error
+    only if the last attempt fails.  uring derives the monitor's ``max_runtime`` from
+    ``time_limit``, and extends it while the run waits for a retry.  Without a ``time_limit``,
+    Sentry's own setting applies (default: 30 minutes).
+
     :param monitors: If True, each schedule also checks in to the cron monitor of the same name.
     """
     context = checked_context(client)

@@ -44,6 +44,18 @@ class EmbeddedNode(Service):
     After a fatal error, such as a failed disk write or a child's failed start, the node stops and
     then calls ``on_failure`` with the reason.  By default, the program continues without it.
     Invalid arguments raise ``twisted.python.usage.UsageError``.
+
+    A child's ``startService`` and ``stopService`` can be coroutines, or return Deferreds.  The node
+    waits for each before it turns to the next child.  Stopping the node cancels a start that is
+    still under way.  ``stopService`` is called for every child whose start has begun, even if that
+    has failed.  A ``MultiService`` does not await the starts of its own children.
+
+    The node emits ``twisted.logger`` events, and its ``/warnings`` shows only uring's own.  It uses
+    monotonic timers of its own.  The program's open file limit caps the number of clients.
+
+    Children start after ``twistd --uid`` has changed the user, so a server on a privileged port
+    must be a sibling.  After a fatal error of the node itself, it stops first, so its children's
+    last calls fail unless they reach another member.
     """
 
     def __init__(

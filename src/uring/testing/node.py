@@ -117,6 +117,9 @@ class UringNode:
         Pass a number of seconds, a ``timedelta``, or timedelta's keyword arguments, as in
         ``advance(days=1)``.  In an asyncio or a Twisted test, await the result.  Raises
         TimeoutError if jobs are still due after ``timeout`` seconds.
+
+        If the clock jumps past several due times, the schedule's ``missed`` option decides which of
+        them run.  To run a failed job's retries, call this once for each retry.
         """
         seconds = delta.total_seconds() if isinstance(delta, timedelta) else delta
         seconds = check_seconds("the time to advance", seconds + timedelta(**units).total_seconds())

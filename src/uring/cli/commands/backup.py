@@ -48,6 +48,9 @@ def backup(settings: Settings, file: Path, force: bool) -> None:
     Members are tried in turn, the most up-to-date first, until one delivers a complete backup.  An
     existing FILE is never replaced by an older backup or another cluster's backup, so scheduled
     jobs can safely reuse FILE.
+
+    The command fails if it would leave less than 128 MiB free, because a node may be using the same
+    disk.
     """
     with file_errors(file):
         target = file.resolve()

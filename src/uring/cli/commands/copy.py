@@ -189,6 +189,9 @@ def copy(
 
     The target's revision is raised to match the source's, so that fencing tokens never decrease.
     The command warns you if it cannot raise the revision.
+
+    If the target rejects a key, the command reports that key, copies the rest and exits with code
+    6.  The command also fails if part of the source is unreadable.
     """
     with errors_as_exits():
         reader = EtcdClient(settings, source, _login(from_login, "--from-login"))

@@ -89,6 +89,11 @@ def cron(
 
     COMMAND receives the environment variables URING_DUE (ISO 8601), URING_ATTEMPT, URING_RUN_ID
     (the same for all attempts of a run), URING_LOCK_TOKEN and URING_LOCK_KEY.
+
+    While COMMAND is being stopped for exceeding --time-limit, another machine may start the next
+    run.  With --keep-output, a failed attempt's traceback includes the last 1,900 bytes of standard
+    output and error, unless the attempt timed out.  Anyone who can read the keys under schedules/
+    can see that output.
     """
     try:
         options["every"] = parse_duration(expression)

@@ -51,6 +51,17 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
     timers are never overwritten.
 
     An import does not copy the cluster's revision, so fencing tokens start over in a new cluster.
+
+    An import is not atomic.  If it fails, it reports the invalid line and the number of keys
+    stored, and you can run it again.
+
+    Consecutive keys with the same "ttl" share a lease, so they are renewed and revoked together.
+    Each distinct "ttl" counts towards the limit on leases.
+
+    A key with a "ttl" gets a new lease, unless it exists with the same TTL, because a program may
+    still be renewing that lease.  A partition set's count is skipped if running workers use another
+    one.  A counter for divergence is skipped if the cluster has a higher one, and its alarm always
+    is.
     """
     name = name_of(file)
     with progress_bar(

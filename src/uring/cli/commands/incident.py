@@ -42,6 +42,9 @@ def incident(settings: Settings, last: float, html: Path | None) -> None:
 
     The report merges all members' events, faults and warnings chronologically.  The output is text
     on a terminal, and HTML when redirected, as in "uring incident > incident.html".
+
+    The order is correct even if the members' clocks differ.  The report also shows each clock's
+    offset, and the members that did not respond.
     """
     view, findings = examine(settings, list(settings.nodes))
     if not view.clusters:

@@ -124,6 +124,11 @@ def init(
     uring init --add db2              one more node
     uring init --client app           a certificate for a client
     uring init --renew                new node and client certificates
+
+    --add issues a certificate that covers the cluster's shared host names, plus any --name.  It
+    adds the new node's address to each generated config.toml, and to your own settings file if that
+    names this cluster's CA.  --renew keeps the certificates' private keys and host names, and adds
+    any --name.
     """
     _check_one_kind(for_compose, for_kubernetes, bool(hosts or add or renew))
     _check_containers(for_compose, nodes, port, for_kubernetes, image, namespace)

@@ -46,6 +46,14 @@ COMMAND's exit code.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIG
 
 COMMAND receives the fencing token in URING_LOCK_TOKEN and the lock's key in URING_LOCK_KEY.
 Without COMMAND, the token and key are printed, and the lock is held until Ctrl-C.
+
+COMMAND inherits all open file descriptors, and handles Ctrl-C itself, unless it creates its own
+process group, as "timeout" does.  In that case, and on SIGTERM, COMMAND and its children are
+stopped before the lock is released.  If this process is killed, a guard process stops them: it
+sends SIGTERM, and SIGKILL after a quarter of the TTL (at most ten seconds).  Daemonized processes
+survive.
+
+If --wait runs out, the exit code is 3, or 4 if no node responded.
 """
 
 

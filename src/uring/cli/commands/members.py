@@ -144,7 +144,11 @@ def promote(client: Client, settings: Settings, node_id: int) -> None:
 @click.option("--force", is_flag=True, help="Proceed even if the cluster would lose its quorum.")
 @with_client
 def remove(client: Client, settings: Settings, node_id: int, force: bool) -> None:
-    """Remove a member from the cluster."""
+    """Remove a member from the cluster.
+
+    A node cannot remove itself, so the command must be able to reach another member.  If you remove
+    the leader, it first transfers its leadership.
+    """
     try:
         client.remove_member(node_id, force)
     except Conflict:

@@ -66,7 +66,11 @@ def list_(client: Client, settings: Settings) -> None:
 @_name
 @with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
-    """Show the workers of the set NAME, with their processes and partitions."""
+    """Show the workers of the set NAME, with their processes and partitions.
+
+    The column "load" is a worker's number of partitions.  "measured" is the load per second that
+    the worker reports, and "fullness" is that divided by the worker's fair share.
+    """
     found = threaded.run(operator_actions.look(core_of(client), name))
     if settings.json:
         show_json(found)

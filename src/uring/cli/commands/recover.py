@@ -42,6 +42,9 @@ def recover(
     Recovery is the last resort after a permanent loss of quorum.  Stop the node first.  If the
     cluster works but you have lost your admin tokens, use --admin-token.  With that option, the
     node keeps its data and accepts a new admin token after a restart.
+
+    The token's hash is written to a file in the data directory.  The node rejects that file if
+    anyone except root or the node's user could have written it.
     """
     if yes and token:
         raise click.UsageError("--yes is for a lost quorum, --admin-token for lost tokens")

@@ -75,6 +75,11 @@ def restore(
     another backup in FILE's directory has far more data.
 
     The node of `uring up -- COMMAND` needs neither --id nor --advertise.
+
+    --replace refuses a running node, and needs room for both the old and the restored data.  Only
+    when the restored data is complete does it move the old files to replaced-<time> in the data
+    directory, where they stay until you delete them.  If the command is interrupted, run it again.
+    If you run it as root, the files belong to the directory's owner.
     """
     replaced = None
     with file_errors(file):

@@ -60,6 +60,9 @@ def show_(settings: Settings, name: str) -> None:
     """Show who holds each vnode now, what still has to move, and any problems.
 
     For a `RingRouter`, also show its requests and notices.
+
+    While handoffs of mring are pending, the JSON output has the number of each worker's vnodes in
+    "owned" and, for up to 20,000 handoffs, their list in "held".
     """
     settings.accepts_etcd = True
     with settings.blocking_client() as client, explaining_missing_ring(client, name):

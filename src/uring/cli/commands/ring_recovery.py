@@ -271,6 +271,9 @@ def upgrade(client: Client, settings: Settings, name: str) -> None:
 
     Upgrade all nodes and workers first.  All workers must be running, and no vnode may be moving.
     Afterwards, workers of earlier releases cannot join.
+
+    No worker has to restart, and earlier backups still open.  The upgrade cannot be undone, and on
+    etcd, clients of 0.10 can then no longer read the ring.
     """
     client.ring(name).upgrade()
     summary = read_summary(client, name)

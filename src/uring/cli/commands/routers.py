@@ -53,7 +53,11 @@ def list_(client: Client, settings: Settings) -> None:
 @click.argument("name")
 @with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
-    """Show the workers of the router NAME, with their keys, requests, problems and notices."""
+    """Show the workers of the router NAME, with their keys, requests, problems and notices.
+
+    Among more than 500 keys in ten seconds, a busy key's count can be too low.  If a worker's clock
+    is behind, its rates and its last minute's figures can be hidden.
+    """
     router = _read_router(client, name)
     if settings.json:
         show_json(router)

@@ -76,6 +76,12 @@ def up(
     For example: uring up -- uvicorn app:app --workers 4
 
     The nodes listen only on 127.0.0.1, and other uring commands find them automatically.
+
+    With COMMAND, this also works as PID 1.  It forwards SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1,
+    SIGUSR2, SIGWINCH and, without a terminal, SIGTTIN and SIGTTOU.  Processes that outlive COMMAND
+    get SIGTERM after five seconds, and SIGKILL 30 seconds later.  COMMAND is stopped if this
+    process is killed, if five restarts of the node fail in a row, or if the node refuses replaced,
+    outdated or damaged data.
     """
     if not command:
         if allow_empty:

@@ -1,4 +1,10 @@
-"""The file format of ``uring export`` and ``uring import``: one JSON object per key."""
+"""The file format of ``uring export`` and ``uring import``: one JSON object per key.
+
+Exports contain no lease IDs, so an import recognizes locks by their names.  A key with a ttl counts
+as a lock if its name ends in a slash and 16 hexadecimal digits.  If the key's value is empty, the
+suffix may have fewer digits.  Where these rules would be wrong, an export overrides them with the
+field running.
+"""
 
 from __future__ import annotations
 

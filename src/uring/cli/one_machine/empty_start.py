@@ -3,6 +3,12 @@
 It collects *objections*.  With URING_NODE_DIR, each one is a refusal.  Services without that
 variable may come from a release in which they started empty on purpose, so the objections that
 those releases did not have are only reported: in the log, and through a file for the doctor.
+
+These always refuse: a folder with a token but no data, a link that leads nowhere, and the default
+folder if a service of this directory has used another one.  These are only reported without the
+variable: a backup folder that has backups, is unreadable, does not respond, or was in use and is
+gone; and a path that has led through a link to a node which is running or has keys, jobs or rings.
+The latter refuses anyway if it is the default folder and $PWD has the link.
 """
 
 from __future__ import annotations

@@ -20,6 +20,9 @@ class Snooze(Exception):
 
     Snoozing is not a failure, and does not count as a retry or an attempt.  A negative delay counts
     as 0, since a computed delay may have just passed.
+
+    An ``ExceptionGroup`` snoozes the job if it contains only ``Snooze`` and ``RateLimited``, and
+    gives the run up if it contains ``GiveUp``.
     """
 
     def __init__(self, seconds: float | timedelta) -> None:

@@ -102,7 +102,10 @@ class Run(FencedKey):
     attempt: int
     """The attempt number, starting at 1.  It increases after each failure or interruption."""
     token: int
-    """The fencing token, which increases with each attempt of this schedule or timer."""
+    """The fencing token, which increases with each attempt of this schedule or timer.
+
+    Runs of different schedules can have the same token, so do not use it as an ID.
+    """
     timer: str | None = None
     """The name of the timer, or None if the run belongs to a schedule."""
     data: Any = None

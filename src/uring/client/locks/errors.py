@@ -17,7 +17,11 @@ class LockTimeout(Conflict):
 
 
 class LockUnavailable(Unavailable, LockTimeout):
-    """The wait for a lock timed out because no node responded.  The lock may in fact be free."""
+    """The wait for a lock timed out because no node responded.  The lock may in fact be free.
+
+    The client raises this two seconds after ``wait`` has run out.  With ``wait=0``, an outage
+    raises plain ``Unavailable``.
+    """
 
 
 class Unanswered(Unavailable, OutcomeUnknown):
@@ -30,4 +34,9 @@ class Unanswered(Unavailable, OutcomeUnknown):
 
 
 class SelfDeadlock(LockTimeout):
-    """A lock was requested inside a block that already holds it, which would deadlock."""
+    """A lock was requested inside a block that already holds it, which would deadlock.
+
+    This is raised only if both requests use the same client.  Other threads and tasks wait as
+    usual, even if they were started inside the block, and so does the caller of a suspended
+    generator that holds the lock.  You can nest shared locks, and semaphores that have a free slot.
+    """

@@ -46,6 +46,9 @@ class Lock(FencedKey):
     Use ``async with`` to acquire and release the lock, or call :meth:`acquire` and :meth:`release`.
     If the lock is lost inside the block, LockLost is raised when the block exits.  In asyncio, the
     block is also cancelled.  A Lock object can be acquired only once.
+
+    Closing a generator that is suspended inside the block releases the lock.  In Twisted, or if a
+    suspended coroutine is garbage-collected, that happens in the background.
     """
 
     _context: Context

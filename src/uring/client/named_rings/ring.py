@@ -183,6 +183,13 @@ class Ring:
         worker's, or if the storage has data that ``directory`` does not know.  Raises ValueError
         or TypeError for an invalid argument.
 
+        The worker installs no signal handler.
+
+        The directory reserves about 190 bytes for each vnode, so that a worker with a full disk can
+        still restart, hand over and drop vnodes.  That needs a file system with hard links, and
+        without copy-on-write.  It also needs a ``drop`` that takes no space, unlike SQLite's
+        ``DELETE``.
+
         :param storage: Your data, as a :class:`VnodeStorage`.
         :param worker: This worker's name, which must stay the same across restarts.
         :param directory: Where uring records which vnodes this worker has.  It must be on the

@@ -164,6 +164,11 @@ class VnodeStorage(Protocol):
 
     Also define ``has_data(vnode)``, which returns whether the storage has any data of a vnode.  It
     keeps a worker from deleting data that its directory does not know, such as restored files.
+
+    uring calls ``drop`` before the first ``load`` of each transfer, and loads the pieces in the
+    order in which they were dumped.  Async methods run in your event loop, so move slow work to a
+    thread.  In blocking code, each ``dump`` stays in one thread from start to finish.  If ``dump``
+    hangs, its vnode is unavailable until it returns.
     """
 
     def dump(self, vnode: int, /) -> Any:

@@ -178,6 +178,9 @@ class RingWorker:
         Returns True once that is done.  After ``timeout`` seconds, returns False, and the handoffs
         continue.  Afterwards, :meth:`serving` still raises NotOwner with the current owner.  Raises
         Conflict, and changes nothing, if no other worker is running.
+
+        If the other workers stop meanwhile, the call keeps waiting.  A restart of this worker
+        cancels it.
         """
         seconds = check_timeout("timeout", timeout)
         membership = self._membership

@@ -121,6 +121,10 @@ class Partition(FencedKey):
 
         This method sends no request and is thread-safe.  Raises ValueError or TypeError unless
         ``amount`` is a finite, non-negative number.
+
+        Load balancing starts as soon as one worker passes ``balance="load"``.  Workers that report
+        no load still get partitions, which are assumed to have the average load.  Heavily loaded
+        partitions are moved only to workers that report their load.
         """
         if not hasattr(amount, "__float__"):
             raise InvalidType(f"a load must be a number, not {amount!r}")

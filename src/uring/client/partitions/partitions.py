@@ -331,6 +331,11 @@ class Partitions:
         function is cancelled.  A blocking function must check ``partition.is_held``, and return
         once it is False.
 
+        If ``work`` returns, it is called again after one second.  If it raises, even a
+        ``BaseException`` such as ``gevent.Timeout``, it is retried with a backoff of 2 to 30
+        seconds.  After five exceptions without 30 seconds of work between them, the partition moves
+        to another worker, where it stays even if it keeps failing.
+
         :param stop_within: If given, kill this process when ``work`` takes longer than this many
             seconds to stop.
         """

@@ -16,6 +16,9 @@ class RateLimited(Exception):
     If a job lets this exception propagate, the job is rescheduled for when the limit has room.
     That does not count as a failure.
 
+    Postponed jobs try again every 30 seconds, at up to 20 jobs a second, so they notice if you
+    raise the limit.  Callers that wait in ``acquire`` cannot starve them.
+
     :ivar name: The name of the rate limit.
     :ivar retry_after: How many seconds until the call would be allowed, unless another caller takes
         the slot first.

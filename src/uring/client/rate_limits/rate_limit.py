@@ -60,6 +60,12 @@ class RateLimit:
 
         A caller that is cancelled is not counted.  Raises UringError if no node responds.
 
+        This method returns within 0.25 s of the time at which the call is allowed, or within 1 % of
+        ``per / rate`` if that is longer.  If your process is too busy for that, it waits for
+        another turn.  Callers that share a client are served in order, and different clients take
+        turns.  ``RateLimited`` can therefore be raised after the wait has begun, if other clients
+        take the expected turns.  A call that raises ``OutcomeUnknown`` may count against the limit.
+
         :param cost: How many calls to count.  A cost above the limit's ``burst`` raises ValueError.
         :param wait: The longest acceptable wait, in seconds or as a timedelta.  If the wait would
             be longer, RateLimited is raised immediately and nothing is counted.  None waits for as
@@ -100,6 +106,8 @@ class RateLimit:
         """Make :meth:`acquire` wait in all processes for the next ``seconds``.
 
         This is useful when the service that you are calling responds with HTTP 429.
+
+        The pause also delays callers that are already waiting.
         """
         duration = _check_duration("the pause", seconds, 0)
         storage = Storage.of(self._context)

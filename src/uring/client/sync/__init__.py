@@ -73,6 +73,16 @@ class Client(BaseClient):
     then raises Unavailable if the call had no effect, or OutcomeUnknown if a write may have been
     applied.  An invalid argument raises ValueError or TypeError.
 
+    A pickled or copied client has the same configuration and token, but its own connections.  Locks
+    and other objects that are in use cannot be copied.
+
+    ``atexit`` handlers can use the client normally.  Later in the interpreter's shutdown,
+    ``__del__`` methods and generators' cleanup code can use it for three seconds in total.  After
+    that, calls raise RuntimeError, and leases expire.  Calls during shutdown also fail under
+    gevent, or if a daemon thread was stopped during a call.  If the garbage collector runs a
+    ``__del__`` method inside the client's own code, its blocking calls raise RuntimeError.
+    Releasing and closing still work, but finish in the background.
+
     :param endpoints: The nodes' addresses, as separate arguments or one comma-separated string.
         Each address is ``host:port``, or ``https://host:port`` for TLS.  A DNS name can resolve to
         several nodes.  Pass ``etcd://host:port,host:port`` to use an etcd cluster instead of uring

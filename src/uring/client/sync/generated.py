@@ -60,6 +60,14 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
 
     It yields :class:`Change` and :class:`Snapshot` objects until it is closed.  Use ``with``
     to start and close the watch.
+
+    A watch reports the changes made after you enter its ``with`` block.  If no node accepts it
+    within the client's ``timeout``, it begins with a ``Snapshot``.  It supports only one reader,
+    and a slow reader blocks no other calls.
+
+    Iteration can raise ``BadRequest`` or ``Forbidden``.  It raises ``Unauthorized`` or
+    ``InternalError`` only if the problem persists for five seconds, and ``TooManyFailures`` if a
+    node throttles its invalid token.
     """
 
     _core: CoreWatch
@@ -122,6 +130,9 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
     Use ``with`` to acquire and release the lock, or call :meth:`acquire` and :meth:`release`.
     If the lock is lost inside the block, LockLost is raised when the block exits.  In asyncio, the
     block is also cancelled.  A Lock object can be acquired only once.
+
+    Closing a generator that is suspended inside the block releases the lock.  In Twisted, or if a
+    suspended coroutine is garbage-collected, that happens in the background.
     """
 
     _core: CoreLock
@@ -251,6 +262,9 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
         - Unavailable, if the cluster stays down for too long.  The limit is the client's timeout or
           ``ttl / 3``, whichever is longer.
         - SelfDeadlock, if an enclosing block already holds the lock.
+
+        If the lock is lost, the client logs a warning, but does not revoke its lease until you call
+        ``release()``, because your code may still be running.
         """
         return self._wait(self._core.acquire)
 
@@ -486,6 +500,10 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
         This method sends no request and is thread-safe.  Raises ValueError or TypeError unless
         ``amount`` is a finite, non-negative number.
+
+        Load balancing starts as soon as one worker passes ``balance="load"``.  Workers that report
+        no load still get partitions, which are assumed to have the average load.  Heavily loaded
+        partitions are moved only to workers that report their load.
         """
         self._call(self._core.add_load, amount)
 
@@ -630,6 +648,11 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         function is cancelled.  A blocking function must check ``partition.is_held``, and return
         once it is False.
 
+        If ``work`` returns, it is called again after one second.  If it raises, even a
+        ``BaseException`` such as ``gevent.Timeout``, it is retried with a backoff of 2 to 30
+        seconds.  After five exceptions without 30 seconds of work between them, the partition moves
+        to another worker, where it stays even if it keeps failing.
+
         :param stop_within: If given, kill this process when ``work`` takes longer than this many
             seconds to stop.
         """
@@ -701,6 +724,9 @@ class RingWorker(Facade, core="uring.client.named_rings.worker.RingWorker"):
         Returns True once that is done.  After ``timeout`` seconds, returns False, and the handoffs
         continue.  Afterwards, :meth:`serving` still raises NotOwner with the current owner.  Raises
         Conflict, and changes nothing, if no other worker is running.
+
+        If the other workers stop meanwhile, the call keeps waiting.  A restart of this worker
+        cancels it.
         """
         return self._wait(self._core.leave, timeout)
 
@@ -787,6 +813,13 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
         Conflict if that process is still running, if ``directory`` is in use, outdated or not this
         worker's, or if the storage has data that ``directory`` does not know.  Raises ValueError
         or TypeError for an invalid argument.
+
+        The worker installs no signal handler.
+
+        The directory reserves about 190 bytes for each vnode, so that a worker with a full disk can
+        still restart, hand over and drop vnodes.  That needs a file system with hard links, and
+        without copy-on-write.  It also needs a ``drop`` that takes no space, unlike SQLite's
+        ``DELETE``.
 
         :param storage: Your data, as a :class:`VnodeStorage`.
         :param worker: This worker's name, which must stay the same across restarts.
@@ -1170,7 +1203,10 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def token(self) -> int:
-        """The fencing token, which increases with each attempt of this schedule or timer."""
+        """The fencing token, which increases with each attempt of this schedule or timer.
+
+        Runs of different schedules can have the same token, so do not use it as an ID.
+        """
         return self._core.token
 
     @property
@@ -1344,6 +1380,10 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         While no node is reachable, the client keeps trying to reconnect.  Raises ValueError if the
         schedule has neither ``cron`` nor ``every``.
 
+        A process with over 200 schedules reserves each run up to 4 seconds early, so that jobs
+        start on time.  If its machine fails in between, another process starts the run ``ttl``
+        seconds later, as attempt 2.
+
         :param shutdown_timeout: Replaces the schedule's own ``shutdown_timeout``.
         """
         self._wait(self._core.run, job, shutdown_timeout=shutdown_timeout)
@@ -1451,6 +1491,11 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         again with the same ``cron`` or ``every`` keeps its due time and retry count.  Raises
         ValueError or TypeError for an invalid argument.
 
+        A recurring timer that is set again with the same recurrence also keeps its ``run.id``.  To
+        reset it, cancel it first.  While it is catching up on missed runs, setting it again can
+        raise ``Unavailable``.  Due times must lie between 1970 and 9998, and are rounded up to a
+        millisecond.
+
         :param after: Fire once after this delay, in seconds or as a timedelta.
         :param at: Fire once at this timezone-aware datetime.
         :param cron: Fire repeatedly according to this cron expression.
@@ -1520,6 +1565,11 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
 
         Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
 
+        A timer must match all filters.  ``concurrency_key=None`` matches every timer, so passing it
+        without another filter is deprecated.  You do not need to pause the set: a timer that
+        changes during the call is deleted only if it still matches.  If it keeps changing, the call
+        raises ``Overloaded``.
+
         :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
             timers without a key.
         :param state: "given_up" selects the one-off timers that have exhausted their retries.
@@ -1575,6 +1625,11 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
 
         The newest entry comes first.  The list is empty unless history has been enabled with the
         ``keep`` argument of ``client.timers()``.
+
+        A history holds up to 20 entries, of which the newest three keep their tracebacks.  Workers
+        delete it once its newest entry is older than ``keep``, which can be up to 366 days.  Each
+        finished timer's history uses about 300 bytes.  If a set has too many histories, the oldest
+        are deleted early.
         """
         return self._wait(self._core.history, name)
 
@@ -1591,6 +1646,9 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         state: TimerState | None = None,
     ) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
+
+        A timer must match all filters.  Selecting by key, here and in ``cancel_many``, is fast if
+        the key has at most 1,000 waiting timers.  Otherwise, the call reads the whole set.
 
         :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
             timers without a key.
@@ -1622,6 +1680,21 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         Runs until SIGTERM or :meth:`stop`, and then waits for the running jobs to finish.  If this
         call is cancelled or you press Ctrl-C, the jobs are interrupted instead, and other processes
         retry them.
+
+        If ``rate_limit`` is a function, the worker calls it for up to 500 keys with waiting timers
+        every 2 seconds.  If it raises or hangs, ``health()`` has a notice.  A key that is already
+        waiting for its limit keeps that limit, and other keys wait until the function succeeds.
+
+        ``per_key`` does not limit timers without a key, or workers that do not pass it.  If workers
+        pass different values, for example during a deployment, the largest one applies.  A job
+        stops counting towards it when it exceeds ``time_limit``, even if its thread keeps running.
+        If its worker dies, it counts until another worker takes over the run.
+
+        The arguments of ``on_give_up`` describe the run that was given up, with ``data`` and
+        ``error`` as in a ``Timer``.  Any worker that has the callback can make the call, even while
+        the set is paused.  A recurring timer's next run does not wait for it.  ``time_limit``,
+        ``per_key`` and ``rate_limit`` do not apply to it, but hooks do.  A worker makes up to
+        ``concurrency`` such calls at a time, in addition to its jobs.
 
         :param concurrency: The maximum number of jobs that this process runs at a time.
         :param retries: How many times to retry a run whose job raises an exception.
@@ -1735,6 +1808,12 @@ class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
 
         A caller that is cancelled is not counted.  Raises UringError if no node responds.
 
+        This method returns within 0.25 s of the time at which the call is allowed, or within 1 % of
+        ``per / rate`` if that is longer.  If your process is too busy for that, it waits for
+        another turn.  Callers that share a client are served in order, and different clients take
+        turns.  ``RateLimited`` can therefore be raised after the wait has begun, if other clients
+        take the expected turns.  A call that raises ``OutcomeUnknown`` may count against the limit.
+
         :param cost: How many calls to count.  A cost above the limit's ``burst`` raises ValueError.
         :param wait: The longest acceptable wait, in seconds or as a timedelta.  If the wait would
             be longer, RateLimited is raised immediately and nothing is counted.  None waits for as
@@ -1746,6 +1825,8 @@ class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
         """Make :meth:`acquire` wait in all processes for the next ``seconds``.
 
         This is useful when the service that you are calling responds with HTTP 429.
+
+        The pause also delays callers that are already waiting.
         """
         self._wait(self._core.pause, seconds)
 
@@ -2409,6 +2490,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         To acquire the lock, write ``with client.lock("jobs")``.  Waiters get the lock in
         order of arrival.  Raises ValueError or TypeError for an invalid argument.
 
+        If processes pass different limits, each waiter uses the lowest ``limit`` among its own
+        request and the requests ahead of it.  Ordinary locks have a limit of 1, as do those of etcd
+        clients and of releases without semaphores.
+
         :param ttl: If the holder dies, the lock is released within this many seconds.  The minimum
             is 1.
         :param wait: How many seconds to wait for the lock before raising LockTimeout.  None waits
@@ -2506,6 +2591,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         resume, trigger or remove a schedule, you need only its ``name``.  Raises ValueError or
         TypeError for an invalid argument.
 
+        Cron expressions follow Debian's rules, as implemented by the library cronsim.  Weekday
+        ranges such as ``FRI-SUN`` are valid.  As in cron, ``*/90 * * * *`` runs hourly, because the
+        step exceeds the field's range.
+
         :param cron: A cron expression with five fields, such as ``"0 3 * * *"``, or a name such as
             ``"@daily"``.  With six fields, the first one specifies seconds.
         :param every: The interval between runs, in seconds or as a timedelta.  Intervals are
@@ -2556,6 +2645,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         Any process can set, cancel or run the timers in the set.  This method sends no request.
         ``name`` cannot contain a slash.
+
+        With a ``data_type``, ``set`` raises ``TypeError`` if the job would not get the same data
+        back, as with an instance of a subclass, or a date in a field of type ``Any``.  Some changes
+        are allowed.  A value is converted to its field's type, for example a string to a ``UUID``,
+        and a tuple becomes a list unless the field is a tuple.  A datetime keeps its UTC offset,
+        but not its time zone.  Attributes that are not fields, such as pydantic's private
+        attributes, are not stored.  pydantic's validators run whenever data is read.  If stored
+        data does not fit, the attempt fails with an error that names the field.
 
         :param ttl: If a worker's machine fails, other workers retry its jobs after this many
             seconds.
@@ -2608,6 +2705,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         The limit allows ``rate`` calls every ``per`` seconds.  After an idle period, up to
         ``burst`` calls can proceed without waiting.  Use the same numbers in every process.  This
         method sends no request.  Raises ValueError or TypeError for an invalid argument.
+
+        The key ``rate-limits/NAME`` expires once the rate limit is idle, unless the limit is paused
+        for more than 12 days, or needs that long to regain its full ``burst``.
         """
         return self._call(self._core.rate_limit, name, rate, per, burst=burst)
 

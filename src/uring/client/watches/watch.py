@@ -116,6 +116,14 @@ class Watch(Subscription[News]):
 
     It yields :class:`Change` and :class:`Snapshot` objects until it is closed.  Use ``async with``
     to start and close the watch.
+
+    A watch reports the changes made after you enter its ``with`` block.  If no node accepts it
+    within the client's ``timeout``, it begins with a ``Snapshot``.  It supports only one reader,
+    and a slow reader blocks no other calls.
+
+    Iteration can raise ``BadRequest`` or ``Forbidden``.  It raises ``Unauthorized`` or
+    ``InternalError`` only if the problem persists for five seconds, and ``TooManyFailures`` if a
+    node throttles its invalid token.
     """
 
     _context: Context

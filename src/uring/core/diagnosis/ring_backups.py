@@ -44,7 +44,7 @@ def backup_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
 
 def _unprotected_files(ring: Mapping[str, Any]) -> Iterator[Finding]:
     backups = {each["name"]: each["backup"] for each in ring["workers"] if each.get("backup")}
-    if backups:  # a worker without one then fails the doctor
+    if backups:  # the doctor then reports an error for a worker without one
         names = [name for name, backup in backups.items() if backup.get("local")]
         text = "they are on the same file system as their backup, so a lost disk loses both"
         advice = f"move the backup to a bucket, or a shared mount; see {GUIDE}#move-the-backup"

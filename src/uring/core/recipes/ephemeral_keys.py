@@ -4,6 +4,10 @@ An ephemeral key is meaningful only in its own cluster, and only until it is del
 back later would resurrect a previous owner.  Export, import, copy, restore and recovery therefore
 handle these keys specially, and all of them use this module to recognise them.  Keys are passed in
 as clients see them, without the internal key space prefix.
+
+A router's keys count only if they have a lease.  After a restore, a ``Router``'s report is not
+shown, and expires with its worker's placeholder.  A ring's report is unchanged, and so is a key's
+record, unless a worker or lock shares its lease.
 """
 
 from __future__ import annotations

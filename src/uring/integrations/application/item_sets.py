@@ -112,6 +112,9 @@ class BaseAssignmentSet(Generic[Data]):
 
         In SQLAlchemy, the function receives a session.  It must not change anything, and is called
         several times.
+
+        It reads from the primary, even if your router prefers a replica, and is called again for
+        every 50,000 differences.
         """
         application = self._application
         application.check_expected(function)

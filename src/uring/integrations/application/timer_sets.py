@@ -190,6 +190,9 @@ class BaseTimerSet(Generic[Data]):
 
         In SQLAlchemy, the function receives a session.  It must not change anything, and is called
         several times.
+
+        It reads from the primary, even if your router prefers a replica, and is called again for
+        every 50,000 differences.
         """
         application = self._application
         application.check_expected(function)
@@ -273,6 +276,9 @@ class BaseTimerSet(Generic[Data]):
 
         The result does not reflect changes that are uncommitted or still in the outbox.
         ``concurrency_key`` and ``state`` select timers as in :meth:`cancel_many`.
+
+        A timer must match all filters.  Selecting by key, here and in ``cancel_many``, is fast if
+        the key has at most 1,000 waiting timers.  Otherwise, the call reads the whole set.
         """
         found = self._timers().list(
             prefix, limit=limit, concurrency_key=concurrency_key, state=state

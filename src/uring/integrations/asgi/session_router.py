@@ -41,6 +41,11 @@ class SessionRouter(Middleware):
     Pass either ``cookie`` or ``header``.  The options that are not listed here are those of
     :class:`Router`.
 
+    With ``header``, an ID without a tag passes unchanged, and a request with two different values
+    gets 400.  The router's ``cookie`` is ``HttpOnly``, and over HTTPS also ``Secure``.  The
+    response that sets it is marked as private, so that a shared cache does not give it to other
+    clients.  Cookies ignore ports, so two routers under one host name need different cookie names.
+
     :param cookie: The name of a cookie for the router's own use, for browsers and other clients
         that keep cookies.
     :param header: The header in which the application returns a session's ID, and in which clients

@@ -55,6 +55,12 @@ def send_later(
     With ``task_always_eager``, the task runs in this process, without the delay.  In a test that
     has a node, it runs when ``advance()`` reaches its time.
 
+    You can pass a single task's signature, or a chain, group or chord.  The signature is stored
+    with Celery's JSON serializer, and is limited to 64 KiB.  If the task uses another serializer,
+    such as pickle, ``send_later`` logs a warning when JSON changes an argument's type.  Beat calls
+    ``apply_async``, so routers and publish signals run in beat's process.  A relative ``expires``
+    or ``countdown`` is measured from when beat sends the task.
+
     :param signature: The task to send, such as ``remind.s(17)``.
     :param name: Identifies the delayed task, so that you can replace or cancel it.
     :param after: The delay, in seconds or as a timedelta.
@@ -93,6 +99,9 @@ def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bo
     ``app`` is your Celery application.  Inside a Django transaction, the cancellation takes effect
     on commit, and this function returns None.  ``using`` selects the database, as in
     :func:`send_later`.
+
+    A task cannot be cancelled once a beat has begun to send it, so the task should check that it is
+    still needed.
     """
     if not isinstance(app, Celery):
         raise InvalidType(f"cancel_later needs the Celery application first, not {app!r}")

@@ -41,6 +41,10 @@ class OwnedItem(BaseOwnedItem[Data]):
 
         Raises LockLost, and commits nothing, if the item is lost or a later owner has committed.
         The next owner's transactions wait for this one, so keep it short.
+
+        It locks the item's row in ``uring_fence``.  A process can have at most 8 such transactions
+        open in each database, so do not nest them.  To catch a database error inside one, wrap the
+        failing statement in a savepoint.
         """
         using = using or self._using
         check_database(using)

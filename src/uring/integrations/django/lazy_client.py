@@ -62,7 +62,10 @@ class _Client(Client):
 context = _Context(DjangoRuntime(present), UNREAD)
 context.reuses_threads = False
 client: Client = client_with(context, _Client)
-"""The blocking client configured by ``settings.URING``.  It is thread-safe and fork-safe."""
+"""The blocking client configured by ``settings.URING``.  It is thread-safe and fork-safe.
+
+In async views, wrap its calls in ``sync_to_async``.
+"""
 
 
 def prepare_client() -> None:

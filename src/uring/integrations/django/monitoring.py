@@ -26,6 +26,9 @@ def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
 
     Returns a named tuple with the number of pending changes in the database ``using`` as ``size``,
     and the age of the oldest one in seconds as ``age``.
+
+    While the cluster's disk is full, cancelled timers are still deleted, but their cancellations
+    count as pending until there is space.
     """
     check_alias(using)
     # Changes on an unsupported database bypass the outbox.

@@ -19,6 +19,14 @@ def reconcile(*, apply: bool = False, remove: bool = False, force: bool = False)
 
     Progress is logged at the level INFO.  You can interrupt the call, and run it again.
 
+    If a function raises, or yields an invalid entry, this call raises, and the alarm stays.
+    Nothing is changed until every function has succeeded once, but a later error leaves the repair
+    partly done.  If an open transaction blocks a timer for five seconds, the rest of the set is
+    repaired, and ``Unavailable`` is raised.
+
+    With ``force``, the call also waits for an expected timer that has committed but seems to be
+    running, as one can in a restored cluster.
+
     :param apply: Also set what is missing or changed, and clear the alarm about a divergence.
     :param remove: With ``apply``, also cancel or remove what is extra.
     :param force: With ``apply``, also repair retrying and given-up timers, and retry those in

@@ -64,6 +64,8 @@ class UringMixin(_Base):
 
         Pass a number of seconds, a ``timedelta``, or timedelta's keyword arguments, as in
         ``advance(days=1)``.
+
+        Pending timer changes are applied too, and the jobs run in the test's transaction.
         """
         self.uring_node.advance(delta, **units)
 
@@ -79,6 +81,8 @@ def run_job(
     """Call a job immediately in the test's thread and transaction, and return its result.
 
     Any exception from the job propagates to the caller.
+
+    If you pass ``data``, no node is needed.
 
     :param function: A function decorated with ``@schedule`` or registered as a timer handler.
     :param timer: For a timer handler, the name of the timer to run.  The stored timer is not

@@ -58,6 +58,10 @@ class TimerSet(BaseTimerSet[Data]):
 
         Inside a transaction, the change takes effect on commit, and this method returns None.
         Otherwise, it takes effect immediately, and this method returns the timer.
+
+        With ``USE_TZ = False``, a naive ``at=`` is interpreted in ``TIME_ZONE``.  ``run.due`` is
+        always timezone-aware, but works in queries.  To compare it with naive datetimes, use
+        ``make_naive``.
         """
         return cast("Timer[Data] | None", self._set(self._using, name, options))
 

@@ -72,6 +72,9 @@ class AsyncDatabase:
     Jobs must be ``async def`` functions.  To run them, await :meth:`run`, or use ``async with database:`` to run them in the
     background.
 
+    ``set`` and ``cancel`` refuse a session whose database differs from the session factory's.  With
+    ``sessionmaker(binds=...)``, uring uses the engine of the models in ``metadata``.
+
     :param client: A client from :mod:`uring.client.asyncio`.
     :param sessions: A session factory, such as an ``async_sessionmaker``.
     :param metadata: Your application's ``MetaData``.  uring adds two tables to it, which you create
@@ -201,6 +204,9 @@ class AsyncDatabase:
 
         Returns a named tuple with the number of pending changes as ``size``, and the age of the
         oldest one in seconds as ``age``.
+
+        While the cluster's disk is full, cancelled timers are still deleted, but their
+        cancellations count as pending until there is space.
         """
         return await greenlet_spawn(self._blocking.backlog)
 
@@ -218,6 +224,14 @@ class AsyncDatabase:
         """Compare the sets with their ``expected`` functions, and return the differences.
 
         Progress is logged at the level INFO.  You can interrupt the call, and run it again.
+
+        If a function raises, or yields an invalid entry, this call raises, and the alarm stays.
+        Nothing is changed until every function has succeeded once, but a later error leaves the
+        repair partly done.  If an open transaction blocks a timer for five seconds, the rest of the
+        set is repaired, and ``Unavailable`` is raised.
+
+        With ``force``, the call also waits for an expected timer that has committed but seems to be
+        running, as one can in a restored cluster.
 
         :param apply: Also set what is missing or changed, and clear the alarm about a divergence.
         :param remove: With ``apply``, also cancel or remove what is extra.
@@ -420,6 +434,9 @@ class AsyncTimerSet(Generic[Data]):
 
         In SQLAlchemy, the function receives a session.  It must not change anything, and is called
         several times.
+
+        It reads from the primary, even if your router prefers a replica, and is called again for
+        every 50,000 differences.
         """
         return self._blocking.expected(function)
 
@@ -486,6 +503,9 @@ class AsyncTimerSet(Generic[Data]):
 
         The result does not reflect changes that are uncommitted or still in the outbox.
         ``concurrency_key`` and ``state`` select timers as in :meth:`cancel_many`.
+
+        A timer must match all filters.  Selecting by key, here and in ``cancel_many``, is fast if
+        the key has at most 1,000 waiting timers.  Otherwise, the call reads the whole set.
         """
         return await greenlet_spawn(
             self._blocking.list, prefix, limit=limit, concurrency_key=concurrency_key, state=state
@@ -549,6 +569,9 @@ class AsyncAssignmentSet(Generic[Data]):
 
         In SQLAlchemy, the function receives a session.  It must not change anything, and is called
         several times.
+
+        It reads from the primary, even if your router prefers a replica, and is called again for
+        every 50,000 differences.
         """
         return self._blocking.expected(function)
 
@@ -580,6 +603,10 @@ class AsyncOwnedItem(Generic[Data]):
 
         Raises LockLost, and commits nothing, if the item is lost or a later owner has committed.
         The next owner's transactions wait for this one, so keep it short.
+
+        It locks the item's row in ``uring_fence``.  A process can have at most 8 such transactions
+        open in each database, so do not nest them.  To catch a database error inside one, wrap the
+        failing statement in a savepoint.
         """
         return in_greenlet(self._blocking.transaction())
 

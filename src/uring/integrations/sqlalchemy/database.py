@@ -41,6 +41,9 @@ class Database:
     To run the registered jobs, call :meth:`run`, or use ``with database:`` to run them in the
     background.
 
+    ``set`` and ``cancel`` refuse a session whose database differs from the session factory's.  With
+    ``sessionmaker(binds=...)``, uring uses the engine of the models in ``metadata``.
+
     :param client: A blocking uring client.
     :param sessions: A session factory, such as a ``sessionmaker``.
     :param metadata: Your application's ``MetaData``.  uring adds two tables to it, which you create
@@ -176,6 +179,9 @@ class Database:
 
         Returns a named tuple with the number of pending changes as ``size``, and the age of the
         oldest one in seconds as ``age``.
+
+        While the cluster's disk is full, cancelled timers are still deleted, but their
+        cancellations count as pending until there is space.
         """
         return total_backlog(self._application.outboxes(self._application.backend))
 
@@ -193,6 +199,14 @@ class Database:
         """Compare the sets with their ``expected`` functions, and return the differences.
 
         Progress is logged at the level INFO.  You can interrupt the call, and run it again.
+
+        If a function raises, or yields an invalid entry, this call raises, and the alarm stays.
+        Nothing is changed until every function has succeeded once, but a later error leaves the
+        repair partly done.  If an open transaction blocks a timer for five seconds, the rest of the
+        set is repaired, and ``Unavailable`` is raised.
+
+        With ``force``, the call also waits for an expected timer that has committed but seems to be
+        running, as one can in a restored cluster.
 
         :param apply: Also set what is missing or changed, and clear the alarm about a divergence.
         :param remove: With ``apply``, also cancel or remove what is extra.

@@ -6,6 +6,8 @@ up, such as the timers that jobs set, is limited to the *headroom*.
 
 The rule looks at keys, so that it also serves clients that know nothing of it.  Sizes alone would
 not do, because a claim and a producer's new key both add data.
+
+An attempt's outcome adds up to 500 bytes to a timer, and a copy for a pending ``on_give_up`` call.
 """
 
 from __future__ import annotations

@@ -91,6 +91,10 @@ class Schedule(Service):
         While no node is reachable, the client keeps trying to reconnect.  Raises ValueError if the
         schedule has neither ``cron`` nor ``every``.
 
+        A process with over 200 schedules reserves each run up to 4 seconds early, so that jobs
+        start on time.  If its machine fails in between, another process starts the run ``ttl``
+        seconds later, as attempt 2.
+
         :param shutdown_timeout: Replaces the schedule's own ``shutdown_timeout``.
         """
         await self._run(partial(self._begin, job, shutdown_timeout))

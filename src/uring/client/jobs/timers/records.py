@@ -67,6 +67,9 @@ class TimerArguments(TypedDict, Generic[Data], total=False):
 class Timer(Generic[Data]):
     """A timer that is waiting, running, or has failed for good.
 
+    For each set and exception class, a worker stores a ``traceback`` in the first 20 failing
+    timers, and then in one every ten minutes.
+
     :ivar name: The name of the timer.
     :ivar due: The scheduled time of the current or next run.
     :ivar data: The data that is passed to the job as ``run.data``.  If it does not fit the set's

@@ -113,6 +113,11 @@ class Timers(TimerService, Generic[Data]):
         again with the same ``cron`` or ``every`` keeps its due time and retry count.  Raises
         ValueError or TypeError for an invalid argument.
 
+        A recurring timer that is set again with the same recurrence also keeps its ``run.id``.  To
+        reset it, cancel it first.  While it is catching up on missed runs, setting it again can
+        raise ``Unavailable``.  Due times must lie between 1970 and 9998, and are rounded up to a
+        millisecond.
+
         :param after: Fire once after this delay, in seconds or as a timedelta.
         :param at: Fire once at this timezone-aware datetime.
         :param cron: Fire repeatedly according to this cron expression.
@@ -190,6 +195,11 @@ class Timers(TimerService, Generic[Data]):
         """Delete all timers whose names start with ``prefix``, and return their count.
 
         Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
+
+        A timer must match all filters.  ``concurrency_key=None`` matches every timer, so passing it
+        without another filter is deprecated.  You do not need to pause the set: a timer that
+        changes during the call is deleted only if it still matches.  If it keeps changing, the call
+        raises ``Overloaded``.
 
         :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
             timers without a key.
@@ -289,6 +299,11 @@ class Timers(TimerService, Generic[Data]):
 
         The newest entry comes first.  The list is empty unless history has been enabled with the
         ``keep`` argument of ``client.timers()``.
+
+        A history holds up to 20 entries, of which the newest three keep their tracebacks.  Workers
+        delete it once its newest entry is older than ``keep``, which can be up to 366 days.  Each
+        finished timer's history uses about 300 bytes.  If a set has too many histories, the oldest
+        are deleted early.
         """
         now = now_ms(self._context)
         return await read_history(self._context.calls, self._keys, _check_name(name), now)
@@ -308,6 +323,9 @@ class Timers(TimerService, Generic[Data]):
         state: TimerState | None = None,
     ) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
+
+        A timer must match all filters.  Selecting by key, here and in ``cancel_many``, is fast if
+        the key has at most 1,000 waiting timers.  Otherwise, the call reads the whole set.
 
         :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
             timers without a key.
@@ -350,6 +368,21 @@ class Timers(TimerService, Generic[Data]):
         Runs until SIGTERM or :meth:`stop`, and then waits for the running jobs to finish.  If this
         call is cancelled or you press Ctrl-C, the jobs are interrupted instead, and other processes
         retry them.
+
+        If ``rate_limit`` is a function, the worker calls it for up to 500 keys with waiting timers
+        every 2 seconds.  If it raises or hangs, ``health()`` has a notice.  A key that is already
+        waiting for its limit keeps that limit, and other keys wait until the function succeeds.
+
+        ``per_key`` does not limit timers without a key, or workers that do not pass it.  If workers
+        pass different values, for example during a deployment, the largest one applies.  A job
+        stops counting towards it when it exceeds ``time_limit``, even if its thread keeps running.
+        If its worker dies, it counts until another worker takes over the run.
+
+        The arguments of ``on_give_up`` describe the run that was given up, with ``data`` and
+        ``error`` as in a ``Timer``.  Any worker that has the callback can make the call, even while
+        the set is paused.  A recurring timer's next run does not wait for it.  ``time_limit``,
+        ``per_key`` and ``rate_limit`` do not apply to it, but hooks do.  A worker makes up to
+        ``concurrency`` such calls at a time, in addition to its jobs.
 
         :param concurrency: The maximum number of jobs that this process runs at a time.
         :param retries: How many times to retry a run whose job raises an exception.

@@ -36,6 +36,16 @@ class FolderStorage:
     If the root is lost or replaced under a running worker, it stops serving, and all methods raise
     OSError.
 
+    Patterns are case-sensitive.  A file that matches both ``backup_exclude`` and
+    ``backup_independent`` is excluded.  A database that is backed up always includes its log, and
+    excluded files still move with their vnode.
+
+    A move or a restore preserves only the permission bits of files and subfolders, and the files'
+    modification times and holes.  The receiver's user becomes the owner, and can always read the
+    files and search the subfolders.  Hard links become separate files.  Setuid, setgid and sticky
+    bits, and extended attributes, are lost.  The vnode's own folder gets default permissions, so
+    restrict the root to keep other users out.
+
     :param root: The folder that contains the vnodes' folders.  It records its worker, and refuses
         any other.  It must be on the same volume as ``directory``, but must not contain it.
     :param backup: A bucket, as ``"s3://BUCKET/PREFIX"``, or an existing folder that all of the
@@ -109,6 +119,10 @@ class FolderStorage:
 
         Raises OSError unless a twentieth of the disk, or 1 GB if that is less, would stay free.
         Also raises OSError if a file that is read back lacks the sender's size or checksum.
+
+        That check reads through the operating system's cache, so it does not test the disk's
+        medium.  It trusts the file systems about where a file's holes are.  If the receiver's file
+        system cannot find holes, only the first 16 MiB of each hole are checked.
         """
         self.__loader.load(vnode, piece)
 

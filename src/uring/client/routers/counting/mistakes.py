@@ -1,7 +1,7 @@
 """Recognizes the usual mistakes in a router's setup.
 
 Strangers can cause each of their signs.  So a mistake is only a notice in the worker's report, and
-never a problem that fails the doctor or a health check.
+never an error in the doctor or a health check.
 """
 
 from __future__ import annotations

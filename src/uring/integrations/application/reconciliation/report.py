@@ -33,6 +33,11 @@ class Reconciliation:
 
     All lists but ``unchecked`` have pairs of a set's declared name and a timer's or item's name.
 
+    uring compares the data, the concurrency key and the recurrence, but not ``missed``.  The due
+    time counts only if the function yields ``at=``, and must differ by a second or more.  For a
+    snoozed, retrying or given-up timer, uring compares the run's original due time, and ignores a
+    difference if both times have passed.
+
     :ivar missing: Expected, but not stored.  This includes a one-off timer whose run is already
         recorded in ``uring_fence``, because it would be skipped.
     :ivar changed: Stored with other data, another concurrency key, recurrence or due time.
