@@ -86,14 +86,16 @@ class Bug(NamedTuple):
 
 BUGS = {
     "ownership": Bug(
-        "a pass does not check its ownership again",
+        "a pass checks neither its ownership again, nor its sequence number",
         replaced_owner_wakes_up,
         [
             Edit(
                 "worker_process/rounds.py",
                 "if self._ownership(vnode) is not ownership:",
                 "if False:",
-            )
+            ),
+            # The replacement has the same name, so either check would stop the previous owner.
+            Edit("child_process/identity.py", "record.sequence <= stored.number", "True"),
         ],
     ),
     "sqlite": Bug(
