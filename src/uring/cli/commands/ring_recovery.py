@@ -103,7 +103,7 @@ def recover(
     gives each vnode to the worker that has its data.
 
     If some vnodes are still not served, it says why, and the exit code is 3.  It is safe to run it
-    again.
+    again, unless a new worker has taken a name that --lost gives.
 
     On a terminal, --force asks before it replaces a copy that is being served, or lets a restored
     copy lose.
