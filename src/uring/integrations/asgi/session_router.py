@@ -42,9 +42,10 @@ class SessionRouter(Middleware):
     :class:`Router`.
 
     With ``header``, an ID without a tag passes unchanged, and a request with two different values
-    gets 400.  The router's ``cookie`` is ``HttpOnly``, and over HTTPS also ``Secure``.  The
-    response that sets it is marked as private, so that a shared cache does not give it to other
-    clients.  Cookies ignore ports, so two routers under one host name need different cookie names.
+    gets 400.  The router's ``cookie`` is ``HttpOnly``, by default ``SameSite=Lax``, and over HTTPS
+    also ``Secure``.  The response that sets it is marked as private, so that a shared cache does
+    not give it to other clients.  Cookies ignore ports, so two routers under one host name need
+    different cookie names.
 
     :param cookie: The name of a cookie for the router's own use, for browsers and other clients
         that keep cookies.
