@@ -393,6 +393,12 @@ class NewRingGuard:
 
 
 class ReplacedFiles:
+    """A running worker announces its folders, and waits for that before it leaves.
+
+    The ring's record keeps only their vnodes, which is enough to name a worker that has stopped or
+    left.  A discard names the folders, so it needs a running worker.
+    """
+
     def __init__(self, calls: SourceCalls) -> None:
         self.listed: tuple[tuple[int, str], ...] = ()
         self._calls = calls

@@ -1,4 +1,22 @@
-"""Decides what a worker does with a vnode, from the cluster's state and the worker's copy state."""
+"""Decides what a worker does with a vnode, from the cluster's state and the worker's copy state.
+
+The owner of a new vnode drops any stale data, and begins to hold it.  Any other owner serves only a
+copy that it has held in the current generation, or a complete copy from the previous one, which a
+handoff or a recovery has chosen.  Without such a copy, it reports missing data.
+
+Every deletion asks :func:`may_delete`.  A served copy ("held" or "sent") is dropped or overwritten
+only if the cluster lists it as spare, and a "received" one only once no commit can arrive.
+
+A served copy that is not listed shows that the cluster has lost some history, so its worker
+disputes the vnode.  So does the owner of a new vnode whose copy has reached that generation.
+
+A ring of format 1 lists nothing, because nodes of 0.10 would erase the list.  There, a "sent" copy
+from an earlier generation counts as spare, and every other served copy as kept.  A copy that was
+received there may be the last, even after the upgrade.
+
+With ``hold=False``, a worker starts empty instead of reporting missing data, and drops every other
+copy.
+"""
 
 from __future__ import annotations
 

@@ -4,8 +4,9 @@ A piece's header says how large the vnode is, and whether the piece is the last.
 have none.  Their size is checked as they arrive, and the worker says when they have ended.  If no
 worker is loading them, nobody would say so, and they are written in place.
 
-The files are read back after the last write, as the sender's manifest arrives.  Senders before 0.13
-have no manifest, so each of their pieces is compared with what was written for it.
+The files are read back as the sender's manifest arrives.  That follows the last write, because a
+misplaced write can damage a range that was right before.  Senders before 0.13 have no manifest, so
+each of their pieces is compared with what was written for it.
 """
 
 from __future__ import annotations

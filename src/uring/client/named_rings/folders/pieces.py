@@ -146,6 +146,9 @@ def space_for(length: int) -> int:
 #
 # Both the sender and the receiver read the files for these.  A checksum of the parts would repeat
 # any mistake in them.
+#
+# The checksum is CRC-32, because it guards against accidents, and the vnode is closed while it is
+# computed.  The sender keeps all checks in memory, which takes about 200 bytes for each range.
 
 try:
     from zlib_ng.zlib_ng import crc32
