@@ -28,8 +28,8 @@ PLUMBING = re.compile(
 )
 HURRIED_COMMAND = """
 import runpy
-from uring.client.named_rings.backups.reading import silence
-silence.SILENT_SECONDS = 0
+from uring.client.named_rings.backups.shared import restoring
+restoring.SILENT_SECONDS = 0
 runpy.run_module("uring", run_name="__main__")
 """
 AWAIT_BACKUP = (
