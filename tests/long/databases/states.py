@@ -56,7 +56,7 @@ def _ignoring_the_file(mirror, version):
 BUGS = {
     "one page of a log stays outdated": (
         "WAL, busy",
-        [patch.object(sqlite_recovery, "read_changes", _without_last_page)],
+        [patch.object(sqlite_mirrors, "read_changes", _without_last_page)],
     ),
     "a comparison forgets no digest": (
         "PERSIST, unsynced",
@@ -64,7 +64,7 @@ BUGS = {
     ),
     "uncommitted frames count as applied": (
         "WAL, spilling",
-        [patch.object(sqlite_recovery, "read_changes", _past_last_commit)],
+        [patch.object(sqlite_mirrors, "read_changes", _past_last_commit)],
     ),
     "any log counts as the last one's continuation": (
         "WAL, short log",
