@@ -73,6 +73,10 @@ class Middleware(ABC):
         It is false during a drain.  Once true, it stays so until the router starts again.  If the
         router runs in several event loops, each of them sees its own stop, and other threads see
         true once all of them have begun to stop.
+
+        It changes only while the event loop runs, and with hypercorn's worker processes, only after
+        their requests have ended.  A key's socket, or its event stream in a ``RingRouter``, can be
+        interrupted before it sees the change.
         """
         latest = self._latest_workers.copy()  # another thread can change it
         workers = list(latest.values())
