@@ -106,9 +106,7 @@ def restored_cluster_and_lost_machine(site):
     with steady_writes(site):
         loss = lose(site, "b")
         replace_cluster(site.nodes, path)
-        # Until then, the survivor's last round can make the command refuse, as for a running ring.
-        survivor = site.workers["a"]
-        wait_until(lambda: "belongs to another cluster" in survivor.output, "the survivor's stop")
+        commands.wait_until_backup_stops(site.workers["a"])
         yield loss.recover(site)
 
 
