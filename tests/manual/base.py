@@ -14,7 +14,7 @@ from contrib.cluster import free_ports
 from tests.manual import websocat
 from tests.manual.pages import ROOT, blocks
 from tests.manual.reader import Reader
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import HEALTH_CHECK_SECONDS, WAIT_SECONDS
 from uring.testing.node import fresh_node
 
 NODE_PORTS = (8081, 8082, 8083)
@@ -35,7 +35,7 @@ class ReaderTestCase(SynchronousTestCase):
             "LANG": "C.UTF-8",
             "URING_UP_DIR": str(folder / "running"),
             "URING_TIMEOUT": str(WAIT_SECONDS),
-            "UVICORN_TIMEOUT_WORKER_HEALTHCHECK": str(int(WAIT_SECONDS)),
+            "UVICORN_TIMEOUT_WORKER_HEALTHCHECK": str(HEALTH_CHECK_SECONDS),
             "PIP_NO_INDEX": "1",
             "CELERY_BROKER_URL": "memory://",
             "UVICORN_PORT": str(ports[WEB_PORT]),

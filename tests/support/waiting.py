@@ -11,6 +11,8 @@ from uring.errors import UringError
 
 WAIT_SECONDS = 120.0
 """For one thing that must happen, such as the start of a process."""
+HEALTH_CHECK_SECONDS = int(WAIT_SECONDS / 2)
+"""For uvicorn.  If a worker is killed during a check, it is replaced only after this time."""
 TEST_SECONDS = 900.0
 """For a whole test."""
 POLL_SECONDS = 0.025

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.selection import real_starts
 from tests.support.disk import directory_in_memory
 from tests.support.programs import Program, environment, python
-from tests.support.waiting import WAIT_SECONDS, wait_until
+from tests.support.waiting import HEALTH_CHECK_SECONDS, WAIT_SECONDS, wait_until
 from uring.cli.child_guard import children
 from uring.client.sync import Client
 
@@ -67,7 +67,7 @@ class UpTestCase(SynchronousTestCase):
             XDG_CONFIG_HOME=str(self.folder),
             URING_JOURNAL_MB="16",
             URING_DISK_RESERVE_MB="0",
-            UVICORN_TIMEOUT_WORKER_HEALTHCHECK=str(int(WAIT_SECONDS)),
+            UVICORN_TIMEOUT_WORKER_HEALTHCHECK=str(HEALTH_CHECK_SECONDS),
         )
         self._numbers = count()
 

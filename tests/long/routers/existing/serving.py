@@ -5,7 +5,7 @@ import asyncio
 from tests.long.routers.existing.sources import FILES, router_name
 from tests.long.runner import none_of
 from tests.support.servers import HOST
-from tests.support.waiting import WAIT_SECONDS, wait_until
+from tests.support.waiting import HEALTH_CHECK_SECONDS, wait_until
 from uring.client.internal import context_of
 from uring.client.routers.calls import RouterCalls
 from uring.core.recipes.routers import TROUBLESHOOTING
@@ -13,7 +13,7 @@ from uring.core.recipes.worker_reports import REPORT_SECONDS
 from uring.errors import UringError
 from uring.utils.runtime import threaded
 
-UVICORN_WORKERS = "--workers=3", f"--timeout-worker-healthcheck={WAIT_SECONDS:.0f}"
+UVICORN_WORKERS = "--workers=3", f"--timeout-worker-healthcheck={HEALTH_CHECK_SECONDS}"
 
 
 async def eventually(condition, what):
