@@ -15,7 +15,7 @@ from contrib import ROOT
 from contrib.cluster import free_ports
 from tests.support.programs import Program, children, environment, python
 from tests.support.servers import is_listening
-from tests.support.waiting import WAIT_SECONDS, wait_until
+from tests.support.waiting import HEALTH_CHECK_SECONDS, WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 
 EXAMPLE = ROOT / "examples/runs"
@@ -36,7 +36,9 @@ class Service:
     long to notice a dead worker, and replaces none meanwhile.
     """
 
-    def __init__(self, directory, postgres=None, workers=3, patience=WAIT_SECONDS, **variables):
+    def __init__(
+        self, directory, postgres=None, workers=3, patience=HEALTH_CHECK_SECONDS, **variables
+    ):
         self.directory = directory
         self.worker_count = workers
         port, self._node_port = free_ports(2)
