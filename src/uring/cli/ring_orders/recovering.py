@@ -41,6 +41,9 @@ class Loss(NamedTuple):
     force: bool
     skip_damaged: bool
 
+    def spares(self, worker: str) -> bool:
+        return not self.everything and worker not in self.lost
+
 
 @explained()
 def recover_from(
@@ -58,7 +61,8 @@ def recover_from(
     loss = _complete(loss, state, reader)
     takeover = None
     if not (dry_run or belongs_to(header, state)):
-        takeover = Takeover(reader.backup, state is not None and _uses(client, name, header.id))
+        has_old_peers = state is not None and _uses(client, name, header.id)
+        takeover = Takeover(reader.backup, has_old_peers, may_survive=loss.spares)
     with _surveyed(ring, loss):
         vnodes = ordering.send(ring, "LoadVnodes", header, dry_run=True, **loss._asdict())
     pinned = _pinned(state, header.id)

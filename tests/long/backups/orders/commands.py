@@ -104,11 +104,6 @@ def give_up(site, worker):
     return Loss(arguments, vnodes, site.restores.expect_load(vnodes))
 
 
-def wait_until_backup_stops(survivor):
-    """After a cluster's restore, a last round can make a recovery refuse, as for a running ring."""
-    wait_until(lambda: "belongs to another cluster" in survivor.output, "the survivor's stop")
-
-
 def lose(site, name):
     site.workers[name].kill()
     return give_up(site, site.workers[name])

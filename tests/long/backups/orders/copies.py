@@ -64,7 +64,6 @@ def forgotten_replacement(site):
     replacement = site.workers["b"]
     loss = lose(site, "b")
     replace_cluster(site.nodes, path)
-    commands.wait_until_backup_stops(site.workers["a"])
     yield loss.recover(site)
     send_all(site, "write")
     workers = site.workers["a"], replacement

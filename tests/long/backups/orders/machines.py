@@ -106,7 +106,6 @@ def restored_cluster_and_lost_machine(site):
     with steady_writes(site):
         loss = lose(site, "b")
         replace_cluster(site.nodes, path)
-        commands.wait_until_backup_stops(site.workers["a"])
         yield loss.recover(site)
 
 
