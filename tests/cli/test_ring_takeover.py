@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from tests.client.named_rings.backups.support import HOUR, BackupTestCase
 from uring.cli.ring_orders import takeover
+from uring.cli.ring_orders.recovering import Loss
 from uring.client.named_rings.backups.shared.format import write_header
 from uring.client.named_rings.errors import BackupError
 
@@ -27,9 +28,10 @@ class SilenceTests(BackupTestCase):
     def elapsed(self):
         return self.clock.seconds() - self.start
 
-    def wait(self, survivors=(), rounds=(), prompt_seconds=0):
+    def wait(self, lost=(), everything=False, rounds=(), prompt_seconds=0):
+        loss = Loss(lost, everything, force=False, skip_damaged=False)
         backup = self.reader().backup
-        watch = takeover.Takeover(backup, has_old_peers=False, may_survive=survivors.__contains__)
+        watch = takeover.Takeover(backup, has_old_peers=False, may_survive=loss.spares)
         for seconds in rounds:
             self.clock.callLater(seconds, self.a.back_up)
         self.clock.advance(prompt_seconds)
@@ -39,7 +41,7 @@ class SilenceTests(BackupTestCase):
         self.assert_fails(BackupError, "a running ring still writes", lambda: self.wait(**options))
 
     def test_a_silent_backup_is_taken_over_after_a_minute(self):
-        self.wait(survivors=["a"])
+        self.wait()
         self.assertEqual(self.elapsed(), SILENCE_SECONDS)
 
     def test_the_time_at_the_prompt_counts_as_silence(self):
@@ -47,19 +49,24 @@ class SilenceTests(BackupTestCase):
         self.assertEqual(self.elapsed(), HOUR)
 
     def test_a_round_of_a_worker_that_is_said_to_be_lost_is_refused_at_once(self):
-        self.assert_refused(survivors=["b"], rounds=[ROUND_SECONDS])
+        self.assert_refused(lost=["a"], rounds=[ROUND_SECONDS])
+        self.assertApproximates(self.elapsed(), ROUND_SECONDS, 2)
+
+    def test_any_round_is_refused_at_once_if_everything_is_said_to_be_lost(self):
+        """The command has already chosen the states to load, which would lack that round."""
+        self.assert_refused(everything=True, rounds=[ROUND_SECONDS])
         self.assertApproximates(self.elapsed(), ROUND_SECONDS, 2)
 
     def test_a_survivors_last_rounds_begin_the_silence_again(self):
-        self.wait(survivors=["a"], rounds=[ROUND_SECONDS, 2 * ROUND_SECONDS])
+        self.wait(rounds=[ROUND_SECONDS, 2 * ROUND_SECONDS])
         self.assertApproximates(self.elapsed(), 2 * ROUND_SECONDS + SILENCE_SECONDS + 1, 1)
 
     def test_a_survivors_last_round_during_the_prompt_is_followed_by_a_whole_silence(self):
-        self.wait(survivors=["a"], rounds=[ROUND_SECONDS], prompt_seconds=HOUR)
+        self.wait(rounds=[ROUND_SECONDS], prompt_seconds=HOUR)
         self.assertApproximates(self.elapsed(), HOUR + SILENCE_SECONDS + 1, 1)
 
     def test_a_worker_that_keeps_writing_is_refused_although_it_has_a_survivors_name(self):
-        self.assert_refused(survivors=["a"], rounds=range(ROUND_SECONDS, HOUR, ROUND_SECONDS))
+        self.assert_refused(rounds=range(ROUND_SECONDS, HOUR, ROUND_SECONDS))
         self.assertLessEqual(self.elapsed(), SILENCE_SECONDS + ROUND_SECONDS + 2)
 
     def test_a_claim_by_a_third_cluster_is_refused_at_once(self):
@@ -68,5 +75,5 @@ class SilenceTests(BackupTestCase):
             write_header(backup.store, replace(backup.header, cluster="third"))
 
         self.clock.callLater(ROUND_SECONDS, claim)
-        self.assert_refused(survivors=["a"])
+        self.assert_refused()
         self.assertApproximates(self.elapsed(), ROUND_SECONDS, 2)
