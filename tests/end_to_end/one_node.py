@@ -127,6 +127,7 @@ def follow(machines):
     lose_first_disk()
     (restore,) = re.findall(r"(?m)^uring restore .* --replace .*", BACKUPS.read_text("utf-8"))
     admin.run("scp first.backup db1:")
+    restore = restore.replace("/var/lib/uring", "node-1/data")  # these nodes run without systemd
     machines.terminal("db1").run(restore.replace("/mnt/backups/uring", "first.backup"))
     for block in (next(block for block in start if block.stays), *program, *grow):
         machines.follow(block)
