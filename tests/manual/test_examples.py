@@ -44,6 +44,12 @@ curl -f -X POST '127.0.0.1:8003/tenants/7/notes?text=one'
 uring backup today.backup
 ```
 """
+NEW_NODE = """\
+umask 022
+python3 -m venv /opt/uring
+/opt/uring/bin/pip install /path/to/checkout
+cp -rT --preserve=mode node-2 /etc/uring
+"""
 
 
 def one_node_section(title):
@@ -238,8 +244,16 @@ class CopyTests(SynchronousTestCase):
 
 
 class RecoveryPageTests(SynchronousTestCase):
+    def test_a_new_node_is_installed_like_the_first_ones_but_not_started(self):
+        """The block is only compared, because it would change this machine."""
+        page = (ROOT / "docs/operations/install.md").read_text("utf-8")
+        (block,) = (each for each in blocks(page) if "venv /opt/uring" in each.text)
+        *installation, start = re.sub(" +#.*", "", block.text).splitlines()
+        self.assertIn("systemctl enable --now", start)
+        self.assertEqual(NEW_NODE.replace("node-2", "node-1").splitlines(), installation)
+
     def test_each_complete_command_has_valid_options(self):
-        """The page has no blocks to run, because its steps need a real loss."""
+        """The steps are not run, because they need a real loss."""
         page = (ROOT / "docs/guides/ring-recovery.md").read_text("utf-8")
         lines = re.findall(r"uring ring (\w+) ([^`]+)`", page)
         self.assertGreater(len(lines), 20)
