@@ -295,6 +295,22 @@ class PlumbingTests(SynchronousTestCase):
             self.assertRegex(line, PLUMBING)
 
 
+class WorkerTests(SynchronousTestCase):
+    def test_a_page_waits_until_all_workers_of_its_server_have_started(self):
+        """A later step would take a slow worker's start for its own result, or interrupt it."""
+        servers = [
+            (path.name, int(workers[1]), command.output)
+            for path in [ROOT / "README.md", *GUIDES]
+            for block in blocks(path.read_text("utf-8"))
+            for command in block.commands
+            if not block.test and (workers := re.search(r"--workers (\d+)", command.line))
+        ]
+        self.assertNotEqual(servers, [])
+        for page, count, output in servers:
+            started = [line for line in output if "Application startup complete" in line]
+            self.assertEqual(len(started), count, f"{page} must show each worker's start")
+
+
 class WrongPageTests(ReaderTestCase):
     """The test of a page fails if an example is not run, or does something else."""
 
