@@ -93,7 +93,10 @@ class Reader:
             output = output.replace(each, "")
         before, found, after = _INTERRUPTED.sub("", output).partition(_TRACEBACK)
         if found and not self._shows_traceback:
-            raise WrongPage(f"a program has failed:\n{before[-2000:]}{found}{after[:5000]}")
+            # The traceback comes first, because logs cut the middle of a long message.
+            raise WrongPage(
+                f"a program has failed:\n{found}{after[:3000]}\nIt followed:\n{before[-2000:]}"
+            )
 
     def close(self) -> None:
         for each in self._variables.values():
