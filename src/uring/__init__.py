@@ -116,7 +116,7 @@ Both:
 - ``_aliases``: keeps old import paths, such as ``uring.recover``, working.
 """
 
-__version__ = "0.19.1"
+__version__ = "0.20.0"
 __path__.append(f"{__path__[0]}/_aliases")
 
 TYPE_CHECKING = False  # importing ``typing`` would slow down every command
