@@ -1,5 +1,6 @@
 """Starts jobs_program.py, and checks that one version continues the jobs of another."""
 
+import inspect
 import json
 import select
 import subprocess
@@ -14,7 +15,9 @@ from tests.support.programs import environment_for
 @contextmanager
 def running(python, action, endpoints, prefix="stored", *, token="", ttl=15, days_behind=0):
     """Yield the process of jobs_program.py and its report, and then kill it."""
-    words = [jobs_program.__file__, action, prefix, str(ttl), str(days_behind), *endpoints]
+    # As a file, the program would store its path in the tracebacks of failed jobs.
+    source = inspect.getsource(jobs_program)
+    words = ["-c", source, action, prefix, str(ttl), str(days_behind), *endpoints]
     with subprocess.Popen(
         [python, "-P", *words],
         env=environment_for(python) | ({"URING_TOKEN": token} if token else {}),

@@ -11,6 +11,7 @@ printed its report, the jobs of the state "running" continue until the process i
 import asyncio
 import json
 import os
+import socket
 import sys
 import threading
 import time
@@ -136,5 +137,6 @@ def exit_with_parent():
 
 
 if __name__ == "__main__":
+    socket.gethostname = lambda: "example"  # which the samples store
     threading.Thread(target=exit_with_parent, daemon=True).start()
     asyncio.run(main(*sys.argv[1:]))

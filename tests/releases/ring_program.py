@@ -4,6 +4,7 @@ Each release runs "write" with its own code, so that action uses only the public
 """
 
 import json
+import socket
 import sys
 from pathlib import Path
 
@@ -63,6 +64,7 @@ def read(ring, folder):
 
 
 if __name__ == "__main__":
+    socket.gethostname = lambda: "example"  # which the samples store
     action, folder, endpoint = sys.argv[1:]
     with Client(endpoint, timeout=WAIT_SECONDS) as client:
         actions = {"write": write, "upgrade": upgrade, "read": read}
