@@ -28,6 +28,7 @@ from uring.core.keyspace.work_budget import Budget
 from uring.errors import Conflict, OutcomeUnknown, TooLarge
 from uring.raft_node import applier
 from uring.raft_node.members import bootstrap
+from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.raft.types import EntryKind
 from uring.raft_node.requests import queries
 from uring.raft_node.requests.command_batches import REST_SECONDS
@@ -38,7 +39,7 @@ ADMIN = Token("0" * 16, tokens.digest("a"), "admin")
 
 
 class LeaderTestCase(SynchronousTestCase):
-    version = 2
+    version = VERSION
 
     def setUp(self):
         self.patch(bootstrap, "VERSION", self.version)
