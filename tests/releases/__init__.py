@@ -5,9 +5,9 @@ its samples.  It records:
 
 - the version, commit, storage format and cluster version in ``releases.toml``, which all release
   and upgrade tests read;
-- the public API in ``tests/compat/releases/VERSION.txt``, and its checksum in
-  ``tests/compat/releases.sha256``;
-- samples of keys, jobs, rings with pending handoffs, and an application's database in ``fixtures``.
+- the public API in ``tests/compat/api.txt``, in place of the previous release's;
+- samples of stored data in ``fixtures``: keys, jobs, partitions, rings with pending handoffs, a
+  ring's files and their backup, the folder of ``uring up``, and an application's database.
 
 The API record includes every attribute whose name appears in the manual.  Before you release, check
 the output of ``python -m tests.compat.surface`` for internal attributes that match by accident.  If

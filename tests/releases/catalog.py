@@ -6,8 +6,9 @@ from pathlib import Path
 
 LIST = Path(__file__).with_name("releases.toml")
 FIXTURES = Path(__file__).with_name("fixtures")
-API_RECORDS = Path(__file__).parents[1] / "compat" / "releases"
-API_CHECKSUMS = API_RECORDS.with_suffix(".sha256")
+API_RECORD = Path(__file__).parents[1] / "compat" / "api.txt"
+EARLY_SERVICE_SAMPLES = ("0.13.0", "0.15.1", "0.18.0")
+"""The last releases before a ring's backup got claims, sequence numbers and mirrors."""
 
 
 def version_key(version):
@@ -47,8 +48,8 @@ class Release:
         return self.is_at_least("0.9.0")
 
     @property
-    def api_record(self):
-        return API_RECORDS / f"{self.name}.txt"
+    def has_service_sample(self):
+        return self.version in EARLY_SERVICE_SAMPLES or self.is_at_least("0.19.1")
 
     @property
     def cluster_sample(self):
@@ -61,6 +62,15 @@ class Release:
     @property
     def ring_sample(self):
         return FIXTURES / f"{self.commit}-ring.tar.xz"
+
+    @property
+    def service_sample(self):
+        return FIXTURES / f"{self.commit}-service.tar.xz"
+
+
+def api_version(path=API_RECORD):
+    """Return the version of the release whose API is recorded."""
+    return path.read_text().partition("\n")[0].removeprefix("release ")
 
 
 def read_releases(path=LIST):

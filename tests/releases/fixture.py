@@ -1,6 +1,7 @@
 """Unpacks the samples that samples.py describes."""
 
 import hashlib
+import io
 import json
 import tarfile
 
@@ -16,6 +17,13 @@ def unpack(sample, name, path):
                 file.parent.mkdir(parents=True, exist_ok=True)
                 file.write_bytes(archive.extractfile(member).read())
     return path
+
+
+def extract(content, folder):
+    """Put all of a sample's files in ``folder``, with their modes and times."""
+    with tarfile.open(fileobj=io.BytesIO(content)) as archive:
+        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # since 3.11.4
+        archive.extractall(folder)
 
 
 def recorded(sample, name="single"):

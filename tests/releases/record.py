@@ -1,10 +1,10 @@
 """Record a release: its commit, its API, and samples of its stored data.
 
-Only what is missing is added, so it is safe to run the command again.
+Samples are never overwritten, and only a newer release replaces the API record, so it is safe
+to run the command again.
 """
 
 import argparse
-import hashlib
 import json
 import os
 import re
@@ -15,7 +15,14 @@ from tempfile import TemporaryDirectory
 
 from contrib import ROOT
 from tests.releases import samples
-from tests.releases.catalog import API_CHECKSUMS, LIST, Release, read_releases
+from tests.releases.catalog import (
+    API_RECORD,
+    LIST,
+    Release,
+    api_version,
+    read_releases,
+    version_key,
+)
 from tests.releases.installation import install_release
 
 
@@ -88,23 +95,24 @@ def add_file(path, make_content):
     print(f"wrote {path}")
 
 
-def add_checksum(record, checksums=API_CHECKSUMS):
-    if record.name not in checksums.read_text().split():
-        with checksums.open("a") as file:
-            file.write(f"{hashlib.sha256(record.read_bytes()).hexdigest()}  {record.name}\n")
+def replace_api_record(release, path=API_RECORD):
+    """Replace the record of an earlier release.  Any other stays, with its deliberate changes."""
+    if version_key(release.version) > version_key(api_version(path)):
+        path.write_bytes(f"release {release.version}\n".encode() + list_api(release))
+        print(f"wrote {path}")
 
 
-def add_records(release):
+def add_samples(release):
     def sample(write):
         return samples.archive(write, release, install_release(release))
 
-    add_file(release.api_record, lambda: list_api(release))
-    add_checksum(release.api_record)
     add_file(release.cluster_sample, lambda: sample(samples.write_cluster_sample))
     if release.has_outbox:
         add_file(release.application_sample, lambda: sample(samples.write_application_sample))
     if release.has_named_rings:
         add_file(release.ring_sample, lambda: sample(samples.write_ring_sample))
+    if release.has_service_sample:
+        add_file(release.service_sample, lambda: sample(samples.write_service_sample))
 
 
 def main():
@@ -114,5 +122,6 @@ def main():
         release = add_to_list(parser.parse_args().commit)
     except Refused as error:
         sys.exit(str(error))
-    add_records(release)
+    replace_api_record(release)
+    add_samples(release)
     print(f"{release.version} ({release.commit}) is recorded")

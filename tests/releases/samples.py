@@ -21,6 +21,13 @@ The ring sample, ``fixtures/COMMIT-ring.tar.xz``, exists from 0.9.0 on:
 
 - ``node``: the only member of a cluster with a named ring
 - ``a``, ``b``: the data and the directories of ``ring_program.py``'s workers
+
+The service sample, ``fixtures/COMMIT-service.tar.xz``, is what ``service_program.py`` has left:
+
+- ``uring-node``: the folder of ``uring up -- COMMAND``, with partitions and a named ring
+- ``a``, ``b``: the ``FolderStorage`` roots and the directories of the ring's workers
+- ``backup``: the ring's backup
+- ``service.json``: the files of two states of that backup, and the partitions' fencing tokens
 """
 
 import io
@@ -44,6 +51,7 @@ from tests.support.programs import environment_for
 from tests.support.waiting import wait_until
 
 TTL_SECONDS = 3600
+SERVICE_SECONDS = 180
 DAYS_BEHIND = 3650
 """Jobs are left with a clock that is behind, so that they are overdue on every machine."""
 COMPACTING = ("--snapshot-entries=10", "--trailing-entries=2")
@@ -230,8 +238,33 @@ def run_ring_program(release, action, address):
     return json.loads(output or "null")
 
 
+def write_service_sample(release):
+    report = run_service(release.python, release.folder, "write")
+    (release.folder / "service.json").write_text(json.dumps(report, indent=1))
+
+
+def run_service(python, folder, action):
+    """Run ``service_program.py`` under ``uring up``, and return its report."""
+    up = [python, "-P", "-m", "uring", "up", "-d", "uring-node", "--port", str(free_ports(1)[0])]
+    program = [python, "-P", Path(__file__).with_name("service_program.py"), action]
+    with TemporaryDirectory() as records:
+        variables = {"URING_UP_DIR": records, "URING_JOURNAL_MB": "16"}
+        result = subprocess.run(
+            [*up, "--", *program],
+            cwd=folder,
+            env=environment_for(python) | variables,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=SERVICE_SECONDS,
+        )
+    if result.returncode:
+        raise RuntimeError(f"the service's step {action!r} has failed:\n{result.stderr}")
+    return json.loads(result.stdout)
+
+
 def anonymous(member):
-    member.uid = member.gid = member.mtime = 0
+    member.uid = member.gid = 0
     member.uname = member.gname = ""
     return member
 

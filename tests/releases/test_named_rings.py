@@ -1,9 +1,7 @@
 """A named ring of each release opens with its workers' directories, and can be upgraded."""
 
-import io
 import json
 import sys
-import tarfile
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.releases import samples
 from tests.releases.catalog import RELEASES
 from tests.releases.contents import call
+from tests.releases.fixture import extract
 from tests.selection import slow
 from tests.support.waiting import wait_until
 from uring.core.recipes.rings import FORMAT
@@ -45,9 +44,7 @@ def wait_for_cluster_version(address):
 class NamedRingTests(SynchronousTestCase):
     def unpack(self, sample):
         folder = Path(self.enterContext(TemporaryDirectory()))
-        with tarfile.open(fileobj=io.BytesIO(sample)) as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
-            archive.extractall(folder)
+        extract(sample, folder)
         return samples.Installation(NEWEST, PYTHON, folder)
 
     def test_the_workers_of_each_release_and_of_this_checkout_keep_all_data(self):

@@ -1,6 +1,5 @@
-"""Each release is recorded completely, and bin/release never changes a record."""
+"""Each release is recorded completely, and bin/release never changes a sample."""
 
-import hashlib
 import re
 import subprocess
 import tarfile
@@ -12,10 +11,10 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from contrib import ROOT
 from tests.releases import record
 from tests.releases.catalog import (
-    API_RECORDS,
     BY_NAME,
     LIST,
     RELEASES,
+    api_version,
     read_releases,
     version_key,
 )
@@ -40,11 +39,10 @@ def names_in(sample):
 
 
 class CompletenessTests(SynchronousTestCase):
-    def test_each_release_of_the_changelog_and_each_api_record_is_listed(self):
+    def test_each_release_of_the_changelog_is_listed(self):
         headings = re.findall(r"^## ([^\s,]+)", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.M)
         # The newest section is exempt, because a release's commit cannot contain its own hash.
-        versions = {*headings[1:], *(path.stem for path in API_RECORDS.glob("*.*.*.txt"))}
-        required = {it for it in versions if version_key(it) >= version_key(FIRST_COMPLETE)}
+        required = {it for it in headings[1:] if version_key(it) >= version_key(FIRST_COMPLETE)}
         self.assertIn(FIRST_COMPLETE, required)
         self.assertEqual(required - BY_NAME.keys(), set(), HINT)
 
@@ -53,11 +51,18 @@ class CompletenessTests(SynchronousTestCase):
         require_history()
         self.assertEqual([record.describe(release.commit) for release in COMPLETE], COMPLETE)
 
-    def test_each_release_has_an_api_record_and_samples(self):
-        paths = [release.api_record for release in RELEASES]
-        paths += [release.cluster_sample for release in RELEASES]
+    def test_the_api_record_is_that_of_the_latest_release(self):
+        self.assertEqual(api_version(), RELEASES[-1].version, HINT)
+
+    def test_each_cluster_version_of_the_releases_has_a_sample(self):
+        sampled = {release.cluster_version for release in RELEASES}
+        self.assertEqual(sampled, set(range(RELEASES[-1].cluster_version + 1)))
+
+    def test_each_release_has_samples(self):
+        paths = [release.cluster_sample for release in RELEASES]
         paths += [release.application_sample for release in COMPLETE]
         paths += [release.ring_sample for release in RELEASES if release.has_named_rings]
+        paths += [release.service_sample for release in RELEASES if release.has_service_sample]
         self.assertEqual([path.name for path in paths if not path.exists()], [], HINT)
 
     @slow
@@ -113,12 +118,16 @@ class CommandTests(SynchronousTestCase):
         self.assertRaises(ZeroDivisionError, record.add_file, path, lambda: 1 / 0)
         self.assertFalse(path.exists())
 
-    def test_a_checksum_is_added_once_and_never_updated(self):
-        api = self.directory / "1.0.0.txt"
-        checksums = self.directory / "releases.sha256"
-        checksums.touch()
-        for content in (b"first", b"edited"):
-            api.write_bytes(content)
-            record.add_checksum(api, checksums)
-        expected = f"{hashlib.sha256(b'first').hexdigest()}  1.0.0.txt\n"
-        self.assertEqual(checksums.read_text(), expected)
+    def test_a_newer_release_replaces_the_api_record(self):
+        self.assertEqual(self.api_record_after("0.9.0", "0.10.0"), "release 0.10.0\nnew\n")
+
+    def test_the_same_or_an_older_release_leaves_the_api_record_alone(self):
+        for version in ("0.10.0", "0.9.0"):
+            self.assertEqual(self.api_record_after("0.10.0", version), "release 0.10.0\nold\n")
+
+    def api_record_after(self, present, recorded_now):
+        self.patch(record, "list_api", lambda release: b"new\n")
+        path = self.directory / "api.txt"
+        path.write_text(f"release {present}\nold\n")
+        record.replace_api_record(BY_NAME[recorded_now], path)
+        return path.read_text()

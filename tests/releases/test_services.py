@@ -1,0 +1,78 @@
+"""A service of each release continues with its node, partitions, roots and ring's backup."""
+
+import json
+import shutil
+import sys
+from contextlib import chdir
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.releases import samples, service_program
+from tests.releases.catalog import RELEASES
+from tests.releases.fixture import extract, recorded
+from tests.releases.service_program import PARTITIONS, PAUSED, RING, VNODES
+from tests.selection import slow
+
+PYTHON = Path(sys.executable)
+
+
+class ServiceChecks:
+    def setUp(self):
+        self.folder = Path(self.enterContext(TemporaryDirectory()))
+        self.left = self.unpack()
+        databases = [name for name in self.left["files"] if name.endswith(".sqlite3")]
+        self.assertEqual(len(databases), VNODES)
+
+    def unpack(self):
+        """Fill the folder, and return the report of the program that has written it."""
+        extract(self.release.service_sample.read_bytes(), self.folder)
+        return recorded(self.release.service_sample, "service")
+
+    def run_service(self, action):
+        return samples.run_service(PYTHON, self.folder, action)
+
+    def test_the_node_the_partitions_the_roots_and_the_backup_continue(self):
+        report = self.run_service("resume")
+        self.assertEqual(report["files"], self.left["files"])
+        unpaused = {str(number) for number in range(PARTITIONS) if number != PAUSED}
+        self.assertEqual(report["partitions"].keys(), unpaused)
+        for number, found in report["partitions"].items():
+            self.assertGreater(found.pop("token"), self.left["tokens"][number])
+            self.assertEqual(found, {"count": PARTITIONS, "checkpoint": f"position {number}"})
+
+
+class BackupChecks:
+    def test_the_newest_and_an_earlier_state_are_restored_whole(self):
+        earlier = self.left["earlier"]
+        with chdir(self.folder):
+            checked = service_program.uring("ring", "restore", "backup", "--ring", RING, "--check")
+            self.assertEqual(json.loads(checked)["vnodes"], list(range(VNODES)))
+            self.assertEqual(service_program.restore(), self.left["files"])
+            restored = service_program.restore("--before", earlier["before"])
+        self.assertEqual(restored, earlier["files"])
+        self.assertNotEqual(restored, self.left["files"])
+
+    def test_a_worker_loads_the_vnodes_of_a_lost_one_from_the_backup(self):
+        shutil.rmtree(self.folder / "b")
+        self.assertEqual(self.run_service("recover")["files"], self.left["files"])
+
+
+def class_for(release):
+    """Return the tests of one release, in a class such as ``Release_0_13_0_Tests``."""
+    name = f"Release_{release.name.replace('.', '_')}_Tests"
+    bases = (ServiceChecks, BackupChecks, SynchronousTestCase)
+    return slow(type(name, bases, {"release": release}))
+
+
+SAMPLED = [release for release in RELEASES if release.has_service_sample]
+globals().update({each.__name__: each for each in map(class_for, SAMPLED)})
+
+
+@slow
+class NextReleaseTests(ServiceChecks, SynchronousTestCase):
+    """The sample that ``bin/release`` would record for this checkout."""
+
+    def unpack(self):
+        return self.run_service("write")
