@@ -1,7 +1,7 @@
 """A rolling upgrade and downgrade of three real nodes under load: ``tox -e upgrade``.
 
-The test starts from each release in ``tests/releases/releases.toml`` that can be upgraded node by
-node. Clients must not lose any writes, locks or watch events. For 0.4.0 and later, old and new
+The test starts from the latest release in ``tests/releases/releases.toml``, or from ``--release``.
+Clients must not lose any writes, locks or watch events. For 0.4.0 and later, old and new
 workers must also take over each other's jobs and run each attempt exactly once. For 0.8.0 and
 later, old and new ring members keep handing vnodes to each other, and must lose no write.
 

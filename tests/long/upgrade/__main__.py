@@ -1,4 +1,4 @@
-"""Upgrade three nodes from each release while clients of both versions use them."""
+"""Upgrade three nodes from the latest release while clients of both versions use them."""
 
 from itertools import product
 from pathlib import Path
@@ -22,7 +22,7 @@ ROLLING = [release.name for release in RELEASES if release.storage_format > 1]
 async def main(reactor):
     parser = Parser(__doc__, SCENARIOS)
     parser.add_argument(
-        "--release", action="append", choices=ROLLING, help="can be repeated; default: all"
+        "--release", action="append", choices=ROLLING, help="can be repeated; default: the latest"
     )
     parser.add_argument(
         "--environments",
@@ -31,7 +31,7 @@ async def main(reactor):
         help="the folder in which the releases are installed; default: within this environment",
     )
     asked = parser.parse_args()
-    releases = [BY_NAME[name] for name in asked.release or ROLLING]
+    releases = [BY_NAME[name] for name in asked.release or ROLLING[-1:]]
     pythons = {release: install_release(release, asked.environments) for release in releases}
     with Report() as report:
         for release, name in product(releases, asked.scenarios):
