@@ -240,6 +240,12 @@ _FINDINGS = {
         "Other users can read a node's data directory.",
         "Run `chmod 700` on [the directory](../internals/disk.md#permissions).",
     ),
+    Kind.OPEN_PEER_PORT: (
+        "The cluster has tokens, but its nodes do not authenticate each other. Whoever can connect "
+        "to a node's port can pose as a node, and then needs no token.",
+        "Give the nodes certificates or, on one machine, "
+        "[a secret](security.md#a-secret-between-nodes).",
+    ),
     Kind.CLOCK: (
         f"A node's clock is off by more than {CLOCK_SECONDS:g} s. That affects certificate "
         "checks, log timestamps, and the times of jobs that you resume, retry or trigger through "

@@ -2,22 +2,33 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import shutil
 import signal
 import socket
 import ssl
+import subprocess
+import sys
+import time
 import urllib.request
 from collections.abc import Sequence
+from http.client import HTTPSConnection
+from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.threads import deferToThread
+from twisted.trial.unittest import SkipTest
 
-from contrib import RaftClient, UringServer
+from contrib import RaftClient, UringServer, sandbox
 from contrib.certificates import Authority
 from contrib.cluster import free_ports
-from tests.end_to_end.base import ProcessTestCase
+from tests.end_to_end.base import SMALL_JOURNAL, ProcessTestCase
+from tests.manual.pages import ROOT
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
+from uring.server import api_service
+from uring.server.embedded import EmbeddedNode
 
 
 class ProtectionTestCase(ProcessTestCase):
@@ -82,6 +93,56 @@ class SecretTests(ProtectionTestCase):
         await self.said(stranger, "its peer secret differs")
         self.assertNotIn(3, (await client.status())["connected"])
         self.assertNotIn("battery", one.output() + stranger.output())
+
+
+@slow
+class OtherMachineTests(ProcessTestCase):
+    def test_another_machine_is_refused_until_the_printed_command_adds_a_token(self) -> None:
+        if reason := sandbox.lacking() or (not shutil.which("curl") and "curl is not installed"):
+            raise SkipTest(reason)
+        words = [sys.executable, "-m", "tests.end_to_end.other_machine"]
+        done = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, timeout=self.timeout)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+
+class ClientCertificateTests(ProcessTestCase):
+    async def connect(self) -> HTTPSConnection:
+        """Start a node with --client-ca in this process, and return a client's connection."""
+        authority = Authority.create(self.directory)
+        own = authority.issue("node", "localhost")
+        (port,) = free_ports(1)
+        files = f"privateKey={own.with_suffix('.key')}:certKey={own}"
+        node = EmbeddedNode(
+            *("-e", f"ssl:{port}:interface=127.0.0.1:{files}", f"--client-ca={authority.path}"),
+            *("-b", SMALL_JOURNAL, "-d", str(self.directory / "data")),
+        )
+        node.startService()
+        self.addCleanup(node.stopService)
+        await node.wait_until_ready()
+        context = ssl.create_default_context(cafile=authority.path)
+        client = authority.issue("app", days=1)
+        context.load_cert_chain(client, client.with_suffix(".key"))
+        connection = HTTPSConnection("localhost", port, context=context, timeout=WAIT_SECONDS)
+        self.addCleanup(connection.close)
+        return connection
+
+    def get(self, connection: HTTPSConnection, **headers: str) -> int:
+        connection.request("GET", "/kv/a", headers=headers)
+        with connection.getresponse() as response:
+            response.read()
+            return response.status
+
+    async def test_a_client_with_a_certificate_need_not_be_local(self) -> None:
+        connection = await self.connect()
+        self.assertEqual(await deferToThread(self.get, connection, Forwarded="for=192.0.2.9"), 404)
+
+    async def test_a_connection_ends_with_the_clients_certificate(self) -> None:
+        connection = await self.connect()
+        self.assertEqual(await deferToThread(self.get, connection), 404)
+        later = time.time() + 2 * 24 * 3600
+        self.patch(api_service, "time", SimpleNamespace(time=lambda: later))
+        with contextlib.suppress(ConnectionError):
+            self.assertEqual(await deferToThread(connection.sock.recv, 1), b"")
 
 
 class CertificateTests(ProtectionTestCase):

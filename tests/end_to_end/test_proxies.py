@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -34,6 +35,7 @@ class ProxyTests:
     """``program`` is also the language of its block in the page."""
 
     program: str
+    token = None
 
     async def start(self):
         executable = shutil.which(self.program, path=f"{os.environ['PATH']}:/usr/sbin")
@@ -80,6 +82,7 @@ class ProxyTests:
         """Return the headers of a browser that shows the dashboard."""
         host = f"{NAME}:{self.port}"
         found = {"Host": host, "Origin": f"https://{host}", "Cookie": COOKIE}
+        found |= {"Authorization": f"Bearer {self.token}"} if self.token else {}
         return found | {name.replace("_", "-"): value for name, value in more.items()}
 
     def ask(self, method, path, body=None, **headers):
@@ -87,6 +90,12 @@ class ProxyTests:
             connection.request(method, path, body, self.headers(**headers))
             response = connection.getresponse()
             return response, response.read()
+
+    def add_token_as_the_refusal_says(self):
+        response, body = self.ask("GET", "/kv/a", Host="localhost", Origin="https://localhost")
+        self.assertEqual(response.status, 401)
+        command = json.loads(body)["detail"].rpartition(": ")[2]
+        return json.loads(subprocess.check_output(f"{command} --silent", shell=True))["token"]
 
     def check_rest(self):
         largest = Random(0).randbytes(VALUE_BYTES_MAX)
@@ -127,13 +136,13 @@ class ProxyTests:
             self.assertEqual(connection.getresponse().status, 101)
 
     def check_blocking_client(self):
-        with sync.Client(f"https://127.0.0.1:{self.port}", ca=self.ca) as client:
+        with sync.Client(f"https://127.0.0.1:{self.port}", ca=self.ca, token=self.token) as client:
             with client.lock("nightly"):
                 client.put("config/a", "1")
             self.assertEqual(client.get("config/a"), "1")
 
     async def check_twisted_client(self):
-        async with Client(f"https://127.0.0.1:{self.port}", ca=self.ca) as client:
+        async with Client(f"https://127.0.0.1:{self.port}", ca=self.ca, token=self.token) as client:
             revision = await client.put("config/b", "2")
             async with client.watch(prefix="config/", start=revision) as changes:
                 self.assertEqual((await anext(changes)).event["Put"]["key"], "config/b")
@@ -142,6 +151,7 @@ class ProxyTests:
     async def test_everything(self):
         """REST, a watch, the dashboard with its WebSocket, and the clients work."""
         await self.start()
+        self.token = await deferToThread(self.add_token_as_the_refusal_says)
         await deferToThread(self.check_rest)
         await deferToThread(self.check_watch)
         await deferToThread(self.check_dashboard)

@@ -124,6 +124,20 @@ class UpTests(TestCase):
         process.terminate()
         self.assertEqual(process.wait(WAIT_SECONDS), 0)
 
+    @slow
+    def test_the_nodes_authenticate_each_other_so_that_tokens_cannot_be_bypassed(self) -> None:
+        port = free_ports(3)[0]
+        self.up(port)
+        uring = f"{sys.executable} -m uring"
+        self.environment["URING_TOKEN"] = self.shell(
+            f"{uring} token add a --role admin --text"
+        ).strip()
+        report = self.shell(f"{uring} doctor --text || true")
+        self.assertIn("Leader", report)
+        self.assertNotIn("pose as another node", report)
+        secret = self.folder / "uring-data" / "peer-secret"
+        self.assertEqual(secret.stat().st_mode & 0o777, 0o600)
+
     def test_secure_cluster_starts_and_stops(self) -> None:
         port = free_ports(3)[0]
         process, printed = self.up(port, "--secure")

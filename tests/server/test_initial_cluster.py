@@ -106,7 +106,7 @@ class UnstoredTokenTests(SynchronousTestCase):
         self.assertEqual(self.engine.access.find(f"{self.initial.id}.secret"), self.initial)
 
     def test_removed_initial_token_does_not_come_back(self):
-        self.perform(RemoveToken(self.initial.id))
+        self.perform(RemoveToken(self.initial.id, disable_auth=True))
         self.store()
         self.assertEqual(self.names(), [])
 

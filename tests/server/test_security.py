@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
+from twisted.internet.address import IPv4Address
 from twisted.internet.defer import Deferred
-from twisted.internet.testing import MemoryReactorClock
+from twisted.internet.testing import MemoryReactorClock, StringTransport
 
 from tests.server.security_support import SECRET, SecurityTestCase
 from tests.support.fake_engine import FakeEngine
@@ -28,17 +29,45 @@ class ExposureTests(SecurityTestCase):
 
     def test_exposed(self) -> None:
         """Any other address needs TLS for clients, and authentication of nodes."""
-        secret = ("--peer-secret-file", str(self.secret))
         problem = self.refused("-e", "10.0.0.7:1")
         self.assertIn("ssl:PORT", problem)
         self.assertIn("impersonate a node", problem)
         self.assertIn("--insecure", problem)
         self.assertNotIn("ssl:PORT", self.refused("-e", self.ssl("10.0.0.7")))
-        self.assertNotIn("impersonate a node", self.refused("-e", "10.0.0.7:1", *secret))
+        self.assertNotIn("impersonate a node", self.refused("-e", "10.0.0.7:1", *self.peer_tls))
         self.assertIn("ssl:PORT", self.refused("--http", "0.0.0.0:1"))
-        self.secure("-e", self.ssl("10.0.0.7"), *secret)
         self.secure("-e", self.ssl("10.0.0.7"), *self.peer_tls)
         self.secure("-e", "127.0.0.1:1", "--http", self.ssl("10.0.0.7"))
+
+    def test_a_shared_secret_is_enough_only_on_loopback(self) -> None:
+        secret = ("--peer-secret-file", str(self.secret))
+        for words in (
+            ("-e", self.ssl("10.0.0.7")),
+            ("-e", "127.0.0.1:1", "--peer", "10.0.0.8:1"),
+            ("-e", "[::1]:1", "--peer", "[::1]:2", "--peer", "[fd00::8]:1"),
+            ("-e", "127.0.0.1:1", "--advertise", "10.0.0.7:1"),
+        ):
+            problem = self.refused(*words, *secret)
+            self.assertRegex(problem, "does not encrypt.*--peer-cert.*--insecure.*has no token")
+            self.secure(*words, *secret, "--insecure")
+            self.secure(*words, *self.peer_tls)
+        self.secure("-e", "127.0.0.1:1", "--peer", "127.0.0.2:1", "-p", "localhost:2", *secret)
+
+    def test_a_socket_from_systemd_needs_insecure_only_off_loopback(self) -> None:
+        endpoint = "systemd:domain=INET:index=0"
+        self.secure("-e", endpoint)
+
+        def check(host: str, *words: str) -> None:
+            options = Options()
+            options.parseOptions(["-e", endpoint, *words])
+            port = StringTransport(hostAddress=IPv4Address("TCP", host, 8080))
+            security.check_inherited_socket(options.settings, endpoint, port)
+
+        check("127.0.0.1")
+        check("0.0.0.0", "--insecure")
+        self.assertIn(
+            "ListenStream=127.0.0.1:8080", str(self.assertRaises(ValueError, check, "0.0.0.0"))
+        )
 
     def test_tokens_that_can_be_read(self) -> None:
         """With the first token a node says once that others may see it on its way."""
@@ -46,7 +75,7 @@ class ExposureTests(SecurityTestCase):
         self.patch(security._log, "warn", lambda text, **more: said.append(text.format(**more)))
         token = Token("a" * 16, bytes(32), "admin")
         add = partial(tokens.add, token=token)
-        remove = partial(tokens.remove, name=token.id)
+        remove = partial(tokens.remove, name=token.id, disable_auth=True)
         for words, count in (
             (("-e", "127.0.0.1:1"), 0),
             (("-e", self.ssl("10.0.0.7"), *self.peer_tls), 0),

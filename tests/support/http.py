@@ -20,6 +20,7 @@ from tests.support.fake_engine import FakeEngine
 from tests.support.waiting import TEST_SECONDS
 from uring.errors import ERRORS
 from uring.request_handlers.client_limits import Limits
+from uring.server.api.protected_mode import ProtectedMode
 from uring.server.api.site import make_site
 
 
@@ -191,6 +192,7 @@ class SiteTestCase(TestCase):
 
     limits = Limits()
     origins: frozenset[str] = frozenset()
+    protected_mode: ProtectedMode | None = None
     timeout = TEST_SECONDS
 
     async def setUp(self) -> None:  # type: ignore[override]
@@ -206,6 +208,7 @@ class SiteTestCase(TestCase):
             self.clock,
             "1.2.3",
             allowed_origins=self.origins,
+            protected_mode=self.protected_mode,
         )
         endpoint = TCP4ServerEndpoint(reactor, 0, interface="127.0.0.1")
         self.port = await endpoint.listen(self.factory())

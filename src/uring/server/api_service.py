@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -23,10 +24,11 @@ from uring.server.api.etcd.server import EtcdFactory
 from uring.server.api.site import ProbesFactory, UringSite, make_site
 from uring.server.certificate_checks import objections
 from uring.server.file_descriptors import Reserve, fit_limits, usable_descriptors
+from uring.server.first_token import protected_mode
 from uring.server.log_observers import RecentWarnings
 from uring.server.options import Settings
-from uring.server.security import secure
-from uring.server.shared_port import PeerOrHttpFactory
+from uring.server.security import check_inherited_socket, secure
+from uring.server.shared_port import HttpsFactory, PeerOrHttpFactory
 from uring.server.startup_checks import listen
 from uring.utils.reactor.fair_share import FairShare
 
@@ -34,7 +36,7 @@ RELOAD_SECONDS = 24 * 3600.0
 """How often certificates are reloaded even if their files haven't changed, so that any expiry
 warnings are logged again."""
 RENEWAL_SECONDS = 1.0
-"""The interval for checking whether the certificate files have changed."""
+"""The interval for checking whether certificate files have changed, or clients' have expired."""
 
 
 class Component(Service):
@@ -73,6 +75,7 @@ class ApiService(MultiService):
         self.log = Logger(namespace="uring")
         self._turns = FairShare(reactor)
         self._ports: list[IListeningPort] = []
+        self._https: list[HttpsFactory] = []
         self._warnings = RecentWarnings(reactor.seconds, self.log_namespace)
         self.on_failure: Callable[[str], object] = lambda reason: self.stopService()
         """Called with the reason after a fatal error.  By default, it stops the service."""
@@ -93,6 +96,8 @@ class ApiService(MultiService):
         if self.security.has_files:
             self._add_timer(RELOAD_SECONDS, self.reload_certificates, now=False)
             self._add_timer(RENEWAL_SECONDS, partial(self.reload_certificates, only_changed=True))
+        if self.settings.client_ca is not None:
+            self._add_timer(RENEWAL_SECONDS, self._close_expired_clients)
         super().startService()
 
     def _open(self) -> None:
@@ -107,6 +112,10 @@ class ApiService(MultiService):
         self.security.reload(only_changed)
         self._site.allowed_hosts |= self.security.names()
         self.engine.measures.certificates = self.security.expiries()
+
+    def _close_expired_clients(self) -> None:
+        for factory in self._https:
+            factory.close_expired(time.time())
 
     def _create(self) -> None:
         """Create the components and add them in startup order."""
@@ -150,6 +159,7 @@ class ApiService(MultiService):
             allowed_origins=frozenset(settings.allow_origins),
             bounds=self._limits.listed(),
             turns=self._turns,
+            protected_mode=protected_mode(settings, self.security),
         )
         return self._site
 
@@ -175,6 +185,9 @@ class ApiService(MultiService):
                     others, clients, reactor, https, limits, self._turns, site.overflow, reserve
                 )
                 self._ports.append(self._listen_on(endpoint, factory))
+                check_inherited_socket(settings, endpoint, self._ports[-1])
+                if factory.https is not None:
+                    self._https.append(factory.https)
 
     def _listen_on(self, endpoint: str, factory: Factory) -> IListeningPort:
         return listen(self.reactor, endpoint, factory)

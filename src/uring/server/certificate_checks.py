@@ -55,7 +55,7 @@ def _hosts(settings: Settings, endpoint: str) -> list[str]:
 
 def _names(files: Files, hosts: list[str], node_id: int) -> Iterator[Objection]:
     certificate = files.certificates()[0]
-    missing = [host for host in hosts if not _is_for(certificate, host)]
+    missing = [host for host in hosts if not is_for(certificate, host)]
     if missing:
         names = host_names(certificate)
         wanted = ",".join(f"{'IP' if _is_ip(host) else 'DNS'}:{host}" for host in missing)
@@ -75,7 +75,7 @@ def _is_ip(host: str) -> bool:
     return True
 
 
-def _is_for(certificate: x509.Certificate, host: str) -> bool:
+def is_for(certificate: x509.Certificate, host: str) -> bool:
     """Return whether ``certificate`` is valid for ``host``, using the same rules as clients.
 
     An IP address only matches an IP entry in subjectAltName, never a DNS entry.

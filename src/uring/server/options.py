@@ -104,7 +104,9 @@ class Settings:
     )
     data_dir: str = _option(None, "The data directory [default: ./raft-leveldb-<id>]", short="d")
     advertise: str | None = _option(None, "The HOST:PORT that other nodes use to reach this node")
-    insecure: bool = _option(False, "Accept remote connections without TLS or peer authentication")
+    insecure: bool = _option(
+        False, "Accept other machines without TLS, and without a token until one exists"
+    )
     client_ca: str | None = _option(None, "Require client certificates signed by this CA")
     peer_ca: str | None = _option(None, "Require peer certificates signed by this CA")
     peer_cert: str | None = _option(

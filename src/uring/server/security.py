@@ -7,10 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from attrs import evolve, field, frozen
+from twisted.internet.interfaces import IListeningPort
 from twisted.logger import Logger
 
 from uring.core.auth.tokens import Access
-from uring.raft_node.peers.address import is_local, listener
+from uring.raft_node.peers.address import format_address, is_local, is_remote, listener
 from uring.raft_node.peers.shared_secret import Secret
 from uring.raft_node.peers.tls import ClientTls, Files, PeerTls
 from uring.server.options import Settings
@@ -18,6 +19,12 @@ from uring.utils.inputs.certificate_renewal import file_versions
 
 SECRET_VARIABLE = "URING_PEER_SECRET"
 SECRET_BYTES_MAX = 4096
+
+_INHERITED = "systemd:"
+_OR_INSECURE = (
+    "or, on a trusted network, pass --insecure, which allows clients without TLS and nodes without "
+    "certificates, and gives every machine full access while the cluster has no token"
+)
 
 _log = Logger(namespace="uring.security")
 
@@ -52,6 +59,10 @@ class Security:
                 _log.error("{problem}; the old certificate stays in use", problem=str(problem))
             else:
                 _log.info("{file} was reloaded", file=tls.files.certificate)
+
+    @property
+    def authenticates_peers(self) -> bool:
+        return self.peer_tls is not None or self.secret is not None
 
     @property
     def has_files(self) -> bool:
@@ -107,9 +118,26 @@ def secure(settings: Settings, reactor: Any) -> Security:
     return security
 
 
+def check_inherited_socket(settings: Settings, endpoint: str, port: IListeningPort) -> None:
+    """Raise ValueError if systemd has passed a socket that other machines can reach."""
+    if not endpoint.startswith(_INHERITED) or settings.insecure:
+        return
+    bound: Any = port.getHost()
+    if hasattr(bound, "host") and not is_local(address := format_address(bound.host, bound.port)):
+        raise ValueError(
+            f"systemd listens on {address}, which can be reached from other machines, without TLS "
+            f"for clients: set ListenStream=127.0.0.1:{bound.port}; {_OR_INSECURE}"
+        )
+
+
+def _is_exposed(endpoint: str) -> bool:
+    """An inherited socket's address is unknown until :func:`check_inherited_socket` sees it."""
+    return not (is_local(endpoint) or endpoint.startswith(_INHERITED))
+
+
 def _without_tls(settings: Settings, https: dict[str, ClientTls]) -> list[str]:
     """Return the endpoints that clients on other machines can reach without TLS."""
-    return [each for each in settings.endpoints if not is_local(each) and each not in https]
+    return [each for each in settings.endpoints if _is_exposed(each) and each not in https]
 
 
 def _peer_tls(settings: Settings) -> PeerTls | None:
@@ -143,6 +171,15 @@ def _secret(settings: Settings) -> Secret | None:
     return Secret.in_file(text)
 
 
+def _peer_address_off_loopback(settings: Settings) -> str | None:
+    """Return an address at which this node would talk to other nodes over a network."""
+    if settings.engine is not None:
+        return None
+    if _is_exposed(settings.endpoint):
+        return settings.endpoint
+    return next(filter(is_remote, (settings.advertise or "", *settings.peers)), None)
+
+
 def _check_exposure(settings: Settings, security: Security) -> None:
     problems = [
         f"{endpoint} can be reached from other machines, without TLS for clients: write "
@@ -155,14 +192,17 @@ def _check_exposure(settings: Settings, security: Security) -> None:
         for endpoint in (settings.endpoint, settings.etcd)
         if settings.client_ca and endpoint is not None and endpoint not in security.https
     ]
-    has_peers = settings.engine is None and not is_local(settings.endpoint)
-    if has_peers and security.peer_tls is None and security.secret is None:
+    if security.peer_tls is None and (address := _peer_address_off_loopback(settings)):
+        danger = (
+            "anyone there could impersonate a node"
+            if security.secret is None
+            else "a shared secret does not encrypt the keys and values that nodes send each other"
+        )
         problems.append(
-            f"{settings.endpoint} can be reached from other machines, and anyone there could "
-            "impersonate a node: write --peer-ca, --peer-cert and --peer-key, or "
-            "--peer-secret-file"
+            f"{address} can be reached from other machines, and {danger}: write --peer-ca, "
+            '--peer-cert and --peer-key, whose files "uring init HOST..." creates'
         )
     if problems and not settings.insecure:
-        raise ValueError(f"{'; '.join(problems)}; or pass --insecure")
+        raise ValueError(f"{'; '.join(problems)}; {_OR_INSECURE}")
     for problem in problems:
         _log.warn("insecure: {problem}", problem=problem)

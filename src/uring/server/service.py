@@ -285,17 +285,20 @@ class NodeService(ApiService):
     def _process_facts(self) -> dict[str, float]:
         """Return the disk's size and free space in bytes, the uptime, and the wall clock time.
 
-        ``data_exposed`` reports whether other users can access the data directory.
+        ``data_exposed`` reports whether other users can access the data directory, and
+        ``tokens_bypassed`` whether they can pose as a node, for which they need no token.
         """
         try:
             disk = shutil.disk_usage(self._directory.log.journal.file.fileno())
         except OSError as error:
             raise self._directory.state.health.fail(error) from error
         uptime = self.reactor.seconds() - self._started_at
+        needs_token = self.node.context.access.required
         return {
             "disk_free": disk.free,
             "disk_total": disk.total,
             "data_exposed": is_exposed(self._directory.path),
+            "tokens_bypassed": needs_token and not self.security.authenticates_peers,
             "uptime": uptime,
             "wall_time": time.time(),
         }

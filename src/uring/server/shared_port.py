@@ -123,6 +123,12 @@ class HttpsFactory(TLSMemoryBIOFactory):
         # The HTTP factory returns no protocol when the connection limit is reached.
         return None if protocol.wrappedProtocol is None else protocol
 
+    def close_expired(self, now: float) -> None:
+        """Disconnect the clients whose certificates have expired.  TLS checks them only once."""
+        for protocol in list(self.protocols):
+            if protocol.getHandle().has_client_expired(now):
+                protocol.abortConnection()
+
 
 class _WithoutAlpn(Factory):
     """Hides a site's ALPN support from Twisted, because our TLS context already sets up ALPN.

@@ -126,7 +126,7 @@ class RouteTests(AccessTestCase):
     async def test_quick_with_a_token(self) -> None:
         """A plain request with a right token takes the short way; no other does."""
         long: list[bytes] = []
-        enter = self.site.authenticator.authenticate_request
+        enter = self.site.authenticators.trusted.authenticate_request
 
         def entered(request: Any) -> Any:
             long.append(request.uri)
@@ -288,7 +288,10 @@ class LifeTests(AccessTestCase):
         self.assertEqual((await self.ask("DELETE", path, token=admin["token"])).code, 404)
         self.assertEqual((await self.ask("GET", "/kv/p/a", token=app["token"])).code, 401)
         last = await self.ask("DELETE", f"/tokens/{admin['id']}", token=admin["token"])
-        self.assertEqual(last.code, 200)
+        self.assertEqual(last.code, 409)
+        self.assertEqual((await self.ask("GET", "/kv/p/a")).code, 401)
+        path = f"/tokens/{admin['id']}?disable_auth=true"
+        self.assertEqual((await self.ask("DELETE", path, token=admin["token"])).code, 200)
         self.assertEqual((await self.ask("GET", "/kv/p/a")).code, 200)
 
     async def test_nothing_secret_is_kept(self) -> None:

@@ -67,6 +67,21 @@ class RemovingTests(TokenTestCase):
         failure = self.failureResultOf(Deferred.fromCoroutine(removing), NotFound)
         self.assertIn("uring token list", failure.getErrorMessage())
 
+    def test_the_only_token_stays_and_the_refusal_names_both_ways_on(self):
+        self.add(ADMIN)
+        removing = update(self.engine, tokens.QUERY, partial(tokens.remove, name=ADMIN.id))
+        failure = self.failureResultOf(Deferred.fromCoroutine(removing), Conflict)
+        self.assertIn("uring token add admin --role admin", failure.getErrorMessage())
+        self.assertIn(f"uring token remove {ADMIN.id} --disable-auth", failure.getErrorMessage())
+        self.assertTrue(self.access.required)
+
+    def test_disabling_authentication_removes_every_token(self):
+        self.add(ADMIN)
+        self.add(READER)
+        remove = partial(tokens.remove, name=ADMIN.id, disable_auth=True)
+        self.successResultOf(Deferred.fromCoroutine(update(self.engine, tokens.QUERY, remove)))
+        self.assertFalse(self.access.required)
+
 
 class FindingTests(TokenTestCase):
     def test_a_token_is_found_only_with_its_own_secret(self):

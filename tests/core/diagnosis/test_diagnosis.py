@@ -174,6 +174,11 @@ class MemberTests(SynchronousTestCase):
         self.assertEqual(found.kind, Kind.EXPOSED)
         self.assertIn("chmod 700 /srv/uring  # on machine-3", found.next[0])
 
+    def test_tokens_without_authentication_between_nodes_are_an_error(self) -> None:
+        (found,) = findings([answer(1, line(1, age=0.0), line(2), line(3, tokens_bypassed=True))])
+        self.assertEqual(found.kind, Kind.OPEN_PEER_PORT)
+        self.assertIn("node 3", *found.evidence)
+
     def test_quota(self) -> None:
         """The advice for an exceeded quota is not to add disk space."""
         full = line(3, fault_codes=["space"], faults=["the keys exceed --quota-mb (1)"])

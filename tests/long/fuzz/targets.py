@@ -69,7 +69,6 @@ from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.encoding import decode as json_decode
 from uring.request_handlers.encoding.decode import decode_list
 from uring.request_handlers.websocket.session import Session
-from uring.server.api.etcd.auth import Login
 from uring.server.api.etcd.grpc import GrpcCall, GrpcClient
 from uring.server.api.etcd.http2 import Http2Protocol
 from uring.server.api.site import make_site
@@ -181,7 +180,7 @@ def _conversation(data: bytes) -> None:
 def _http2(data: bytes) -> None:
     """Close a connection after any data that follows the greeting; nothing of it may remain."""
     transport = StringTransport()
-    client = GrpcClient(Login(_SITE.authenticator, ""), 5.0)
+    client = GrpcClient(_SITE.authenticators.for_connection(transport), "", transport, 5.0)
     protocol = Http2Protocol(_SITE, partial(GrpcCall, client))
     protocol.makeConnection(transport)
     protocol.dataReceived(PREFACE + data)

@@ -16,6 +16,7 @@ from uring.server.api.authentication import Authenticator
 from uring.server.api.http.connection import UringChannel
 from uring.server.api.http.fast_parser import PlainParser
 from uring.server.api.http.request import UringRequest
+from uring.server.api.protected_mode import Authenticators
 from uring.server.api.websocket import protocol
 from uring.server.api.websocket.protocol import SessionFactory, SessionProtocol
 from uring.utils.reactor.fair_share import FairShare
@@ -37,7 +38,8 @@ class Receiver:
 def make_factory(clock: Clock) -> SessionFactory:
     routes = cast(Any, (None, None))
     authenticator = Authenticator(FakeEngine(), Limits(), clock, lambda engine: routes)
-    return SessionFactory(authenticator, Limits(), clock, "1.2.3", FairShare(clock))
+    authenticators = Authenticators(authenticator, authenticator, None)
+    return SessionFactory(authenticators, Limits(), clock, "1.2.3", FairShare(clock))
 
 
 class TurnTests(SynchronousTestCase):

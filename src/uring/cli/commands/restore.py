@@ -35,8 +35,8 @@ WRONG_CLOCK = (
 )
 OLD_TOKENS = (
     "the new cluster has the backup's access tokens.  Tokens that were removed since are valid "
-    "again, and newer ones are missing.  If the backup has none, anyone who can connect has full "
-    'access.  Check "uring token list" before you let clients in.'
+    "again, and newer ones are missing.  If the backup has none, the node serves only local "
+    'clients.  Check "uring token list" before you let clients in.'
 )
 OTHER_MEMBERS = (
     "if the old cluster has other members, stop them and move their data away before you start "

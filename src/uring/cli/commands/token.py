@@ -93,8 +93,14 @@ def list_(client: Client, settings: Settings) -> None:
 
 @token.command()
 @click.argument("token_id", metavar="ID")
+@click.option(
+    "--disable-auth",
+    is_flag=True,
+    help="Remove all other tokens too.  Nodes then serve local clients without a token, and refuse "
+    "clients on other machines.",
+)
 @with_client
-def remove(client: Client, settings: Settings, token_id: str) -> None:
-    """Remove a token.  ID is the part of the token before the dot."""
-    client.remove_token(token_id)
+def remove(client: Client, settings: Settings, token_id: str, disable_auth: bool) -> None:
+    """Remove a token, other than the last admin token.  ID is the token's part before the dot."""
+    client.remove_token(token_id, disable_auth=disable_auth)
     show(settings, {"id": token_id})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import secrets
 import shlex
 import shutil
 import signal
@@ -42,6 +43,7 @@ from uring.errors import UringError
 from uring.utils.inputs.files import read_text
 from uring.utils.runtime.endpoints import SECURE
 from uring.utils.runtime.tls_contexts import authorities
+from uring.utils.system.durable_files import replace_file
 
 FAILED = 1
 HOST = "127.0.0.1"
@@ -59,6 +61,7 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
         raise Stop(exit_codes.FAILED, f"this cluster is already running: {_url(others[0])}")
     folder = ClusterFolder(data_dir)
     with ExitStack() as choosing:
+        options: list[str] = []
         try:
             if folder.exists:
                 _continue_secure(folder, port)
@@ -73,9 +76,8 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
                 require_free(HOST, range(port, port + NODES))
                 if secure:
                     _create_secure(folder, port)
-                elif not data_dir.exists() or not any(data_dir.iterdir()):
-                    data_dir.mkdir(0o700, parents=True, exist_ok=True)
-                    keep_out_of_git(data_dir)
+                else:
+                    options = _prepare_plain(data_dir)
         except (PortTaken, ValueError) as error:
             raise Stop(exit_codes.FAILED, str(error)) from None
         except OSError as error:
@@ -86,7 +88,7 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
             if folder.exists:
                 return SecureCluster(folder, reactor)
             nodes = [Node(port + number, number + 1, number == 0) for number in range(NODES)]
-            return Cluster(nodes, data_dir, reactor=reactor)
+            return Cluster(nodes, data_dir, options=options, reactor=reactor)
 
         def formed(cluster: Cluster, seconds: float) -> None:
             choosing.close()
@@ -94,6 +96,24 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
 
         click.echo(f"Starting {NODES} nodes ...")
         run_cluster(make, formed=formed)
+
+
+def _prepare_plain(data_dir: Path) -> list[str]:
+    """Create the folder of a cluster without TLS, and return the options for its nodes.
+
+    The nodes share a secret.  Otherwise, a local user could pose as one, and so bypass any tokens.
+    """
+    if not data_dir.exists() or not any(data_dir.iterdir()):
+        data_dir.mkdir(0o700, parents=True, exist_ok=True)
+        keep_out_of_git(data_dir)
+    if os.environ.get("URING_PEER_SECRET") or os.environ.get("URING_PEER_SECRET_FILE"):
+        return []
+    secret = data_dir.absolute() / "peer-secret"
+    if not secret.exists():
+        replace_file(secret, secrets.token_hex(32).encode())
+    secret.chmod(0o600)
+    # A file system without modes, such as a Windows drive under WSL, exposes the data anyway.
+    return [] if secret.stat().st_mode & 0o007 else [f"--peer-secret-file={secret}"]
 
 
 def _create_secure(folder: ClusterFolder, port: int) -> None:

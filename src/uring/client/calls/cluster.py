@@ -152,13 +152,16 @@ class ClusterCalls:
         """Return all access tokens, without their secrets."""
         return await self._do("GetTokens")
 
-    async def remove_token(self, token_id: str) -> None:
+    async def remove_token(self, token_id: str, *, disable_auth: bool = False) -> None:
         """Remove the access token with the ID ``token_id``.
 
-        Raises NotFound if the token does not exist.  Raises Conflict if it is the last admin token
-        and other tokens still exist.
+        Raises NotFound if the token does not exist.  Raises Conflict if it is the last admin token.
+
+        :param disable_auth: If True, remove all other tokens too, including the last admin token.
+            Nodes then serve local clients without a token, and refuse clients on other machines.
         """
-        await self._remove("RemoveToken", {"id": token_id})
+        more = {"disable_auth": True} if disable_auth else {}
+        await self._remove("RemoveToken", {"id": token_id, **more})
 
     async def ring_size(self) -> int | None:
         """Return the number of vnodes (shares of data) in the ring, or None if it is not set."""

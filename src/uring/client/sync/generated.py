@@ -2036,13 +2036,15 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Return all access tokens, without their secrets."""
         return self._wait(self._core.tokens)
 
-    def remove_token(self, token_id: str) -> None:
+    def remove_token(self, token_id: str, *, disable_auth: bool = False) -> None:
         """Remove the access token with the ID ``token_id``.
 
-        Raises NotFound if the token does not exist.  Raises Conflict if it is the last admin token
-        and other tokens still exist.
+        Raises NotFound if the token does not exist.  Raises Conflict if it is the last admin token.
+
+        :param disable_auth: If True, remove all other tokens too, including the last admin token.
+            Nodes then serve local clients without a token, and refuse clients on other machines.
         """
-        self._wait(self._core.remove_token, token_id)
+        self._wait(self._core.remove_token, token_id, disable_auth=disable_auth)
 
     def ring_size(self) -> int | None:
         """Return the number of vnodes (shares of data) in the ring, or None if it is not set."""

@@ -183,20 +183,25 @@ def add_initial(found: RangeResult, token: Token) -> Txn:
     return Txn((), (QUERY,)) if found.items else _store(found, (token,))
 
 
-def remove(found: RangeResult, name: str, presumed: tuple[Token, ...] = ()) -> Txn:
+def remove(
+    found: RangeResult, name: str, presumed: tuple[Token, ...] = (), disable_auth: bool = False
+) -> Txn:
     """Return the transaction that removes the token whose ID is ``name``.
 
-    Raise NotFound if there is no such token, and Conflict if other tokens would remain without an
-    admin token among them.
+    With ``disable_auth``, it removes all other tokens too.  Raise NotFound if there is no such
+    token, and Conflict if it is the last admin token and ``disable_auth`` is false.
     """
     tokens = load(found, presumed)
     rest = tuple(token for token in tokens if token.id != name)
     if len(rest) == len(tokens):
         raise NotFound(UNKNOWN_ID)
-    if rest and not any(token.role == "admin" for token in rest):
+    if disable_auth:
+        return _store(found, ())
+    if not any(token.role == "admin" for token in rest):
         raise Conflict(
-            "this is the last token with the role admin; remove all other tokens first, or add "
-            "another admin token"
+            "this is the last token with the role admin; to replace it, first run "
+            '"uring token add admin --role admin"; to remove all tokens, which gives every local '
+            f'user full access, run "uring token remove {name} --disable-auth"'
         )
     return _store(found, rest)
 
@@ -276,11 +281,6 @@ class Access:
         waiting: Deferred[None] = Deferred()
         self._waiting.append(waiting)
         return waiting
-
-    @property
-    def is_open(self) -> bool:
-        """Whether the cluster is known to have no tokens, so that every request is allowed."""
-        return self.is_current and not self.required
 
     @property
     def required(self) -> bool:

@@ -25,6 +25,7 @@ from uring.core.diagnosis.members import (
     check_member,
     check_quorum,
 )
+from uring.core.diagnosis.peer_authentication import check_peer_authentication
 from uring.core.diagnosis.rejected_nodes import RefusedNodes
 from uring.core.recipes.problems import ProcessProblems
 from uring.errors import TlsRequired
@@ -57,6 +58,7 @@ def diagnose(view: ClusterView) -> list[Finding]:
             and {it.advertised for it in cluster.results} <= refused.misplaced
         ):
             continue
+        found.append(check_peer_authentication(cluster))
         wiped = refused.wiped.get(cluster.id, set())
         diverged = check_divergence(cluster)
         found += diverged.values()

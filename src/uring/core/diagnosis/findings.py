@@ -63,6 +63,7 @@ class Kind(StrEnum):
     FAILING_BACKUPS = "backup fails"
     CERTIFICATE = "certificate expires"
     EXPOSED = "data readable by others"
+    OPEN_PEER_PORT = "nodes not authenticated"
     CLOCK = "clock far off"
     TLS = "tls"
     UNAUTHORIZED = "no token"

@@ -81,6 +81,8 @@ class Health(Struct, frozen=True):
     """The size of the keys and values, as it is compared with the quota."""
     headroom_used: float = 1.0
     """With the fault "space", the fraction of the headroom above the quota that is in use."""
+    tokens_bypassed: bool = False
+    """Whether clients need a token, although the node accepts other nodes without any proof."""
 
 
 _ENCODER = msgspec.msgpack.Encoder()

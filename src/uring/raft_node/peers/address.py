@@ -168,6 +168,14 @@ def is_local(text: str) -> bool:
         return canonical(host) == "localhost"
 
 
+def is_remote(text: str) -> bool:
+    """Return whether the address is on a network.  If unsure, as for a host name, return False."""
+    host = (_host_and_port(text) or ("", 0))[0]
+    return (
+        (isIPAddress(host) or isIPv6Address(host)) and host not in WILDCARDS and not is_local(text)
+    )
+
+
 def advertised(text: str) -> str:
     """Return the "host:port" at which other machines can reach the endpoint.
 

@@ -270,6 +270,17 @@ class PeerTls:
 
 
 class _ClientConnection(SSL.Connection):
+    _client_expiry: float | None = None
+
+    def has_client_expired(self, now: float) -> bool:
+        """Return whether the client has sent a certificate that ended before the Unix time."""
+        if self._client_expiry is None:
+            shown = self.get_peer_certificate(as_cryptography=True)
+            if shown is None:  # The handshake may still be under way.
+                return False
+            self._client_expiry = shown.not_valid_after_utc.timestamp()
+        return self._client_expiry < now
+
     @cached_property
     def client_name(self) -> str | None:
         """The name in the client's certificate, or None if the client sent no certificate.

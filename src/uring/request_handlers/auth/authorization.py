@@ -33,13 +33,17 @@ from uring.core.keyspace.leases import OTHER_KEYS
 from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Sink, Subscription, Watch
 from uring.core.watch.subscription import Mode
-from uring.errors import Forbidden, Unauthorized, UringError
+from uring.errors import Forbidden, Unauthorized, Unavailable, UringError
 
 T = TypeVar("T")
 _NEVER = -1
 WHO = (
     "send the header Authorization: Bearer TOKEN (in Python: Client(token=...), in a shell: "
     "--token-file FILE), or the message Auth on a WebSocket"
+)
+CANNOT_CHECK = (
+    "this node cannot check tokens now: it may not know the newest ones; try again, or ask another "
+    "node"
 )
 
 
@@ -80,6 +84,8 @@ class Guard:
 
     engine: Engine
     token: Token | None = None
+    without_tokens: str | None = None
+    """Why the client is refused while the cluster has no tokens, or None if it has full access."""
     access: Access = field(init=False)
     measures: Measures = field(init=False)
     locks: dict[str, DeferredLock] = field(init=False)
@@ -101,6 +107,10 @@ class Guard:
         """Return an error if a required token is missing or has been removed, otherwise None."""
         access = self.access
         token = self.token
+        if not access.required and self.without_tokens is not None:
+            # A 401 stops workers, so a node that may have missed the first token must not send it.
+            is_certain = self.engine.is_current()
+            return Unauthorized(self.without_tokens) if is_certain else Unavailable(CANNOT_CHECK)
         if not access.required:
             self._unrestricted_revision = access.revision
             return None

@@ -11,7 +11,7 @@ from twisted.logger import Logger
 from uring.core.auth.tokens import Token
 from uring.core.engine.interface import Engine
 from uring.errors import TooManyFailures, Unauthorized, Unavailable
-from uring.request_handlers.auth.authorization import WHO, Guard
+from uring.request_handlers.auth.authorization import CANNOT_CHECK, WHO, Guard
 from uring.request_handlers.client_limits import Limits
 
 ADDRESSES_MAX = 4096
@@ -63,14 +63,15 @@ class TokenGuards:
     engine: Engine
     limits: Limits
     clock: Any
+    without_tokens: str | None = None
+    """See :attr:`Guard.without_tokens`."""
     anonymous: Guard = field(init=False)
-    """The guard for clients without a token.  It allows everything until the first token is
-    created."""
+    """The guard for clients without a token.  It allows nothing once a token exists."""
     _failures: Failures = field(init=False)
     _by_token: dict[Token, Guard] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
-        self.anonymous = Guard(self.engine)
+        self.anonymous = Guard(self.engine, None, self.without_tokens)
         self._failures = Failures(self.limits, self.clock)
         self.engine.access.on_change.append(self._tokens_changed)
 
@@ -98,7 +99,7 @@ class TokenGuards:
 
         An unknown token raises Unauthorized, or TooManyFailures once ``address`` has sent too many.
         A lagging node raises Unavailable instead, because the token may be valid but not yet
-        replicated.  If the cluster has no tokens at all, any text is accepted.
+        replicated.  If the cluster has no tokens at all, the text is ignored.
         """
         access = self.engine.access
         token = access.find(text)
@@ -112,15 +113,12 @@ class TokenGuards:
 
     def _require_current(self) -> None:
         if not self.engine.is_current():
-            raise Unavailable(
-                "this node cannot check tokens now: it may not know the newest ones; try again, or "
-                "ask another node"
-            )
+            raise Unavailable(CANNOT_CHECK)
 
     def for_token(self, token: Token) -> Guard:
         guard = self._by_token.get(token)
         if guard is None:
-            guard = self._by_token[token] = Guard(self.engine, token)
+            guard = self._by_token[token] = Guard(self.engine, token, self.without_tokens)
         return guard
 
     def _tokens_changed(self) -> None:
@@ -135,5 +133,8 @@ class TokenGuards:
             why = guard.check_token()
             if why is not None:
                 guard.end_streams(why, partial(self.clock.callLater, 0))
-        knows = self.engine.access.knows
-        self._by_token = {token: each for token, each in self._by_token.items() if knows(token)}
+        # A guard whose token went with all the others may still have streams.  Keep it, so that
+        # they end when tokens are required again.
+        self._by_token = {
+            token: guard for token, guard in self._by_token.items() if guard.check_token() is None
+        }

@@ -46,8 +46,14 @@ class GetTokens(ReadingTask, frozen=True):
 
 class RemoveToken(ChangingTask, frozen=True):
     id: str
+    disable_auth: bool = False
 
     async def run(self, engine: Engine) -> Outcome:
-        remove = partial(tokens.remove, name=self.id, presumed=engine.access.presumed)
+        remove = partial(
+            tokens.remove,
+            name=self.id,
+            presumed=engine.access.presumed,
+            disable_auth=self.disable_auth,
+        )
         await update(engine, tokens.QUERY, remove)
         return 200, {"id": self.id}, None

@@ -7,6 +7,7 @@ from typing import Any, TypeAlias
 
 from attrs import define, field, frozen
 
+from uring.core.auth.permissions import READ
 from uring.core.auth.tokens import Token
 from uring.core.engine.interface import Engine
 from uring.errors import Unauthorized
@@ -80,20 +81,26 @@ class Authenticator:
     limits: Limits
     clock: Any
     make_routes: MakeRoutes
+    without_tokens: str | None = None
+    """See :attr:`Guard.without_tokens`."""
     public: TokenRoutes = field(init=False)
     """The routes for the paths in PUBLIC, which need no authentication."""
     anonymous: TokenRoutes = field(init=False)
-    """The routes for requests without a token.  They allow every request while the cluster has no
-    tokens, and reject every request once a token exists."""
+    """The routes for requests without a token.  They reject every request once a token exists."""
     _guards: TokenGuards = field(init=False)
     _by_token: dict[Token, TokenRoutes] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
-        self._guards = TokenGuards(self.engine, self.limits, self.clock)
+        self._guards = TokenGuards(self.engine, self.limits, self.clock, self.without_tokens)
         guard = self._guards.anonymous
         self.anonymous = TokenRoutes(guard, *self.make_routes(guard))
         self.public = TokenRoutes(guard, *self.make_routes(self.engine))
         self.engine.access.on_change.append(self._drop_removed_tokens)
+
+    @property
+    def needs_token(self) -> bool:
+        """Whether this authenticator's clients are refused without a token or a role."""
+        return self.engine.access.required or self.without_tokens is not None
 
     def authenticate_request(self, request: Any) -> TokenRoutes:
         """Return the routes for ``request``, based on its token or client certificate.
@@ -104,6 +111,7 @@ class Authenticator:
         if request.path in PUBLIC or (request.path == STATUS and not self.engine.is_member):
             return self.public
         if not self.engine.access.required:
+            self.anonymous.guard.require(READ)
             return self.anonymous
         given = request.requestHeaders.getRawHeaders(b"authorization", [])
         is_websocket = request.path == b"/uring" and request.requestHeaders.hasHeader(b"upgrade")
@@ -155,7 +163,7 @@ class Authenticator:
         handshake without a token, because the client may send its token in a later message.
         """
         given = request.requestHeaders.getRawHeaders(b"authorization", [b""])
-        if not self.engine.access.required:  # a given token may be the cluster's first one
+        if not self.needs_token:  # a given token may be the cluster's first one
             return bool(given[0]) and not is_about_the_node(request)
         return request.path not in PUBLIC and self.keys_of(given[0], request.transport) is None
 
@@ -177,6 +185,8 @@ class Authenticator:
         access = self.engine.access
         if not access.is_current:
             return None
+        if not (authorization or self.needs_token):
+            return self.anonymous.keys
         if not authorization:
             token = access.find_certificate(certificate_name(transport))
         elif authorization[:7].lower() == b"bearer ":

@@ -31,6 +31,7 @@ from uring.server.api.expected_cluster import cluster_id, expectation_of, requir
 from uring.server.api.http.connection import UringChannel
 from uring.server.api.http.refused_connections import OverflowFactory
 from uring.server.api.http.request import UringRequest
+from uring.server.api.protected_mode import Authenticators, ProtectedMode
 from uring.server.api.rest.base_routes import refuse
 from uring.server.api.rest.resource import Rest
 from uring.server.api.rest.single_key import PREFIXES, KeyResource
@@ -56,13 +57,13 @@ class Root(Resource):
 
     isLeaf = True
 
-    def __init__(self, authenticator: Authenticator, websocket: WebSocketResource) -> None:
+    def __init__(self, websocket: WebSocketResource) -> None:
         super().__init__()
-        self._authenticator = authenticator
         self._websocket = websocket
 
     def render(self, request: Any) -> Any:
-        engine = self._authenticator.engine
+        authenticator: Authenticator = request.authenticator
+        engine = authenticator.engine
         if request.channel.refusal is not None and request.path not in PROBES:
             request.answer(replies.refused(request.channel.refusal))
             return NOT_DONE_YET
@@ -72,18 +73,18 @@ class Root(Resource):
             request.answer(replies.refused(error))
             return NOT_DONE_YET
         if not request.has_waited and (
-            self._authenticator.is_unknown(request)
+            authenticator.is_unknown(request)
             if engine.is_current()
             else not is_about_the_node(request)
         ):
             engine.catch_up().addBoth(self._caught_up, request)
             return NOT_DONE_YET
         try:
-            routes = self._authenticator.authenticate_request(request)
+            routes = authenticator.authenticate_request(request)
         except UringError as error:
             request.answer(replies.refused(error))
             return NOT_DONE_YET
-        is_stranger = engine.access.required and routes is self._authenticator.anonymous
+        is_stranger = engine.access.required and routes is authenticator.anonymous
         if expected is not None and not is_stranger:
             if not request.is_checked and engine.position().revision < expected.revision:
                 checking = Deferred.fromCoroutine(require_revision(engine, expected))
@@ -140,8 +141,10 @@ class Root(Resource):
         """Allow a WebSocket, which can show the status, unless a valid token might get a 401."""
         header = request.getHeader(b"authorization") or b""
         token = header.decode("latin-1").rpartition(" ")[2]
-        is_required = self._authenticator.engine.access.required
-        is_doubtful = is_required and self._authenticator.may_be_new(token, request.transport)
+        authenticator: Authenticator = request.authenticator
+        is_doubtful = authenticator.needs_token and authenticator.may_be_new(
+            token, request.transport
+        )
         return request.path == b"/uring" and not is_doubtful
 
 
@@ -155,20 +158,18 @@ class UringSite(Site):
     def __init__(
         self,
         resource: Resource,
-        authenticator: Authenticator,
+        authenticators: Authenticators,
         websockets: SessionFactory,
         passes: JobPasses,
         allowed_hosts: frozenset[str],
         allowed_origins: frozenset[str],
     ) -> None:
-        self.clock = authenticator.clock
+        self.clock = websockets.clock
         super().__init__(resource, requestFactory=UringRequest, reactor=self.clock)
         self.timeOut = None  # _sweep() enforces timeouts instead
-        self.authenticator = authenticator
-        self.keys = authenticator.anonymous.keys
-        self.limits = authenticator.limits
-        self.engine = authenticator.engine
-        self.access = authenticator.engine.access
+        self.authenticators = authenticators
+        self.limits = websockets.limits
+        self.engine = websockets.engine
         self.websockets = websockets
         self._passes = passes
         self.turns = websockets.turns
@@ -295,6 +296,7 @@ def make_site(
     bounds: Mapping[str, float] | None = None,
     allowed_origins: frozenset[str] = frozenset(),
     turns: FairShare | None = None,
+    protected_mode: ProtectedMode | None = None,
 ) -> UringSite:
     """Return the site that serves ``engine``.
 
@@ -316,8 +318,11 @@ def make_site(
         )
         return KeyResource(engine), rest.app.resource()
 
-    authenticator = Authenticator(engine, limits, reactor, make_routes)
-    sessions = SessionFactory(authenticator, limits, reactor, version, turns)
-    root = Root(authenticator, WebSocketResource(sessions))
-    site = UringSite(root, authenticator, sessions, passes, allowed_hosts, allowed_origins)
+    trusted = untrusted = Authenticator(engine, limits, reactor, make_routes)
+    if protected_mode is not None:
+        untrusted = Authenticator(engine, limits, reactor, make_routes, protected_mode.refusal)
+    authenticators = Authenticators(trusted, untrusted, protected_mode)
+    sessions = SessionFactory(authenticators, limits, reactor, version, turns)
+    root = Root(WebSocketResource(sessions))
+    site = UringSite(root, authenticators, sessions, passes, allowed_hosts, allowed_origins)
     return site

@@ -49,7 +49,13 @@ class Login:
         invalid or can't be verified.
         """
         if not self.authenticator.engine.access.required:
-            return self.authenticator.anonymous.guard
+            guard = self.authenticator.anonymous.guard
+            if isinstance(refusal := guard.check_token(), Unauthorized):
+                # etcd's "invalid auth token" would not say how to go on.
+                raise errors.EtcdError(m.Code.UNAUTHENTICATED, str(refusal))
+            if refusal is not None:
+                raise refusal
+            return guard
         if token:
             return self.authenticator.authenticate(token, self.address).guard
         routes = self.authenticator.authenticate_certificate(certificate_name(self.transport))

@@ -29,11 +29,12 @@ async def _catch_up(login: Login, token: str, method: Method) -> None:
     Catching up needs a quorum, so a call that only concerns this node skips the wait.  Such a call
     is authenticated with the tokens that the node already has, unless they would reject it.
     """
-    engine = login.authenticator.engine
+    authenticator = login.authenticator
+    engine = authenticator.engine
     is_local = (
         method.is_local and engine.is_member and engine.position().node_id in engine.members()
     )
-    is_doubtful = engine.access.required and login.authenticator.may_be_new(token, login.transport)
+    is_doubtful = authenticator.needs_token and authenticator.may_be_new(token, login.transport)
     if not method.is_public and (is_doubtful or not is_local):
         await login.catch_up(token)
 

@@ -38,6 +38,7 @@ from uring.server.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.server.api.etcd.method_table import BY_NAME, unsupported
 from uring.server.api.etcd.ranges import LargeRange
 from uring.server.api.etcd.streams import LOST_ELECTIONS, Receiver
+from uring.server.api.protected_mode import ConnectionAuthenticators
 
 _RANGE = BY_NAME[b"/etcdserverpb.KV/Range"]
 _KEEP_ALIVE = BY_NAME[b"/etcdserverpb.Lease/LeaseKeepAlive"]
@@ -49,11 +50,19 @@ REPEATS_MAX = 64
 class GrpcClient:
     """The state shared by all calls on one connection."""
 
-    login: Login
+    authenticators: ConnectionAuthenticators
+    address: str
+    transport: Any
     progress_seconds: float
     large_ranges: DeferredLock = field(factory=DeferredLock)
     """A lock that limits the connection to one large Range response at a time.  The lock is held
     until the client has read the response."""
+
+    def login(self, headers: dict[bytes, bytes]) -> Login:
+        """Return the login of a call.  A proxy's connection carries the calls of many clients."""
+        host = headers.get(b":authority") or headers.get(b"host", b"")
+        authenticator = self.authenticators.select(host, headers.__contains__)
+        return Login(authenticator, self.address, self.transport)
 
 
 def _is_plain_get(request: RangeRequest) -> bool:
@@ -93,7 +102,7 @@ class GrpcCall(Stream):
     ) -> None:
         super().__init__(connection, number)
         self._client = client
-        self._login = client.login
+        self._login = client.login(headers)
         self._metadata = headers
         self.needs_leader = headers.get(b"hasleader") == b"true"
         self._method = BY_NAME.get(headers.get(b":path", b""))

@@ -104,7 +104,7 @@ class JsonRequest(UringRequest):
         texts = split_requests(body) if method.is_stream else [body]
         requests = [request_from_json(method.request, text) for text in texts]
         address = getattr(self.getClientAddress(), "host", "")
-        login = Login(self.channel.site.authenticator, address, self.transport)
+        login = Login(self.authenticator, address, self.transport)
         token = self._token()
         if method.open is not None:
             needs_leader = self.getHeader("grpc-metadata-hasleader") == "true"

@@ -14,7 +14,6 @@ from twisted.protocols.policies import ProtocolWrapper
 from uring.core.engine.interface import Engine
 from uring.core.etcd_protocol.http2_frames import PREFACE
 from uring.errors import UringError
-from uring.server.api.etcd.auth import Login
 from uring.server.api.etcd.cluster import publish
 from uring.server.api.etcd.grpc import GrpcCall, GrpcClient
 from uring.server.api.etcd.http2 import Http2Protocol
@@ -39,8 +38,7 @@ class EtcdChannel(UringChannel):
         self._first += data
         if self._first.startswith(PREFACE[:4]):
             address = getattr(self.getPeer(), "host", "")
-            login = Login(self.site.authenticator, address, self.transport)
-            client = GrpcClient(login, self.progress_seconds)
+            client = GrpcClient(self.authenticators, address, self.transport, self.progress_seconds)
             self._pass_on(Http2Protocol(self.site, partial(GrpcCall, client)))
         elif not PREFACE.startswith(self._first):
             self._is_http1 = True

@@ -62,6 +62,7 @@ class UringChannel(ExtensibleChannel):
         super().connectionMade()
         limits = self.site.limits
         self._parser = PlainParser(limits.uri_bytes, limits.body_bytes)
+        self.authenticators = self.site.authenticators.for_connection(self.transport)
         self.idle_since = self.site.now
         self.site.channels.add(self)
 
@@ -159,9 +160,10 @@ class UringChannel(ExtensibleChannel):
                 self._queue(data[position:], False)
                 return b""
             request = self._parser.parse(data, position, self._is_ours)
-            keys = self.site.keys
-            if request is not None and (request.authorization or not self.site.access.is_open):
-                keys = self.site.authenticator.keys_of(request.authorization, self.transport)
+            keys = None
+            if request is not None:
+                authenticator = self.authenticators.select(request.host)
+                keys = authenticator.keys_of(request.authorization, self.transport)
             if request is None or keys is None or not self.persistent:
                 self._serving = False
                 return data[position:]

@@ -32,7 +32,8 @@ class PlainRequest(Struct, frozen=True, gc=False):
     uri: bytes
     body: bytes
     end: int
-    authorization: bytes = b""
+    authorization: bytes
+    host: bytes
 
 
 class PlainParser:
@@ -43,7 +44,7 @@ class PlainParser:
     also stays within the ``uri_bytes`` and ``body_bytes`` limits.
     """
 
-    __slots__ = ("_authorization", "_body_bytes", "_headers", "_length", "_uri_bytes")
+    __slots__ = ("_authorization", "_body_bytes", "_headers", "_host", "_length", "_uri_bytes")
 
     def __init__(self, uri_bytes: int, body_bytes: int) -> None:
         self._uri_bytes = uri_bytes
@@ -51,6 +52,7 @@ class PlainParser:
         self._headers = b""
         self._length = 0
         self._authorization = b""
+        self._host = b""
 
     def parse(self, data: bytes, start: int, is_ours: Callable[[str], bool]) -> PlainRequest | None:
         """Parse the request at offset ``start``.
@@ -69,16 +71,16 @@ class PlainParser:
             fields = self._fields(data, begin, is_ours)
             if fields is None:
                 return None
-            self._headers, self._length, self._authorization = fields
+            self._headers, self._length, self._authorization, self._host = fields
             length = self._length
         begin += len(self._headers)
         end = begin + length
-        return PlainRequest(line[1], line[2], data[begin:end], end, self._authorization)
+        return PlainRequest(line[1], line[2], data[begin:end], end, self._authorization, self._host)
 
     def _fields(
         self, data: bytes, start: int, is_ours: Callable[[str], bool]
-    ) -> tuple[bytes, int, bytes] | None:
-        """Return (raw headers, Content-Length, Authorization) for the headers at ``start``.
+    ) -> tuple[bytes, int, bytes, bytes] | None:
+        """Return (raw headers, Content-Length, Authorization, Host) for the headers at ``start``.
 
         The raw headers include the terminating blank line.  Return None if the headers are
         incomplete or the request must be left to twisted.web.
@@ -102,4 +104,4 @@ class PlainParser:
         length = fields.get(b"content-length", b"0")
         if _LENGTH.fullmatch(length) is None or int(length) > self._body_bytes:
             return None
-        return data[start : position + 2], int(length), fields.get(b"authorization", b"")
+        return data[start : position + 2], int(length), fields.get(b"authorization", b""), host

@@ -43,16 +43,21 @@ def _has_control_character(value: bytes) -> bool:
     return _FORBIDDEN.search(value) is not None
 
 
+def host_name(header: str) -> str | None:
+    """Return the host in a Host header, or None if the header is malformed."""
+    match = _HOST.fullmatch(header)
+    return None if match is None else match[1].strip("[]").lower().rstrip(".")
+
+
 def is_ours(header: str, allowed: frozenset[str], local: Callable[[], IAddress]) -> bool:
     """Return whether a Host header names this node.
 
     The valid hosts are the loopback names, the names in ``allowed``, and the address that the
     client connected to, which ``local`` returns.
     """
-    match = _HOST.fullmatch(header)
-    if match is None:
+    host = host_name(header)
+    if host is None:
         return False
-    host = match[1].strip("[]").lower().rstrip(".")
     if host in _LOCAL or host in allowed:
         return True
     address = local()
@@ -72,6 +77,12 @@ class UringRequest(Request):
     is_checked = False
     """Whether the request names the cluster that it expects, and this is that cluster."""
     _held = 0
+
+    @property
+    def authenticator(self) -> Any:
+        """The Authenticator for this request's client."""
+        host = self.getHeader(b"host") or b""
+        return self.channel.authenticators.select(host, self.requestHeaders.hasHeader)
 
     def gotLength(self, length: int | None) -> None:
         """Reject an oversized body based on its Content-Length, before it arrives."""
@@ -129,13 +140,15 @@ class UringRequest(Request):
             super().process()
 
     def _hide_from_autobahn(self) -> None:
-        """Remove headers that contain a NEL byte, which autobahn would take for a line break.
+        """Replace each NEL byte in the headers, which autobahn would take for a line break.
 
-        The WebSocket handshake only needs ASCII headers, so it is unaffected.
+        The WebSocket handshake only needs ASCII headers, so it is unaffected.  The headers stay,
+        because a client could otherwise make a proxy's X-Forwarded-For disappear.
         """
         for name, values in list(self.requestHeaders.getAllRawHeaders()):
             if any(_NEXT_LINE in value for value in values):
-                self.requestHeaders.removeHeader(name)
+                replaced = [value.replace(_NEXT_LINE, b"?") for value in values]
+                self.requestHeaders.setRawHeaders(name, replaced)
 
     def refuse(self, error: UringError) -> None:
         self.answer(replies.refused(error))

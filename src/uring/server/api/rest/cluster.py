@@ -35,6 +35,10 @@ class RemovalParameters(Arguments, frozen=True):
     force: bool = False
 
 
+class TokenRemovalParameters(Arguments, frozen=True):
+    disable_auth: bool = False
+
+
 @implementer(IPushProducer)
 @define(eq=False)
 class BackupProducer:
@@ -140,7 +144,8 @@ class ClusterRoutes(Routes):
 
     @app.route("/tokens/<token_id>", methods=["DELETE"])
     async def remove_token(self, request: Request, token_id: str) -> bytes:
-        return await self.run(request, RemoveToken(token_id))
+        disable_auth = parse_query(request.uri, TokenRemovalParameters).disable_auth
+        return await self.run(request, RemoveToken(token_id, disable_auth))
 
     @app.route("/backup", methods=["GET"])
     async def backup(self, request: Request) -> bytes:

@@ -19,6 +19,7 @@ from uring.request_handlers.websocket.session import Session
 from uring.server.api.authentication import Authenticator, certificate_name
 from uring.server.api.expected_cluster import handshake_headers
 from uring.server.api.http.connection import ABORT_SECONDS
+from uring.server.api.protected_mode import Authenticators
 from uring.server.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.server.api.websocket.large_replies import LargeReplies
 from uring.utils.reactor.fair_share import FairShare
@@ -64,6 +65,7 @@ class SessionProtocol(ExtensibleProtocol):
     log = Logger(namespace="uring.websocket", observer=LogPublisher())
     factory: SessionFactory
     transport: Any
+    authenticator: Authenticator
     session: Session | None = None
     _is_closing_frame = False
     _aborting: Any = None
@@ -82,11 +84,14 @@ class SessionProtocol(ExtensibleProtocol):
 
     def onConnect(self, request: Any) -> tuple[str | None, dict[str, str]]:
         subprotocol = next((each for each in SUBPROTOCOLS if each in request.protocols), None)
-        engine = self.factory.authenticator.engine
+        engine = self.factory.engine
+        self.authenticator = self.factory.authenticators.for_connection(self.transport).select(
+            request.headers.get("host", "").encode(), lambda name: name.decode() in request.headers
+        )
         # Without a token, a client can open a WebSocket, but must learn nothing about the cluster.
         has_certificate = certificate_name(self.transport) is not None
         self.has_credentials = "authorization" in request.headers or has_certificate
-        may_know = self.has_credentials or not engine.access.required
+        may_know = self.has_credentials or not self.authenticator.needs_token
         is_asked = HEADER.lower() in request.headers
         return subprotocol, handshake_headers(engine) if is_asked and may_know else {}
 
@@ -115,7 +120,7 @@ class SessionProtocol(ExtensibleProtocol):
             has_large=lambda: bool(self._large.waiting),
             full=lambda: self._is_blocked,
             hang_up=self._hang_up,
-            authenticate=lambda token: factory.authenticator.authenticate(token, peer).guard,
+            authenticate=lambda token: self.authenticator.authenticate(token, peer).guard,
             is_multiplexed=self.websocket_protocol_in_use in SUBPROTOCOLS,
         )
         factory.open.add(self)
@@ -124,12 +129,11 @@ class SessionProtocol(ExtensibleProtocol):
         self.transport.registerProducer(self, True)
 
     def _authenticate_handshake(self, peer: str) -> Guard:
-        authenticator = self.factory.authenticator
         try:
             header = self.http_headers.get("authorization")
-            return authenticator.authenticate_header(header, peer, self.transport).guard
+            return self.authenticator.authenticate_header(header, peer, self.transport).guard
         except UringError:  # The token was deleted during the handshake.
-            return authenticator.anonymous.guard
+            return self.authenticator.anonymous.guard
 
     def sendHttpErrorResponse(
         self, code: int, reason: str, responseHeaders: list[tuple[str, str]] | None = None
@@ -393,21 +397,22 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
 
     def __init__(
         self,
-        authenticator: Authenticator,
+        authenticators: Authenticators,
         limits: Limits,
         clock: Any,
         version: str,
         turns: FairShare,
     ) -> None:
         super().__init__(server=f"uring/{version}", reactor=clock)
-        self.authenticator = authenticator
+        self.authenticators = authenticators
+        self.engine = authenticators.trusted.engine
         self.limits = limits
         self.clock = clock
         self.version = version
         self.turns = turns
         self.open: set[SessionProtocol] = set()
         self._with_replies: list[Flushable] = []
-        authenticator.engine.access.on_change.append(self._tokens_changed)
+        self.engine.access.on_change.append(self._tokens_changed)
         self.setProtocolOptions(
             versions=[13],
             webStatus=False,
@@ -455,8 +460,8 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
 
         A joining node knows no tokens at first.  Its clients would otherwise stay anonymous.
         """
-        anonymous = self.authenticator.anonymous.guard
         for each in list(self.open):
+            anonymous = each.authenticator.anonymous.guard
             if each.has_credentials and each.session and each.session.engine is anonymous:
                 each.sendCloseFrame(GOING_AWAY, b"the tokens have changed; connect again")
 
