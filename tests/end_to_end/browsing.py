@@ -20,6 +20,18 @@ window.errors = [];
 addEventListener("error", (event) => errors.push(event.error?.stack ?? event.message));
 addEventListener("unhandledrejection", (event) => errors.push(event.reason?.stack));
 """
+DELAY_REPLIES = """(pattern) => {
+  const send = fetch, released = new Promise((resolve) => { window.releaseReplies = resolve; });
+  window.delayedReplies = 0;
+  window.fetch = async (path, options) => {
+    const response = await send(path, options);
+    if (new RegExp(pattern).test(`${options.method ?? "GET"} ${path}`)) {
+      delayedReplies += 1;
+      await released;
+    }
+    return response;
+  };
+}"""
 
 
 class BrowserTestCase(ProcessTestCase):
@@ -32,13 +44,15 @@ class BrowserTestCase(ProcessTestCase):
         self.browser = BrowserLoan(self.reactor)
         self.addCleanup(lambda: Deferred.fromCoroutine(self.browser.give_back()))
 
-    async def opened(self, address: str) -> Page:
+    async def opened(self, address: str, scheme: str = "http") -> Page:
         """Return the dashboard of the node at ``address``."""
         page = await self.browser.open("about:blank")
         await page.look_like(*DESKTOP)
         await page.command("Page.enable")
         await page.command("Page.addScriptToEvaluateOnNewDocument", source=NOTE_ERRORS)
-        await page.go(f"http://{address}/")
+        if scheme == "https":  # the browser does not know the tests' authority
+            await page.command("Security.setIgnoreCertificateErrors", ignore=True)
+        await page.go(f"{scheme}://{address}/")
         self.addCleanup(lambda: Deferred.fromCoroutine(self._check_errors(page)))
         return page
 
@@ -51,6 +65,10 @@ class BrowserTestCase(ProcessTestCase):
             for kind in ("keyDown", "keyUp"):
                 about = {"key": key, "code": key, "windowsVirtualKeyCode": KEY_CODES[key]}
                 await page.command("Input.dispatchKeyEvent", type=kind, **about)
+
+    async def delay_replies(self, page: Page, pattern: str) -> None:
+        """Hold the replies to requests such as "GET /status" until ``releaseReplies()``."""
+        await page.evaluate(f"({DELAY_REPLIES})({json.dumps(pattern)})")
 
     async def until_in(self, page: Page, selector: str, *parts: str) -> str:
         """Wait until an element shows all ``parts``; return all its text."""

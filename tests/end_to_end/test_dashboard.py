@@ -247,15 +247,6 @@ class KeyTests(BrowserTestCase):
         await page.until("document.getElementById('value').value === 'here'")
 
 
-HOLD_RESPONSES = """{
-  const send = fetch, released = new Promise((resolve) => { window.releaseResponses = resolve; });
-  window.fetch = (path, options) => {
-    if (path === "/status") window.isPolling = true;
-    return released.then(() => send(path, options));
-  };
-}"""
-
-
 @slow
 class TokenTests(BrowserTestCase):
     """Where tokens are needed."""
@@ -289,20 +280,6 @@ class TokenTests(BrowserTestCase):
         await page.click("#sign-out")
         await page.until_text("Signed out")
         self.assertNotIn("boop", await page.text())
-
-    async def test_new_token_survives_the_refusal_of_an_earlier_poll(self) -> None:
-        cluster = await self.formed(1)
-        address = cluster.servers[0].address
-        token = (await self.client(address).add_token("admin"))["token"]
-        page = await self.opened(address)
-        await page.until_text("Sign in")
-        await page.evaluate(HOLD_RESPONSES)
-        await page.until("window.isPolling")
-        await page.type("#token", token)
-        await page.press_enter()
-        await page.until("sessionStorage.getItem('token') !== null")
-        await page.evaluate("releaseResponses()")
-        await page.until_text("1 of 1")
 
     async def test_removed_node(self) -> None:
         """The page of a node that was removed says so, and where to go, whoever looks."""

@@ -14,8 +14,9 @@ import { keysChanged } from "./keys.js";
 import { drawMembers, drawSummary, measure } from "./members.js";
 import { $, log, write } from "./page.js";
 import { markOutdated, problemsOfPanels, refreshPanels, tickPanels } from "./panels.js";
-import { accepted, ask, Refused, rights, SignInNeeded, token, Unreachable } from "./requests.js";
+import { accepted, ask, Refused, rights, SignInNeeded, Unreachable } from "./requests.js";
 import { ringChanged } from "./ring.js";
+import { beginSession, endSession, resumeSession, token } from "./session.js";
 import { drawTimeline, span } from "./timeline.js";
 
 // How often the status is refreshed, in a visible and in a background tab.
@@ -144,16 +145,22 @@ async function drawReadiness() {
   write("unready-text", `This node is unavailable: ${failed.map((line) => line.slice(3)).join("; ")}`);
 }
 
+function signOut(refusal) {
+  // The address can name a job. Keep it if it was never shown, so that a shared link survives a mistyped token.
+  if (!$("content").hidden) history.replaceState(null, "", location.pathname);
+  endSession(refusal);
+}
+
 function signedOut(error) {
-  $("sign-in").hidden = false;
-  $("content").hidden = true;
+  if (token() || !$("content").hidden) return signOut(token() ? error.message : "");
+  if ($("sign-in").hidden) {
+    $("sign-in").hidden = false;
+    $("token").focus();
+  }
   drawFindings([]);
   write("health", "Signed out", "pill muted");
   write("node", "");
   write("name", document.title);
-  if (token()) write("refused", error.message);
-  sessionStorage.removeItem("token");
-  $("sign-out").hidden = $("read-only").hidden = true;
   drawReadiness().catch(() => {}); // retried in a second
 }
 
@@ -173,21 +180,17 @@ async function look() {
   looking = true;
   askedAt = Date.now();
   clearTimeout(next);
-  const sentToken = token();
   try {
     const answers = await Promise.all(["/status", "/cluster", "/cluster/findings", `/cluster/timeline?last=${span()}`].map((path) => ask(path).then(accepted)));
     answeredAt = Date.now();
     silence = "";
     $("sign-in").hidden = true;
     $("content").hidden = false;
-    $("sign-out").hidden = !token();
     drawAll(answers);
     for (const text of changes.splice(0)) log("changes", text);
   } catch (error) {
-    if (error instanceof SignInNeeded) {
-      // A token that was entered during this poll has not been tried yet.
-      if (token() === sentToken) signedOut(error);
-    } else if (error instanceof Unreachable || error instanceof Refused) unreachable(error);
+    if (error instanceof SignInNeeded) signedOut(error);
+    else if (error instanceof Unreachable || error instanceof Refused) unreachable(error);
     else throw error;
   } finally {
     looking = false;
@@ -198,16 +201,15 @@ async function look() {
 
 $("access").addEventListener("submit", (event) => {
   event.preventDefault();
-  sessionStorage.setItem("token", $("token").value.trim());
+  write("refused", beginSession($("token").value));
   $("token").value = "";
-  write("refused", "");
-  socket.close(); // it reconnects with the new token
-  look();
 });
-$("sign-out").addEventListener("click", () => { sessionStorage.removeItem("token"); location.reload(); });
+$("sign-out").addEventListener("click", () => signOut(""));
 $("span").addEventListener("change", look);
 $("live").addEventListener("toggle", watchKeys);
 document.addEventListener("visibilitychange", look);
+write("refused", resumeSession());
+$("sign-out").hidden = !token();
 setInterval(tick, TICK_MS);
 connect();
 look();

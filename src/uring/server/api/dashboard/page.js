@@ -3,7 +3,9 @@
 
 import { moment } from "./formats.js";
 
-export const $ = (id) => document.getElementById(id);
+// The end of a session takes this element out of the document, so late replies draw where nobody sees them.
+const BODY = document.body;
+export const $ = (id) => BODY.querySelector(`#${id}`);
 const SVG = "http://www.w3.org/2000/svg";
 const LINES_MAX = 100;
 const HANDLERS = ["onclick", "onpointerenter", "onpointerleave"];

@@ -1,10 +1,9 @@
 // HTTP requests to the node, and the permissions of this tab's token.
 
+import { token } from "./session.js";
+
 const ANSWER_MS = 10_000;
 const LONG_ID = /("(?:id|lease|after)":)(\d{16,})/g;
-
-// The token is in sessionStorage, so it is discarded when the tab is closed.
-export const token = () => sessionStorage.getItem("token");
 
 // The token's permissions. Until the WebSocket reports them, all actions are offered and the node enforces
 // access.
