@@ -2,14 +2,14 @@
 
 import { noteChange } from "./job_summary.js";
 import { $, button, having, icon, update, write } from "./page.js";
-import { accepted, ask, rights, Unreachable } from "./requests.js";
+import { accepted, ask, isOutcomeUnknown, rights } from "./requests.js";
 
 const TOLD_MS = 6000;
 const SETTLE_MS = 700; // wait for the leader's partition keeper to act on the request
 let forget = 0;
 let isPreparing = false;
 
-function tell(kind, text) {
+export function tell(kind, text) {
   clearTimeout(forget);
   update($("toast"), icon(kind === "good" ? "ok" : kind, kind), text);
   forget = setTimeout(() => update($("toast")), kind === "good" ? TOLD_MS : 3 * TOLD_MS);
@@ -61,7 +61,7 @@ async function perform(panel, wanted) {
     const outcome = await (action.send?.() ?? post(action.path, action.body).then(() => action.done));
     tell(outcome.warning ? "warn" : "good", outcome.warning ?? outcome);
   } catch (error) {
-    const isUnknown = isSent && (error instanceof Unreachable || error.code === "outcome_unknown");
+    const isUnknown = isSent && isOutcomeUnknown(error);
     const text = isUnknown ? "The outcome is unknown. Check whether it took effect before you retry." : `Not done: ${error.message}`;
     tell("bad", error.progress ? `${text} (${error.progress})` : text);
   }

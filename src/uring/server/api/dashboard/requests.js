@@ -20,9 +20,14 @@ export class Refused extends Error {
   }
 }
 
+// Whether a request that failed with this error may have taken effect. A proxy's errors have no code.
+export const isOutcomeUnknown = (error) =>
+  error instanceof Unreachable || [500, 504].includes(error.status) || (error.status > 500 && !error.code);
+
 // Parses JSON, but keeps long lease IDs as strings, because etcd's IDs don't fit in a JavaScript number. The
 // pattern can't match inside a JSON string, where quotes are escaped.
 const parse = (text) => JSON.parse(text.replace(LONG_ID, '$1"$2"'));
+export const stringify = (value) => JSON.stringify(value).replace(/"lease":"(\d+)"/g, '"lease":$1');
 
 export async function ask(path, options = {}) {
   const headers = { ...options.headers };
