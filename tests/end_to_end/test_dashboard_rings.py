@@ -1,4 +1,4 @@
-"""The dashboard follows the handoffs of a named ring."""
+"""The dashboard shows the vnodes of rings, and follows their handoffs."""
 
 import time
 
@@ -28,8 +28,58 @@ class EmptyStorage:
         pass
 
 
+ROWS = """[...document.querySelectorAll("#loads tbody tr")].map((row) => ({
+  label: row.cells[0].innerText, color: row.querySelector(".chip").style.background,
+  vnodes: row.cells[1].innerText,
+}))"""
+ARCS = """Object.fromEntries([...document.querySelectorAll("#named-rings path.vnode")].map(
+  (arc) => [arc.textContent, [arc.classList[1], arc.getAttribute("fill")]]))"""
+
+
+@slow
+class MringTests(BrowserTestCase):
+    async def test_nodes_list_their_vnodes_and_keep_their_colors_when_one_is_removed(self):
+        address = (await self.formed(1)).servers[0].address
+        client = self.client(address)
+        await client.set_ring_size(6)
+        await client.add_ring_node("n1")
+        page = await self.opened(address)
+        await self.until_in(page, "#loads", "0\N{EN DASH}5")
+        for node in ("n2", "n3"):
+            await client.add_ring_node(node)
+        await self.until_in(page, "#loads", "n3")
+        before = await page.evaluate(ROWS)
+        await client.remove_ring_node("n1")
+        await page.until(f"{ROWS}.length === 2")
+        after = await page.evaluate(ROWS)
+        for name in ("label", "color"):
+            self.assertEqual([row[name] for row in after], [row[name] for row in before[1:]])
+
+
 @slow
 class NamedRingTests(BrowserTestCase):
+    async def test_a_vnode_in_a_handoff_is_drawn_with_its_owner_and_its_next_owner(self):
+        address = (await self.formed(1)).servers[0].address
+        ring = self.client(address).ring("counters")
+        await ring.create(2)
+        storage = EmptyStorage(hanging=[1])
+        page = await self.opened(address)
+        async with (
+            ring.join(storage, worker="a", directory=self.directory / "a"),
+            ring.join(EmptyStorage(), worker="b", directory=self.directory / "b"),
+        ):
+            await self.until_in(page, "#named-rings", "Inner arcs show the next owner")
+            during = await page.evaluate(ARCS)
+            storage.hanging.pop(1).callback(None)
+            await self.until_in(page, "#named-rings", "settled")
+            after = await page.evaluate(ARCS)
+        self.assertEqual(after.keys(), {"a: vnodes 0", "b: vnodes 1"})
+        expected = {
+            "a: vnodes 0\N{EN DASH}1": after["a: vnodes 0"],
+            "a → b: vnodes 1": ["moving", after["b: vnodes 1"][1]],
+        }
+        self.assertEqual(during, expected)
+
     async def test_a_hanging_dump_a_dead_worker_and_waiting_vnodes_are_shown(self):
         address = (await self.formed(1)).servers[0].address
         ring = self.client(address).ring("counters")

@@ -41,6 +41,10 @@ export class Palette {
     }
   }
 
+  slotOf(name) {
+    return this.#slots.get(name);
+  }
+
   colorOf(name) {
     return this.#slots.has(name) ? ownerColor(this.#slots.get(name)) : "var(--away)";
   }

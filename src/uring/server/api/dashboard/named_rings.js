@@ -6,23 +6,17 @@ import { byName, capital, counted, duration, whole } from "./formats.js";
 import { clipped, element, having, icon, shape, update } from "./page.js";
 import { Panel } from "./panels.js";
 import { read } from "./requests.js";
-import { arc, segments, sizeLabel } from "./ring_shapes.js";
+import { arc, rangesText, segments, sizeLabel } from "./ring_shapes.js";
 import { notice, routing } from "./routing.js";
 
 const FINDINGS_MAX = 3;
 const ADVICE_MAX = 3;
 const MOVES_MAX = 20;
-const RANGES_MAX = 100;
 const OUTLINED_MAX = 128; // with more segments, their outlines would hide their colors
 let palettes = new Map();
 
 const keyed = (key, made) => having(made, { "data-key": key });
 const isTroubled = (worker) => !worker.alive || worker.missing > 0;
-
-function rangesText(ranges) {
-  const texts = ranges.slice(0, RANGES_MAX).map(([first, last]) => first === last ? first : `${first}–${last}`);
-  return texts.join(", ") + (ranges.length > RANGES_MAX ? ", …" : "");
-}
 
 // Draws the ranges of some workers or moves between two radii. describe(group) returns a color and a tooltip.
 function band(ring, groups, [inner, outer], kind, describe) {

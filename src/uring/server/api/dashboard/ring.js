@@ -1,10 +1,11 @@
 // Draws the ring "mring": each vnode's assigned node, its current owner, and whether it is unserved.
 
+import { Palette } from "./colors.js";
 import { counted, shown } from "./formats.js";
-import { $, element, empty, icon, log, shape, write } from "./page.js";
+import { $, clipped, element, empty, icon, log, shape, write } from "./page.js";
 import { Panel } from "./panels.js";
 import { accepted, look, read } from "./requests.js";
-import { arc, at, segments, sizeLabel } from "./ring_shapes.js";
+import { arc, at, rangesText, segments, sizeLabel } from "./ring_shapes.js";
 
 const HANDOFFS = 1000;
 const PAIRS = 20;
@@ -12,7 +13,9 @@ const LABEL_SHARE = 0.045; // a smaller segment has no room for a label
 // [background, text] pairs from the Okabe-Ito palette, which is safe for color-blind users. If there are more
 // nodes than colors, the numeric labels tell them apart.
 const COLORS = [["#0072b2", "#fff"], ["#e69f00", "#000"], ["#009e73", "#000"], ["#cc79a7", "#000"], ["#56b4e9", "#000"], ["#d55e00", "#000"], ["#f0e442", "#000"], ["#8a8f98", "#000"]];
-const colorOf = (place) => COLORS[place % COLORS.length];
+const palette = new Palette();
+const colorOf = (id) => COLORS[palette.slotOf(id) % COLORS.length] ?? ["var(--away)", "#000"];
+const labelOf = (id) => palette.slotOf(id) === undefined ? "-" : String(palette.slotOf(id) + 1);
 
 // Returns the ranges that each node holds now. A node's own ranges include the vnodes that it still waits for.
 function holdings(ring, handoffs) {
@@ -35,13 +38,20 @@ function holdings(ring, handoffs) {
   return [...held].map(([id, ranges]) => ({ id, ranges }));
 }
 
-function drawArcs(ring, handoffs, gone) {
-  const places = new Map(ring.nodes.map((node, place) => [node.id, place]));
-  const holders = holdings(ring, handoffs);
+function joined(ranges) {
+  const found = [];
+  for (const [first, last] of ranges.toSorted(([one], [other]) => one - other)) {
+    if (found.at(-1)?.[1] === first - 1) found.at(-1)[1] = last;
+    else found.push([first, last]);
+  }
+  return found;
+}
+
+function drawArcs(ring, holders, handoffs, gone) {
   const piece = ([first, last], inner, outer, owner, kind, title) => {
     const made = shape("path", {
       d: arc(first / ring.size, (last + 1) / ring.size, inner, outer), class: kind,
-      fill: places.has(owner) ? colorOf(places.get(owner))[0] : "var(--away)", "stroke-width": ring.size > 512 ? 0 : 0.7,
+      fill: colorOf(owner)[0], "stroke-width": ring.size > 512 ? 0 : 0.7,
     }, title);
     made.dataset.node = owner ?? "";
     return made;
@@ -52,11 +62,11 @@ function drawArcs(ring, handoffs, gone) {
     const name = holders[place].id;
     arcs.push(piece([first, last], 74, 103, name, "vnode", `${name ?? "nobody"}: ${range(first, last)}`));
     if (gone.has(name)) dead.push([first, last]);
-    if (!places.has(name) || (last + 1 - first) / ring.size < LABEL_SHARE) continue;
+    if (palette.slotOf(name) === undefined || (last + 1 - first) / ring.size < LABEL_SHARE) continue;
     const [x, y] = at((first + last + 1) / 2 / ring.size, 88.5);
     const label = shape("text", { x, y: y + 4, class: "name", style: "" });
-    label.style.fill = colorOf(place)[1];
-    label.textContent = place + 1;
+    label.style.fill = colorOf(name)[1];
+    label.textContent = labelOf(name);
     labels.push(label);
   }
   for (const each of handoffs) {
@@ -73,20 +83,21 @@ function highlight(name) {
   }
 }
 
-function drawLoads(ring, sessions) {
+function drawLoads(ring, holders, sessions) {
   const leaving = [...sessions.values()].filter((session) => !ring.nodes.some((node) => node.id === session.node));
   const nodes = [...ring.nodes, ...leaving.map((session) => ({ id: session.node, load: 0, isLeaving: true }))];
-  $("loads").tBodies[0].replaceChildren(...nodes.map((node, place) => {
+  $("loads").tBodies[0].replaceChildren(...nodes.map((node) => {
     const session = sessions.get(node.id);
-    const [back, text] = node.isLeaving ? ["var(--away)", "#000"] : colorOf(place);
-    const chip = element("span", "chip", node.isLeaving ? "-" : String(place + 1));
+    const [back, text] = colorOf(node.id);
+    const chip = element("span", "chip", labelOf(node.id));
     chip.style.background = back;
     chip.style.color = text;
     const name = element("td", null, chip, node.id, node.zone ? element("span", "muted", ` ${node.zone}`) : null);
     name.title = node.id;
     if (node.isLeaving) name.append(element("p", "muted", "leaving the ring"));
     if (session && !session.alive) name.append(element("p", "bad", icon("bad"), " its lease has expired"));
-    const row = element("tr", null, name, ...[session?.vnodes ?? node.load, node.load].map((count) => element("td", "number", count.toLocaleString())));
+    const vnodes = element("td", null, clipped("muted", rangesText(joined(holders.find(({ id }) => id === node.id)?.ranges ?? []))));
+    const row = element("tr", null, name, vnodes, ...[session?.vnodes ?? node.load, node.load].map((count) => element("td", "number", count.toLocaleString())));
     row.addEventListener("mouseenter", () => highlight(node.id));
     row.addEventListener("mouseleave", () => highlight(null));
     return row;
@@ -135,8 +146,10 @@ function draw(data) {
   const moving = under.waiting ? `, ${counted(under.waiting, "vnode")} still to move` : "";
   write("ring-note", `${ring.strategy}${ring.replicas > 1 ? `, ${ring.replicas} replicas` : ""}${moving}`);
   if (!isThere) return;
-  drawArcs(ring, under.handoffs, new Set(under.nodes.filter((node) => !node.alive).map((node) => node.node)));
-  drawLoads(ring, sessions);
+  const holders = holdings(ring, under.handoffs);
+  palette.keep(ring.nodes.map((node) => node.id));
+  drawArcs(ring, holders, under.handoffs, new Set(under.nodes.filter((node) => !node.alive).map((node) => node.node)));
+  drawLoads(ring, holders, sessions);
 }
 
 const panel = new Panel("ring-card", 5000, readRing, draw);

@@ -1,8 +1,9 @@
-// The geometry that the pictures of all rings share.
+// The geometry and labels that the pictures of all rings share.
 
 import { shape } from "./page.js";
 
 const SLICES = 1440; // a ring with more ranges than this is sampled
+const RANGES_MAX = 100;
 
 export const at = (turn, radius) => {
   const angle = 2 * Math.PI * turn - Math.PI / 2;
@@ -34,6 +35,11 @@ export function segments(size, groups) {
     else slices.push([slice * step, (slice + 1) * step - 1, place, slice + 1]);
   }
   return slices;
+}
+
+export function rangesText(ranges) {
+  const texts = ranges.slice(0, RANGES_MAX).map(([first, last]) => first === last ? first : `${first}–${last}`);
+  return texts.join(", ") + (ranges.length > RANGES_MAX ? ", …" : "");
 }
 
 export function sizeLabel(vnodes) {
