@@ -1,5 +1,7 @@
 """The dashboard's page for jobs answers what happened to a job, and lets an operator steer it."""
 
+from twisted.internet.defer import succeed
+
 from tests.end_to_end.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import schedule_keys, timer_keys
@@ -64,6 +66,18 @@ class JobPageTests(BrowserTestCase):
         await self.until_in(page, "#job", "It ran at", f"OSError: {AS_TEXT}")
         await page.look_like(*PHONE)
         self.assertEqual(await page.evaluate("document.documentElement.scrollWidth"), PHONE[0])
+
+    async def test_a_retried_timer_without_a_history_is_not_reported_as_missing(self):
+        client = await self.start_node()
+        await self.store(client, timer_keys("mail", "hook", -60, **FAILED))
+        client.timers("mail").start(lambda run: succeed(None))
+        page = await self.opened(self.address)
+        await page.go(f"http://{self.address}/#jobs?set=mail&timer=hook")
+        await page.click("#job [aria-label^='Retry']")
+        await page.click("#confirm-yes")
+        await self.until_in(page, "#job", "It has run successfully or was cancelled")
+        await page.evaluate("location.hash = '#jobs?set=mail&timer=other'")
+        await self.until_in(page, "#job", "Not found")
 
     async def test_limited_timers_and_their_keys_are_shown_as_text(self):
         client = await self.start_node()

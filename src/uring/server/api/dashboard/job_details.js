@@ -14,6 +14,7 @@ import { scheduleState } from "./schedule_list.js";
 import { problemsOf, schedulePanel } from "./schedules.js";
 import { timerPanel } from "./timers.js";
 
+const FINISHED = "It has run successfully or was cancelled, and its set has no history of it.";
 const at = (time) => time && `${exactTime(time)} (${relative(time)})`;
 const part = (title, ...children) => having(element("section", null, element("h3", null, title), ...children), { "data-key": title });
 
@@ -102,13 +103,15 @@ async function readJob() {
   const asked = location.hash, { schedule, set, timer } = route();
   if (!schedule && view() !== "timer") return null;
   const answer = await look(schedule ? schedulePath(schedule, "history") : `${setPath(set, "show")}?${new URLSearchParams({ timer })}`);
-  return answer.code === 404 ? { asked, missing: answer.body.detail } : { asked, job: accepted(answer) };
+  if (answer.code !== 404) return { asked, job: accepted(answer), wasFound: true };
+  const wasFound = detailPanel.data?.asked === asked && detailPanel.data.wasFound;
+  return { asked, wasFound, missing: wasFound && !schedule ? FINISHED : `Not found: ${answer.body.detail}.` };
 }
 
 function draw(data, panel) {
   const { schedule, timer } = route(), current = data?.asked === location.hash ? data : {};
   const { state, buttons = [], body } = current.job ? (schedule ? scheduleParts : timerParts)(current.job)
-    : { body: [element("p", "empty", current.missing ? `Not found: ${current.missing}.` : panel.absence)] };
+    : { body: [element("p", "empty", current.missing ?? panel.absence)] };
   const hadFocus = $("job-actions").contains(document.activeElement);
   write("h-job", schedule || timer);
   update($("job-state"), state && stateTag(state));
