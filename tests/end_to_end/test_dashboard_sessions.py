@@ -2,6 +2,8 @@
 
 import json
 
+from contrib.certificates import Authority
+from contrib.cluster import free_ports
 from tests.end_to_end.browsing import BrowserTestCase
 from tests.selection import slow
 
@@ -150,3 +152,35 @@ class FormerTokenTests(SessionTestCase):
         await self.choose(page, "secret-key")
         self.admin = self.client(address, token=(await client.add_token("admin"))["token"])
         await self.check_that_another_token_sees_nothing(page)
+
+
+@slow
+class SignInTests(SessionTestCase):
+    async def test_signing_in_over_tls_shows_keys_and_their_changes(self):
+        (port,) = free_ports(1)
+        path = Authority.create(self.directory / "ca").issue("server", "localhost")
+        files = f"certKey={path}:privateKey={path.with_suffix('.key')}"
+        cluster = await self.formed(1, f"--http=ssl:{port}:interface=127.0.0.1:{files}")
+        address = cluster.servers[0].address
+        token = (await self.client(address).add_token("admin"))["token"]
+        page = await self.opened(f"localhost:{port}", "https")
+        await self.sign_in(page, token)
+        await page.click("#live summary")
+        await page.until_text("Watching for changes.")
+        await self.client(address, token=token).put("beep", "boop")
+        await page.until_text("Put beep = boop")
+        await self.until_in(page, "#keys", "boop")
+
+    async def test_another_machine_is_told_how_to_add_the_first_token(self):
+        address = (await self.formed(1)).servers[0].address
+        page = await self.opened(address)
+        await page.until_text("1 of 1")
+        await page.command("Network.enable")
+        await page.command("Network.setExtraHTTPHeaders", headers={"X-Forwarded-For": "192.0.2.1"})
+        text = await self.until_in(page, "#sign-in", "has no token yet", "token add admin --role")
+        self.assertNotIn("Somebody with an admin token", text)
+        token = (await self.client(address).add_token("admin"))["token"]
+        text = await page.until_text("This cluster requires a token", "Somebody with an admin")
+        self.assertNotIn("has no token yet", text)
+        await self.sign_in(page, token)
+        await page.until_text("1 of 1")

@@ -9,7 +9,7 @@ import "./named_rings.js";
 import "./partitions.js";
 import "./routers.js";
 import { drawFindings, drawHealth } from "./findings.js";
-import { keyText, roleText, shown } from "./formats.js";
+import { capital, keyText, roleText, shown } from "./formats.js";
 import { keysChanged } from "./keys.js";
 import { drawMembers, drawSummary, measure } from "./members.js";
 import { $, log, write } from "./page.js";
@@ -157,6 +157,10 @@ function signedOut(error) {
     $("sign-in").hidden = false;
     $("token").focus();
   }
+  // The usual refusal explains headers to programmers. Any other has a cause that a token may not remove.
+  const isUsual = !error.message || error.message.includes("a token is required");
+  write("requirement", isUsual ? "This cluster requires a token. The token is kept until you close this tab." : capital(error.message));
+  for (const advice of $("sign-in").querySelectorAll(".token-advice")) advice.hidden = !isUsual;
   drawFindings([]);
   write("health", "Signed out", "pill muted");
   write("node", "");
