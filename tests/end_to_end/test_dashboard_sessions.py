@@ -92,30 +92,30 @@ class PastedTokenTests(SessionTestCase):
 @slow
 class FormerTokenTests(SessionTestCase):
     async def read_secrets(self):
-        """Return a page with "secret" in its panels, editor, log, address and delayed replies."""
+        """Return a page with "former-" in its panels, editor, log, address and delayed replies."""
         page = await self.start()
         self.former = await self.admin.add_token("write")
-        await self.admin.put("secret-key", "secret-value")
-        await self.admin.timers("secret-set").set("secret-timer", after=3600, data="secret-data")
+        await self.admin.put("former-key", "former-value")
+        await self.admin.timers("former-set").set("former-timer", after=3600, data="former-data")
         await self.sign_in(page, self.former["token"])
-        await self.choose(page, "secret-key")
+        await self.choose(page, "former-key")
         await page.click("#live summary")
         await page.until_text("Watching for changes.")
-        await self.admin.put("secret-key", "secret-change")
-        await page.until_text("Put secret-key = secret-change")
-        await page.evaluate("location.hash = '#jobs?set=secret-set&timer=secret-timer'")
-        await page.until_text("secret-data")
+        await self.admin.put("former-key", "former-change")
+        await page.until_text("Put former-key = former-change")
+        await page.evaluate("location.hash = '#jobs?set=former-set&timer=former-timer'")
+        await page.until_text("former-data")
         await self.delay_replies(page, "GET /(kv|timers)")
         await page.until("delayedReplies > 0")
         return page
 
     async def check_that_another_token_sees_nothing(self, page):
         await page.until_text("Signed out")
-        self.assertNotIn("secret", await page.evaluate(EVERYTHING))
+        self.assertNotIn("former-", await page.evaluate(EVERYTHING))
         await self.sign_in(page, (await self.admin.add_token("read", "", ["public/"]))["token"])
         await self.until_in(page, "#keys", "public/")
         await page.evaluate("window.releaseReplies?.()")
-        self.assertNotIn("secret", await page.evaluate(EVERYTHING))
+        self.assertNotIn("former-", await page.evaluate(EVERYTHING))
 
     async def test_nothing_remains_of_a_removed_token(self):
         page = await self.read_secrets()
@@ -136,7 +136,7 @@ class FormerTokenTests(SessionTestCase):
         )
         await page.evaluate("document.getElementById('sign-out').click()")
         await page.evaluate("releaseReplies(); new Promise((done) => setTimeout(done, 500))")
-        self.assertNotIn("secret", await page.evaluate(EVERYTHING))
+        self.assertNotIn("former-", await page.evaluate(EVERYTHING))
 
     async def test_a_page_that_the_back_button_revives_is_loaded_again(self):
         page = await self.read_secrets()
@@ -147,9 +147,9 @@ class FormerTokenTests(SessionTestCase):
     async def test_nothing_remains_of_the_time_before_the_first_token(self):
         address = (await self.formed(1)).servers[0].address
         client = self.client(address)
-        await client.put("secret-key", "secret-value")
+        await client.put("former-key", "former-value")
         page = await self.opened(address)
-        await self.choose(page, "secret-key")
+        await self.choose(page, "former-key")
         self.admin = self.client(address, token=(await client.add_token("admin"))["token"])
         await self.check_that_another_token_sees_nothing(page)
 
