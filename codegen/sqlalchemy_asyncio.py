@@ -53,10 +53,6 @@ BODIES = {
     "OwnedItem.__repr__": 'return repr(self._blocking).replace("<", "<Async", 1)',
     "Database.timers": "return AsyncTimerSet({call})",
     "Database.assignments": "return AsyncAssignmentSet({call})",
-    # In a greenlet, the warning would not point to the caller's line.
-    "TimerSet.cancel_many": (
-        "concurrency_key = warn_of_none_key(prefix, concurrency_key, state)\nreturn {spawn}"
-    ),
 }
 NOT_BLOCKING = (
     "__init__",
@@ -112,7 +108,6 @@ from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
 from uring.client.calls.values import Data
 from uring.client.jobs.timers.editing.filters import KeyFilter
-from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace
 from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.integrations.application.jobs import STORED

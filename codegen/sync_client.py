@@ -166,14 +166,11 @@ def method(node, doc: str | None, twin: str | None) -> str:
         body = f"return decorator(name, partial(self.lock, {options}), is_blocking=True)"
         late = "from uring.client.locks.decorator import decorator"
         return f"{head}\n{docstring(doc, ' ' * 8)}        {late}\n\n        {body}\n"
-    check = ""
-    if node.name == "cancel_many":  # only in the caller's thread can a warning name its line
-        check = "        concurrency_key = warn_of_none_key(prefix, concurrency_key, state)\n"
     call = f"self.{how}({', '.join([f'self._core.{node.name}', *passed])})"
     if twin is not None:
         call = f"self._core.{twin}({', '.join(passed)})"
     body = call if returns == "None" else f"return {call}"
-    return f"{head}\n{docstring(doc, ' ' * 8)}{check}        {body}\n"
+    return f"{head}\n{docstring(doc, ' ' * 8)}        {body}\n"
 
 
 def attribute(name: str, kind: str, doc: str | None, is_constant: bool = False) -> str:
@@ -254,7 +251,6 @@ def imports(body: str, kinds) -> str:
         )
     ]
     needed = {it.id for part in evaluated for it in ast.walk(part) if isinstance(it, ast.Name)}
-    needed.add("warn_of_none_key")
     used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
     used -= {kind.__name__ for kind in kinds} | {"Iterator", "overload", "partial", "Facade"}
     origins: dict[str, str] = {}

@@ -20,6 +20,8 @@ from uring.client import Change, Watch
 from uring.errors import UringError
 
 ROOT = Path(__file__).resolve().parent.parent
+FOLDER = Path("uring-test-cluster")
+"""Not the current directory, where ``twist uring`` keeps a user's data under the same names."""
 CHANNELS = ("kv", "mring", "uring")
 
 
@@ -40,7 +42,7 @@ def test_cluster(config: str) -> None:
 
     def make(reactor: Any) -> Cluster:
         stop_at_key_press(reactor)
-        cluster = Cluster(nodes, reactor=reactor)
+        cluster = Cluster(nodes, FOLDER, reactor=reactor)
         for server in cluster.servers:
             wipe(server)
         return cluster

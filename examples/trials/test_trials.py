@@ -103,7 +103,7 @@ def test_reconcile_restores_unfinished_work(web: TestClient, uring_node: UringNo
         web.post("/tenants/acme/invitations", json={"addresses": ["bob@example.org"]})
         uring_node.advance(seconds=1)
         for name in "trials", "reports", "invitations":  # as if the cluster had lost its data
-            client.timers(name).cancel_many()
+            client.timers(name).cancel_many("")
         client.assignments("subscribers").remove("zeta")
 
     assert web.portal is not None  # it runs a function in the application's event loop

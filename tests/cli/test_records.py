@@ -85,13 +85,16 @@ class RecordTests(SynchronousTestCase):
             self.assertRegex(message, r"\Af, line 2\b.{0,150}\Z")
             self.assertIn(cause, message)
 
-    def test_unknown_fields(self):
-        """Each unknown field gets one warning."""
-        warnings = []
-        stream = io.BytesIO(GOOD.encode() + b'{"key": "a", "value": "", "TTL": 5}\n' * 3)
-        self.assertEqual(len(list(read_records(stream, "f", warnings.append))), 4)
-        expected = "f, line 2: the field 'TTL' is unknown and is ignored; did you mean 'ttl'?"
-        self.assertEqual(warnings, [expected])
+    def test_an_unknown_or_repeated_field_is_refused(self):
+        for field, cause in (
+            ('"TTL": 5', "the field 'TTL' is unknown; did you mean 'ttl'?"),
+            ('"flags": 0', "base64"),
+            ('"version": 1, "mod_revision": 2', "uring copy"),
+            ('"value": "2"', "'value' twice"),
+        ):
+            message = self.refused(f'{{"key": "a", "value": "", {field}}}')
+            self.assertRegex(message, r"\Af, line 2: ")
+            self.assertIn(cause, message)
 
     @slow
     def test_endless(self):

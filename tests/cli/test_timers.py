@@ -139,6 +139,13 @@ class TimerTests(CommandTestCase):
         for wrong in ({"after": "soon"}, {"befor": 1}, 5):
             self.log.write_text(json.dumps(timers | {"c": wrong}))
             self.assertIn("timer 'c'", self.timers("set-many", "mail", str(self.log), code=2))
+        for text, advice in (
+            ('{"c": {"at": "2200-01-01 10:00"}}', 'or else a "zone"'),
+            ('{"c": {"after": 1, "concurrency-key": "a"}}', "did you mean 'concurrency_key'"),
+            ('{"c": {"after": 1}, "c": {"after": 2}}', "'c' twice"),
+        ):
+            self.log.write_text(text)
+            self.assertIn(advice, self.timers("set-many", "mail", str(self.log), code=2))
         self.assertEqual(len(self.objects("list", "mail")), 1)
         self.log.write_text(json.dumps(timers))
         self.timers("set-many", "mail", str(self.log), "--no-replace")

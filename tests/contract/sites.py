@@ -95,7 +95,7 @@ class Site:
         self.web.kill()
         self.worker.kill()
         for name in (*HANDLERS, DELAYED_TASKS):
-            self.client.timers(name).cancel_many()
+            self.client.timers(name).cancel_many("")
         for each in self.items.list():
             self.items.remove(each.name)
         self.worker.start()

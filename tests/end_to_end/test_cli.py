@@ -234,9 +234,10 @@ class CommandTests(CommandTestCase):
             if path.is_file() and path not in (admin, app):
                 self.assertNotIn(secret.encode(), path.read_bytes(), path)
         self.endpoints = first
-        for file in (app, admin):
-            name = file.read_text().partition(".")[0]
-            await self.uring(*by_admin, "token", "remove", name)
+        app_id, admin_id = (file.read_text().partition(".")[0] for file in (app, admin))
+        await self.uring(*by_admin, "token", "remove", app_id)
+        await self.uring(*by_admin, "token", "remove", admin_id, code=3, warns="--disable-auth")
+        await self.uring(*by_admin, "token", "remove", admin_id, "--disable-auth")
         await self.until_served(second, None)
         await self.uring("--token-file", "nowhere", "get", "p/a", code=2)
 

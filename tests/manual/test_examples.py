@@ -109,6 +109,7 @@ class PageTests(ReaderTestCase):
             file.write_text(reader.with_ports(file.read_text("utf-8")), "utf-8")
 
         self.follow(reader, (ROOT / "docs/daemon.md").read_text("utf-8"))
+        self.assertTrue((reader.folder / "uring-test-cluster" / "raft-leveldb-1").is_dir())
         second, third = re.findall(r"node (\d) leads", reader.output)
         self.assertNotEqual(second, third)
         self.assertNotIn("curl: (", reader.output)  # errors while it retries

@@ -11,6 +11,7 @@ import msgspec
 from uring.utils.inputs import files
 from uring.utils.inputs.files import InputError
 from uring.utils.inputs.misspellings import quoted
+from uring.utils.inputs.repeated_names import require_unique_names
 from uring.utils.inputs.units import format_size
 
 DOCUMENT_BYTES_MAX = 16 << 20
@@ -170,9 +171,13 @@ def _end(pattern: re.Pattern[str], text: str, start: int) -> int:
 
 def _decode(text: str, name: str, place: Place) -> Any:
     try:
-        return msgspec.json.decode(text)
+        found = msgspec.json.decode(text)
+        require_unique_names(text)
+        return found
     except msgspec.DecodeError as problem:
         raise _error(problem, text, name, place) from None
+    except ValueError as problem:
+        raise InputError(name, str(problem), place[0]) from None
     except RecursionError:
         raise InputError(name, "the JSON is nested too deeply", place[0]) from None
 

@@ -97,7 +97,8 @@ class Commands(click.Group):
             try:
                 defaults = settings_file.read(keys_of_settings_file())
             except InputError as problem:
-                if args not in (["--help"], ["-h"], ["--version"]):
+                # "uring init" connects to nothing, and may be about to write the missing file.
+                if args[:1] not in (["--help"], ["-h"], ["--version"], ["init"]):
                     raise
                 warn(str(problem))
                 defaults = {}

@@ -25,4 +25,4 @@ class TimerSteeringTests:
         may_end.set()
         self.wait_until(lambda: not timers.list(state="due"))
         self.assertEqual([each.timer for each in runs], ["plain", "plain"])
-        self.assertEqual(timers.cancel_many(), 1)
+        self.assertEqual(timers.cancel_many(""), 1)

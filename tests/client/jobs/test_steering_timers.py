@@ -127,7 +127,7 @@ class CancelManyTests(TimersTestCase):
         with self.assertRaisesRegex(Overloaded, "'a' keeps changing"):
             self.done(self.timers.cancel_many(concurrency_key="x"))
         self.assertEqual(self.names(), ["a"])
-        self.assertEqual(self.done(self.timers.cancel_many()), 1)
+        self.assertEqual(self.done(self.timers.cancel_many("")), 1)
 
     def names(self, **filters):
         return [each.name for each in self.done(self.timers.list(**filters))]
@@ -181,14 +181,11 @@ class CancelManyTests(TimersTestCase):
             self.assertRaises(ValueError, self.done, self.timers.cancel_many(**filters))
         self.assertEqual(self.names(), ["a"])
 
-    def test_only_an_explicit_none_without_another_filter_is_deprecated(self):
-        self.done(self.timers.cancel_many())
-        self.done(self.timers.cancel_many("a", concurrency_key=None))
-        self.done(self.timers.cancel_many(concurrency_key=None, state="due"))
-        self.assertEqual(self.flushWarnings(), [])
+    def test_cancel_many_needs_a_filter(self):
         self.set("a", after=60, concurrency_key="x")
-        self.assertEqual(self.done(self.timers.cancel_many(concurrency_key=None)), 1)
-        self.assertEqual([each["category"] for each in self.flushWarnings()], [DeprecationWarning])
+        for filters in ({}, {"concurrency_key": None}, {"prefix": None}):
+            self.assertRaises(ValueError, self.done, self.timers.cancel_many(**filters))
+        self.assertEqual(self.done(self.timers.cancel_many("")), 1)
 
 
 @slow

@@ -34,7 +34,7 @@ class UnusableTimerTests(LoggingTestCase):
         worker = self.worker()
         self.assertEqual(len(self.problems_after(21, worker)), 1)
         worker.cut_off(1)
-        self.done(self.timers.cancel_many())
+        self.done(self.timers.cancel_many(""))
         self.cluster.engine.submit([Compact(self.put("other", ""))], list)
         self.assertEqual(self.problems_after(21, worker), [])
 

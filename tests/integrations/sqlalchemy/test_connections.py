@@ -40,14 +40,14 @@ class OpenTransactionTests(ConnectionsTestCase):
         with self.sessions.begin() as session, ThreadPoolExecutor(1) as dependency:
             dependency.submit(session.scalar, EFFECTS).result()
             self.timers.set(session, "a", after=60)
-            self.assertEqual(self.timers.cancel_many(), 1)
+            self.assertEqual(self.timers.cancel_many(""), 1)
         self.assertEqual(self.stored(), {})
 
     def test_committed_change_under_the_callers_lock_is_cancelled_despite_a_rollback(self):
         self.leave_behind(self.timers.set, "a", after=60, data="committed")
         with self.sessions() as session:
             self.timers.set(session, "a", after=60, data="rolled back")
-            self.timers.cancel_many()
+            self.timers.cancel_many("")
         self.relay()
         self.assertEqual(self.stored(), {})
 
@@ -72,7 +72,7 @@ class SingleConnectionTests(ConnectionsTestCase):
                 session.add(Effect(text=name))
                 session.flush()
                 self.timers.trigger("a")
-                self.timers.cancel_many()
+                self.timers.cancel_many("")
                 self.timers.set(None, "b", after=60)
                 getattr(session, end)()
         with self.sessions() as session:
@@ -98,7 +98,7 @@ class PostgresTests(OpenTransactionTests):
         self.use_pool_of_one()
         with self.sessions.begin() as session:
             session.execute(EFFECTS)
-            self.assertEqual(self.timers.cancel_many(), 1)
+            self.assertEqual(self.timers.cancel_many(""), 1)
             self.assertEqual(self.database.health().problems, [])
 
     def test_immediate_calls_work_in_a_transaction_that_has_failed(self):
@@ -107,7 +107,7 @@ class PostgresTests(OpenTransactionTests):
             self.timers.set(session, "b", after=60)
             self.assertRaises(DataError, session.execute, text("SELECT 1 / 0"))
             self.assertTrue(self.timers.trigger("a"))
-            self.assertEqual(self.timers.cancel_many(), 1)
+            self.assertEqual(self.timers.cancel_many(""), 1)
 
     def test_setting_of_a_job_does_not_reach_the_next_job(self):
         self.use_pool_of_one()

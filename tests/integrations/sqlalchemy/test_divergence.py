@@ -133,7 +133,7 @@ class ActivityTests(DivergenceTestCase):
         for change in [
             lambda: self.timers.set(None, "a", **LATER),
             lambda: self.timers.trigger("a"),
-            self.timers.cancel_many,
+            lambda: self.timers.cancel_many(""),
             lambda: self.commit(items.add, "a"),
             lambda: items.remove(None, "a"),
         ]:

@@ -137,7 +137,7 @@ class PostgresTests(SqliteTests):
     def test_cancel_many_does_not_overtake_a_row_in_a_read_only_database(self):
         self.leave_old_row()
         self.make_connections_read_only()
-        self.assertRaisesRegex(Unavailable, "read-only", self.timers.cancel_many)
+        self.assertRaisesRegex(Unavailable, "read-only", self.timers.cancel_many, "")
         self.assertEqual(self.timers.cancel_many("b"), 0)
 
     def test_row_that_stays_locked_is_reported(self):

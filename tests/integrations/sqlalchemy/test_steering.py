@@ -52,11 +52,10 @@ class BlockingTests(OutboxTestCase):
             self.assertEqual(self.stored(), {"future": None, "recurring": None})
         self.assertEqual(self.timers.list(state="due"), [])
 
-    def test_only_an_explicit_none_warns_and_names_the_caller(self):
-        for timers in (self.timers, self.plain):
-            timers.cancel_many()
-            timers.cancel_many(concurrency_key=None)
-            self.assertEqual([each["filename"] for each in self.flushWarnings()], [__file__])
+    def test_cancel_many_needs_a_filter(self):
+        self.plain.set("a", after=3600)
+        self.assertRaises(ValueError, self.timers.cancel_many, concurrency_key=None)
+        self.assertEqual(self.timers.cancel_many(""), 1)
 
     @slow
     def test_trigger_follows_a_set_in_the_outbox(self):
@@ -78,6 +77,6 @@ class AsyncioTests(AsyncTestCase):
         await self.timers.pause()
         self.assertTrue(await self.timers.is_paused())
         self.assertTrue(await self.timers.trigger("a"))
-        self.assertEqual(await self.timers.cancel_many(), 1)
+        self.assertEqual(await self.timers.cancel_many(""), 1)
         await self.timers.resume()
         self.assertFalse(await self.timers.is_paused())

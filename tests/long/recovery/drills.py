@@ -140,7 +140,7 @@ def race(site):
     """Transactions change the timers that a repair is recreating from stale results."""
     site.start_application()
     site.webs += [site.start_role(f"busy-web-{number}", "busy_web") for number in range(3)]
-    site.client.timers(TIMERS).cancel_many()
+    site.client.timers(TIMERS).cancel_many("")
     site.postgres.rows("UPDATE timers SET token = 'lost', due = now() + interval '1 day'")
     before = site.postgres.count("transactions")
     found = summary(site.repair("slow_repair"))

@@ -249,7 +249,7 @@ class BadRequestTests(SiteTestCase):
         long = b"X: " + b"y" * 40_000 + b"\r\n"
         for fields in (many, long):
             data = b"GET /status HTTP/1.1\r\nHost: localhost\r\n" + fields + b"\r\n"
-            self.assertIn(await self.code(data), (0, 400, 431))
+            self.assertIn("500 headers", (await self.raw(data)).json()["detail"])
         for byte in (b"\x0b", b"\x0c", b"\x1c", b"\x1d", b"\x1e", b"\x85"):
             data = b"GET /status HTTP/1.1\r\nHost: localhost\r\nX: a" + byte + b"b\r\n\r\n"
             self.assertEqual(await self.code(data), 400, byte)

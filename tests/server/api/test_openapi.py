@@ -307,6 +307,56 @@ CASES: dict[tuple[str, str], list[Case]] = {
 """Requests to a node with a key, a lease, and a ring of one node."""
 
 
+class QueryTests(SiteTestCase):
+    async def test_every_route_that_changes_something_refuses_an_unknown_parameter(self) -> None:
+        for method, path in OPERATIONS:
+            if method != "get":
+                target = re.sub(r"\{\w+\}", "1", path) + "?if_revision=1"
+                response = await self.request(method.upper(), target, {})
+                self.assertEqual(response.code, 400, (method, path))
+                self.assertIn("'if_revision'", response.json()["detail"], (method, path))
+
+    async def test_every_described_parameter_is_accepted(self) -> None:
+        for (method, path), operation in OPERATIONS.items():
+            parameters = map(resolved, operation.get("parameters", ()))
+            for name in (each["name"] for each in parameters if each["in"] == "query"):
+                if method != "get":
+                    target = re.sub(r"\{\w+\}", "1", path) + f"?{name}=1"
+                    response = await self.request(method.upper(), target, {})
+                    self.assertNotIn(b"in its query", response.body, (method, path))
+
+    async def test_a_semicolon_belongs_to_its_value(self) -> None:
+        self.engine.submit([put("a;b", "1"), put("ab", "2")], lambda results: None)
+        items = (await self.request("GET", "/kv?prefix=a;b")).json()["items"]
+        self.assertEqual([each["key"] for each in items], ["a;b"])
+
+
+class BodyTests(SiteTestCase):
+    async def refusal(self, path: str, body: Any) -> str:
+        response = await self.request("POST", path, body)
+        self.assertEqual(response.code, 400)
+        return response.json()["detail"]
+
+    async def test_a_repeated_name_is_refused(self) -> None:
+        body = b'{"compare": [], "then": [], "\\u0063ompare": []}'
+        self.assertIn("'compare' twice", await self.refusal("/txn", body))
+
+    async def test_a_long_unknown_name_is_not_echoed_whole(self) -> None:
+        self.assertLess(len(await self.refusal("/txn", {"x" * 100_000: 1})), 400)
+
+    async def test_an_object_as_a_value_is_told_to_be_a_string(self) -> None:
+        body = {"then": [{"Put": {"key": "a", "store": {"a": 1}}}]}
+        self.assertIn("a value is a string", await self.refusal("/txn", body))
+
+    async def test_a_member_cannot_have_a_wildcard_address(self) -> None:
+        for address in ("0.0.0.0:8099", "[::]:8099"):
+            self.assertIn("cannot connect", await self.refusal("/node/9", {"address": address}))
+
+    async def test_a_new_ring_node_cannot_have_a_control_character(self) -> None:
+        await Rings(self.engine).create(8, "minimal", 1)
+        self.assertIn("control", await self.refusal("/mring/node", {"node": "web1\r"}))
+
+
 class ResponseTests(SiteTestCase):
     """The responses of a node."""
 

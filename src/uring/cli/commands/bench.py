@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import shlex
 from collections.abc import Iterator, Sequence
 from itertools import cycle
 from random import random, randrange
@@ -136,7 +137,8 @@ def _remove(client: Client, prefix: str) -> None:
         threaded.run(remove_all(core_of(client), prefix))
     except UringError:
         click.echo(
-            f"uring: some keys remain; delete them with uring bench --clean --prefix {prefix}",
+            "uring: some keys remain; delete them with "
+            f"uring bench --clean --prefix {shlex.quote(prefix)}",
             err=True,
         )
         raise

@@ -6,6 +6,7 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.commands.put import if_revision_option
+from uring.cli.confirmation import confirm, yes_option
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_text
 from uring.cli.parameter_types import literal_prefix
@@ -23,11 +24,16 @@ _PAGE = 1000
 
 @click.command("del")
 @click.argument("key")
-@click.option("--prefix", is_flag=True, help="Delete all keys that start with KEY.")
+@click.option(
+    "--prefix",
+    is_flag=True,
+    help="Delete all keys that start with KEY.  If KEY is empty, ask first.",
+)
 @if_revision_option
+@yes_option
 @with_client
 def del_(
-    client: Client, settings: Settings, key: str, prefix: bool, if_revision: int | None
+    client: Client, settings: Settings, key: str, prefix: bool, if_revision: int | None, yes: bool
 ) -> None:
     """Delete KEY and print its previous value."""
     if prefix:
@@ -35,6 +41,8 @@ def del_(
             raise click.UsageError(
                 "--if-revision applies to a single key and cannot be used with --prefix"
             )
+        if not (key or yes):
+            confirm("delete every key, timer and schedule in the cluster", "nothing was deleted")
         removed = threaded.run(remove_all(core_of(client), literal_prefix(key)))
         show(settings, {"deleted": removed}, f"{removed} keys deleted")
         if not removed:

@@ -20,7 +20,7 @@ from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
 from uring.cli.output import show
 from uring.cli.parameter_types import UserFile, name_of
-from uring.cli.progress import progress_bar, warn
+from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
@@ -70,7 +70,7 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
         importing = Import(
             cast(BaseClient, AwaitableClient(client)), include_running, name, advance
         )
-        complete(importing.run(read_records(file, name, warn)))
+        complete(importing.run(read_records(file, name)))
     stored = importing.stored
     left_out = importing.left_out
     result = {"stored": stored} | ({"left_out": left_out} if left_out else {})

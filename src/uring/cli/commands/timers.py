@@ -62,6 +62,7 @@ from uring.client.jobs.backoff import DELAY_SECONDS_MAX
 from uring.client.jobs.time_arguments import check_zone
 from uring.client.jobs.timers.editing.key_removal import remove_keys
 from uring.client.jobs.timers.history_cleanup import delete_history
+from uring.client.jobs.timers.records import TimerArguments
 from uring.client.sync import Client
 from uring.core.recipes.due_times import find_zone
 from uring.core.recipes.timer_filters import TimerState
@@ -69,6 +70,7 @@ from uring.core.recipes.timer_history import SetOptions, keep_of
 from uring.core.recipes.timers import Record, TimerKeys
 from uring.utils.inputs.files import InputError
 from uring.utils.inputs.local_time import local_time
+from uring.utils.inputs.misspellings import quoted, suggestion
 from uring.utils.inputs.units import format_duration, parse_duration
 from uring.utils.runtime import threaded
 
@@ -323,12 +325,18 @@ def _parse_options(options: Any) -> None:
     """Parse the durations and the time in one timer's options, in place."""
     if not isinstance(options, dict):
         raise ValueError('its options must be an object, such as {"after": 60}')
+    known = list(TimerArguments.__annotations__)
+    if unknown := [each for each in options if each not in known]:
+        advice = suggestion(unknown[0], known) or f"; use {', '.join(known)}"
+        raise ValueError(f"there is no option {quoted(unknown[0])}{advice}")
     for name in ("after", "every"):
         if options.get(name) is not None:
             options[name] = parse_duration(options[name])
     if options.get("at") is not None:
         at = options["at"] = parse_time(str(options["at"]))
-        if at.tzinfo is None and isinstance(options.get("zone"), str):
+        if at.tzinfo is None:
+            if not isinstance(options.get("zone"), str):
+                raise ValueError('"at" needs an offset, such as Z or +01:00, or else a "zone"')
             options["at"] = at.replace(tzinfo=find_zone(check_zone(options["zone"])))
 
 

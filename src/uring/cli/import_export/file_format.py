@@ -9,7 +9,7 @@ field running.
 from __future__ import annotations
 
 from base64 import b64decode
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import IO, Any
 
 from attrs import field, frozen
@@ -24,7 +24,6 @@ from uring.utils.inputs.misspellings import quoted, suggestion
 from uring.utils.inputs.units import format_duration, format_size, parse_duration
 
 FIELDS = frozenset({"key", "value", "ttl", "running"})
-_WARNINGS_MAX = 10
 
 
 @frozen
@@ -59,27 +58,28 @@ class KeyRecord:
         return found
 
 
-def read_records(
-    stream: IO[bytes], name: str = "", warn: Callable[[str], object] = lambda text: None
-) -> Iterator[KeyRecord]:
-    """Yield the records in a file.  Raises InputError at the first invalid record.
-
-    ``warn`` is called once for each unknown field.
-    """
-    reported = set(FIELDS)
+def read_records(stream: IO[bytes], name: str = "") -> Iterator[KeyRecord]:
+    """Yield the records in a file.  Raises InputError at the first invalid record."""
     for (line, column), found in read_objects(stream, name):
         place = (line, 0 if column == 1 else column)
         try:
             record = KeyRecord(_key(found), _value(found), _ttl(found), _running(found), place)
+            _refuse_unknown_fields(found)
         except ValueError as problem:
             raise InputError(name, str(problem), *place) from None
-        if not reported.issuperset(found):
-            room = max(0, len(FIELDS) + _WARNINGS_MAX - len(reported))
-            for unknown in [each for each in found if each not in reported][:room]:
-                reported.add(unknown)
-                cause = f"the field {quoted(unknown)} is unknown and is ignored"
-                warn(str(InputError(name, cause + suggestion(unknown, FIELDS), *place)))
         yield record
+
+
+def _refuse_unknown_fields(found: dict[str, Any]) -> None:
+    """Other programs' exports have "key" and "value" too, but in base64."""
+    if "mod_revision" in found:
+        raise ValueError('this is etcd\'s format, with base64 in it; use "uring copy" instead')
+    if unknown := [each for each in found if each not in FIELDS]:
+        advice = suggestion(unknown[0], FIELDS) or (
+            "; remove it, and if the file is another program's export, write its base64 as "
+            '{"base64": "..."}'
+        )
+        raise ValueError(f"the field {quoted(unknown[0])} is unknown{advice}")
 
 
 def _required(found: dict[str, Any], name: str) -> Any:

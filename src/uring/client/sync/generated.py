@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, Self, TypeAli
 
 from uring.client.argument_checks import CONCURRENCY, TTL_SECONDS
 from uring.client.calls.values import Data, Decoded
-from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.sync.facade import Facade, JobResult
 
 if TYPE_CHECKING:
@@ -1556,19 +1555,18 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
 
     def cancel_many(
         self,
-        prefix: str = "",
+        prefix: str | None = None,
         *,
-        concurrency_key: KeyFilter = ANY_KEY,
+        concurrency_key: KeyFilter = None,
         state: TimerState | None = None,
     ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
         Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
 
-        A timer must match all filters.  ``concurrency_key=None`` matches every timer, so passing it
-        without another filter is deprecated.  You do not need to pause the set: a timer that
-        changes during the call is deleted only if it still matches.  If it keeps changing, the call
-        raises ``Overloaded``.
+        A timer must match all filters, and the call raises ValueError without any.  The prefix ""
+        selects all timers.  You do not need to pause the set: a timer that changes during the call
+        is deleted only if it still matches.  If it keeps changing, the call raises ``Overloaded``.
 
         :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
             timers without a key.
@@ -1576,7 +1574,6 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
             "due" selects the other one-off timers whose due time has passed, even if they are
             running, retrying or snoozed.
         """
-        concurrency_key = warn_of_none_key(prefix, concurrency_key, state)
         return self._wait(
             self._core.cancel_many, prefix, concurrency_key=concurrency_key, state=state
         )

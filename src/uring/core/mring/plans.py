@@ -255,6 +255,11 @@ def _check_values(change: RingChange) -> None:
             check_name(zone, "the name of a zone")
     for name in (*(new.name for new in change.add), *change.remove, *change.weights, *change.zones):
         check_name(name)
+    # A ring may already have such a name, which must still be possible to remove.
+    if not all(new.name.isprintable() for new in change.add):
+        raise BadRequest(
+            "the name of a node cannot have control characters, such as a Windows line end"
+        )
 
 
 def _check_ring(ring: Ring, change: RingChange) -> None:

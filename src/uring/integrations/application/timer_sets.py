@@ -11,8 +11,7 @@ from attrs import define, field, frozen
 
 from uring.client.calls.values import Data
 from uring.client.internal import add_give_up_callback
-from uring.client.jobs.timers.editing.filters import KeyFilter
-from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
+from uring.client.jobs.timers.editing.filters import KeyFilter, prefix_to_cancel
 from uring.client.jobs.timers.records import Replace
 from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.errors import NotFound
@@ -147,9 +146,9 @@ class BaseTimerSet(Generic[Data]):
 
     def cancel_many(
         self,
-        prefix: str = "",
+        prefix: str | None = None,
         *,
-        concurrency_key: KeyFilter = ANY_KEY,
+        concurrency_key: KeyFilter = None,
         state: TimerState | None = None,
     ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
@@ -158,16 +157,22 @@ class BaseTimerSet(Generic[Data]):
         takes effect immediately, and includes committed timers that are still in the outbox.
         Timers that the caller's open transaction has set are cancelled in that transaction.
 
+        The call raises ValueError without any filter.  The prefix "" selects all timers.
+
         :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
             timers without a key.
         :param state: "given_up" selects the one-off timers that have exhausted their retries.
             "due" selects the other one-off timers whose due time has passed, even if they are
             running, retrying or snoozed.
         """
-        key = warn_of_none_key(prefix, concurrency_key, state)
+        prefix = prefix_to_cancel(prefix, concurrency_key, state)
         timers = self._timers()
-        in_outboxes = self._prepare_outboxes(BulkCancellation(timers, prefix, key, state))
-        in_cluster = partial(timers.cancel_many, prefix, concurrency_key=key, state=state)
+        in_outboxes = self._prepare_outboxes(
+            BulkCancellation(timers, prefix, concurrency_key, state)
+        )
+        in_cluster = partial(
+            timers.cancel_many, prefix, concurrency_key=concurrency_key, state=state
+        )
         return in_outboxes + self._noting(in_cluster)
 
     def trigger(self, name: str) -> bool:

@@ -31,7 +31,6 @@ from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
 from uring.client.calls.values import Data
 from uring.client.jobs.timers.editing.filters import KeyFilter
-from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace
 from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.integrations.application.jobs import STORED
@@ -394,9 +393,9 @@ class AsyncTimerSet(Generic[Data]):
 
     async def cancel_many(
         self,
-        prefix: str = "",
+        prefix: str | None = None,
         *,
-        concurrency_key: KeyFilter = ANY_KEY,
+        concurrency_key: KeyFilter = None,
         state: TimerState | None = None,
     ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
@@ -405,13 +404,14 @@ class AsyncTimerSet(Generic[Data]):
         takes effect immediately, and includes committed timers that are still in the outbox.
         Timers that the caller's open transaction has set are cancelled in that transaction.
 
+        The call raises ValueError without any filter.  The prefix "" selects all timers.
+
         :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
             timers without a key.
         :param state: "given_up" selects the one-off timers that have exhausted their retries.
             "due" selects the other one-off timers whose due time has passed, even if they are
             running, retrying or snoozed.
         """
-        concurrency_key = warn_of_none_key(prefix, concurrency_key, state)
         return await greenlet_spawn(
             self._blocking.cancel_many, prefix, concurrency_key=concurrency_key, state=state
         )

@@ -13,6 +13,7 @@ where the node can write.
 
 from __future__ import annotations
 
+import shlex
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -197,8 +198,9 @@ def _require_only_member(path: Path, old: OldDirectory) -> None:
     if instances != {identity.node_id: identity.instance_id}:
         raise DirectoryError(
             f"{path}: has format 1, and its cluster has other members; nothing was changed: stop "
-            f"all members, and run uring recover --id {identity.node_id} --data-dir {path}, which "
-            "explains the next steps (see docs/reference/format-1.md)"
+            f"all members, and run uring recover --id {identity.node_id} --data-dir "
+            f"{shlex.quote(str(path))}, which explains the next steps "
+            "(see docs/reference/format-1.md)"
         )
 
 

@@ -14,6 +14,7 @@ from uring.errors import BadRequest
 
 T = TypeVar("T")
 ADDRESS_BYTES_MAX = 300
+_ECHO_MAX = 150
 
 
 @cache
@@ -52,10 +53,14 @@ def convert(value: Any, shape: type[T]) -> T:
 def _bad_request(error: Exception, shape: Any) -> BadRequest:
     """Convert a msgspec error to a BadRequest.  For an enum field, list the valid values."""
     text = str(error).replace("`", "")
+    if len(text) > 2 * _ECHO_MAX:  # it quotes a name or value from the request
+        text = f"{text[:_ECHO_MAX]}...{text[-_ECHO_MAX:]}"
     name = text.rpartition(".")[2] if text.startswith("Invalid enum value") else ""
     for component in msgspec.json.schema_components([shape])[1].values() if name else ():
         if values := component.get("properties", {}).get(name, {}).get("enum"):
             text += f"; use one of {', '.join(values)}"
+    if text.startswith("Object") and text.endswith(".store"):
+        text += "; a value is a string, so encode an object as JSON text first"
     return BadRequest(text)
 
 
@@ -88,4 +93,8 @@ def check_address(address: str) -> str:
         raise BadRequest('the address must be host:port, such as {"address": "10.0.0.2:8080"}')
     if port.startswith("0") or len(port) > 5 or int(port) > 65535:
         raise BadRequest("a port must be an integer from 1 to 65535")
+    if host.strip("[]") in ("0.0.0.0", "::"):
+        raise BadRequest(
+            f"nodes cannot connect to {host}; give the address that the node advertises"
+        )
     return address

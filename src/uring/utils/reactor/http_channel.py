@@ -30,6 +30,12 @@ class ExtensibleChannel(HTTPChannel):
         """The size that the client declared for the current chunk of a chunked request body."""
         return getattr(self._transferDecoder, "length", None) or 0
 
+    @property
+    def has_excess_headers(self) -> bool:
+        """Whether the current request's headers exceed the limit on their size or number."""
+        is_too_long = self._receivedHeaderSize > self.totalHeadersSize
+        return is_too_long or self._receivedHeaderCount > self.maxHeaders
+
     def pause_reading(self) -> None:
         self._networkProducer.pauseProducing()
 

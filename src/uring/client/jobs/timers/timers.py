@@ -37,9 +37,8 @@ from uring.client.jobs.timers.editing.changes import (
     change_timers,
     name_unconfirmed,
 )
-from uring.client.jobs.timers.editing.filters import KeyFilter, make_filter
+from uring.client.jobs.timers.editing.filters import KeyFilter, make_filter, prefix_to_cancel
 from uring.client.jobs.timers.editing.job_space import JobSpace, job_space
-from uring.client.jobs.timers.editing.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.give_up import GiveUpCalls, check_callback
 from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.limits import Limits
@@ -187,19 +186,18 @@ class Timers(TimerService, Generic[Data]):
 
     async def cancel_many(
         self,
-        prefix: str = "",
+        prefix: str | None = None,
         *,
-        concurrency_key: KeyFilter = ANY_KEY,
+        concurrency_key: KeyFilter = None,
         state: TimerState | None = None,
     ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
         Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
 
-        A timer must match all filters.  ``concurrency_key=None`` matches every timer, so passing it
-        without another filter is deprecated.  You do not need to pause the set: a timer that
-        changes during the call is deleted only if it still matches.  If it keeps changing, the call
-        raises ``Overloaded``.
+        A timer must match all filters, and the call raises ValueError without any.  The prefix ""
+        selects all timers.  You do not need to pause the set: a timer that changes during the call
+        is deleted only if it still matches.  If it keeps changing, the call raises ``Overloaded``.
 
         :param concurrency_key: Select only the timers with this key.  Pass ``NO_KEY`` to select the
             timers without a key.
@@ -207,8 +205,8 @@ class Timers(TimerService, Generic[Data]):
             "due" selects the other one-off timers whose due time has passed, even if they are
             running, retrying or snoozed.
         """
-        key = warn_of_none_key(prefix, concurrency_key, state)
-        wanted = self._filter(prefix, key, state)
+        prefix = prefix_to_cancel(prefix, concurrency_key, state)
+        wanted = self._filter(prefix, concurrency_key, state)
         cursor: str | None = ""
         total = 0
         while cursor is not None:

@@ -27,12 +27,19 @@ CHUNKED_BYTES = 1024
 """The number of bytes of a chunked body to parse at a time.  Parsing them takes about 2 ms."""
 ABORT_SECONDS = 15.0
 """How long an idle connection gets to close gracefully before it is aborted."""
+HEAD_BYTES_MAX = 32 * 1024
+
+_INVALID = "this is not a valid HTTP/1.1 request"
+_HEAD_TOO_LARGE = (
+    f"the path and headers exceed {HEAD_BYTES_MAX} bytes, or there are more than "
+    f"{ExtensibleChannel.maxHeaders} headers; in a browser, delete this domain's cookies"
+)
 
 
 class UringChannel(ExtensibleChannel):
     """An HTTP channel with a fast path, and timeouts for receiving headers and bodies."""
 
-    totalHeadersSize = MAX_LENGTH = 32 * 1024
+    totalHeadersSize = MAX_LENGTH = HEAD_BYTES_MAX
     requestFactory = UringRequest
     began: float | None = None
     """When the current request's first byte arrived, or None if no request is being received."""
@@ -228,7 +235,7 @@ class UringChannel(ExtensibleChannel):
             super().lineReceived(line)
 
     def lineLengthExceeded(self, line: bytes) -> None:
-        self.refuse_request()
+        self._refuse(_HEAD_TOO_LARGE)
 
     def headerReceived(self, line: bytes) -> bool:
         try:
@@ -269,9 +276,12 @@ class UringChannel(ExtensibleChannel):
         super().requestDone(request)
 
     def refuse_request(self) -> None:
+        self._refuse(_HEAD_TOO_LARGE if self.has_excess_headers else _INVALID)
+
+    def _refuse(self, why: str) -> None:
         self.lingering = True  # Ignore further input, so that only one error is sent.
         transport: Any = self.transport
-        transport.write(replies.last_response(BadRequest("this is not a valid HTTP/1.1 request")))
+        transport.write(replies.last_response(BadRequest(why)))
         self.loseConnection()
 
     def forceAbortClient(self) -> None:

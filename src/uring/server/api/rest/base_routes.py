@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import cached_property
+from collections.abc import Callable, Collection
+from functools import cached_property, wraps
 from typing import Any, TypeVar
 
 from attrs import define
@@ -13,7 +13,7 @@ from twisted.web.http import Request
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, write
-from uring.errors import UringError
+from uring.errors import BadRequest, UringError
 from uring.request_handlers.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.encoding import replies
@@ -25,7 +25,8 @@ from uring.request_handlers.job_summary.passes import JobPasses
 from uring.request_handlers.job_summary.summary import JobKind
 from uring.request_handlers.kv import Repeatable
 from uring.server.api.rest.conditional_requests import parse_call
-from uring.server.api.rest.parameters import ReadParameters, parse_query
+from uring.server.api.rest.parameters import ReadParameters, parse_query, refuse_unknown_parameters
+from uring.utils.inputs.repeated_names import require_unique_names
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -44,9 +45,18 @@ class RouteTable:
         self._routes: list[tuple[str, dict[str, Any], Callable[..., Any]]] = []
         self._error_handlers: list[tuple[type[Exception], Callable[..., Any]]] = []
 
-    def route(self, path: str, **options: Any) -> Callable[[F], F]:
+    def route(self, path: str, query: Collection[str] = (), **options: Any) -> Callable[[F], F]:
+        """Add a route.  Unless it only reads, it refuses parameters that ``query`` lacks."""
+
         def add(handler: F) -> F:
-            self._routes.append((path, options, handler))
+            @wraps(handler)
+            def checked(routes: object, request: Request, **arguments: Any) -> Any:
+                refuse_unknown_parameters(request.uri, query, "other options go in the JSON body")
+                return handler(routes, request, **arguments)
+
+            self._routes.append(
+                (path, options, handler if "GET" in options["methods"] else checked)
+            )
             return handler
 
         return add
@@ -125,7 +135,13 @@ def is_stale(request: Request) -> bool:
 
 def body(request: Any, shape: type[T]) -> T:
     """Decode the request body into the type ``shape``.  Raises BadRequest if it is invalid."""
-    return decode(request.content.read(), shape)
+    content = request.content.read()
+    found = decode(content, shape)
+    try:
+        require_unique_names(content)
+    except ValueError as problem:
+        raise BadRequest(str(problem)) from None
+    return found
 
 
 def shielded(change: Deferred[T]) -> Deferred[T]:

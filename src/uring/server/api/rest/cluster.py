@@ -114,8 +114,8 @@ class ClusterRoutes(Routes):
         address = None if given.address is UNSET else given.address
         return await self.run(request, members.AddNode(parse_id(member), address))
 
-    @app.route("/node/<member>", methods=["DELETE"])
-    @app.route("/uring/<member>", methods=["DELETE"])
+    @app.route("/node/<member>", query=["force"], methods=["DELETE"])
+    @app.route("/uring/<member>", query=["force"], methods=["DELETE"])
     async def remove_member(self, request: Request, member: str) -> bytes:
         force = parse_query(request.uri, RemovalParameters).force
         return await self.run(request, members.RemoveNode(parse_id(member), force))
@@ -142,7 +142,7 @@ class ClusterRoutes(Routes):
                 return as_json(request, 200, token)
         raise NotFound(UNKNOWN_ID)
 
-    @app.route("/tokens/<token_id>", methods=["DELETE"])
+    @app.route("/tokens/<token_id>", query=["disable_auth"], methods=["DELETE"])
     async def remove_token(self, request: Request, token_id: str) -> bytes:
         disable_auth = parse_query(request.uri, TokenRemovalParameters).disable_auth
         return await self.run(request, RemoveToken(token_id, disable_auth))

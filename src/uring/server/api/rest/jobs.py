@@ -27,7 +27,7 @@ from uring.request_handlers.timers.counts import GetTimers
 from uring.request_handlers.timers.reads import GetTimer, OneTimer
 from uring.request_handlers.timers.search import ListTimers, Search
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale
-from uring.server.api.rest.parameters import job_name_in, name_in, parse_query, refuse_query
+from uring.server.api.rest.parameters import job_name_in, name_in, parse_query
 
 _EMPTY_BODIES = (b"", b"{}", b"null")
 
@@ -57,7 +57,6 @@ class JobRoutes(Routes):
     @app.route("/schedules/<name>/resume", methods=["POST"], defaults={"action": "resume"})
     @app.route("/schedules/<name>/trigger", methods=["POST"], defaults={"action": "trigger"})
     async def steer_schedule(self, request: Request, name: str, action: Any) -> bytes:
-        refuse_query(request.uri)
         return await self.run(request, SteerSchedule(job_name_in(request), action))
 
     @app.route("/timers", methods=["GET"])
@@ -86,7 +85,6 @@ class JobRoutes(Routes):
     @app.route("/timers/<name>/retry", methods=["POST"], defaults={"action": "retry"})
     @app.route("/timers/<name>/cancel", methods=["POST"], defaults={"action": "cancel"})
     async def steer_timer(self, request: Request, name: str, action: Any) -> bytes:
-        refuse_query(request.uri)
         timer = body(request, OneTimer).timer
         return await self.run(
             request, SteerTimer(job_name_in(request), timer, action, self._caller())
@@ -94,7 +92,6 @@ class JobRoutes(Routes):
 
     @app.route("/timers/<name>/retry-failed", methods=["POST"])
     async def retry_failed_timers(self, request: Request, name: str) -> bytes:
-        refuse_query(request.uri)
         chosen = body(request, FailedTimers)
         return await self.run(request, RetryFailed(job_name_in(request), chosen))
 
@@ -110,7 +107,6 @@ class JobRoutes(Routes):
 
     @app.route("/timers/<name>/cancel-many", methods=["POST"])
     async def cancel_timers(self, request: Request, name: str) -> bytes:
-        refuse_query(request.uri)
         chosen = body(request, ChosenTimers)
         return await self.run(request, CancelTimers(job_name_in(request), chosen, self._caller()))
 
@@ -134,5 +130,5 @@ class JobRoutes(Routes):
 
 def _refuse_options(request: Any) -> None:
     """Raise BadRequest if the request may be meant for only some of the set's timers."""
-    if request.uri.partition(b"?")[2] or request.content.read().strip() not in _EMPTY_BODIES:
+    if request.content.read().strip() not in _EMPTY_BODIES:
         raise BadRequest("this route acts on the whole set, and takes no options")

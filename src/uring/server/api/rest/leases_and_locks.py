@@ -8,7 +8,7 @@ from twisted.web.http import Request
 from uring.request_handlers import kv
 from uring.request_handlers.lock_admin import BreakLock, ListLeases, ListLocks
 from uring.server.api.rest.base_routes import Routes, body
-from uring.server.api.rest.parameters import parse_id, parse_query, refuse_query
+from uring.server.api.rest.parameters import parse_id, parse_query
 
 
 @define(eq=False, slots=False)
@@ -42,5 +42,4 @@ class LeaseAndLockRoutes(Routes):
 
     @app.route("/locks/break", methods=["POST"])
     async def break_lock(self, request: Request) -> bytes:
-        refuse_query(request.uri)
         return await self.run(request, body(request, BreakLock))

@@ -12,7 +12,7 @@ from uring.errors import BadRequest, NotFound
 from uring.request_handlers.encoding.decode import decode
 from uring.request_handlers.rings import named_rings, ring_orders
 from uring.server.api.rest.base_routes import Routes
-from uring.server.api.rest.parameters import name_in, refuse_query
+from uring.server.api.rest.parameters import name_in
 
 
 @define(eq=False, slots=False)
@@ -82,7 +82,6 @@ class NamedRingRoutes(Routes):
         return await self._change_ring(request, named_rings.WORKER_REQUESTS[step])
 
     async def _change_ring(self, request: Request, shape: Any) -> bytes:
-        refuse_query(request.uri)
         content: Any = request.content
         task = decode(content.read() or b"{}", shape)  # some requests have no fields
         if task.ring:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from typing import Any, TypeVar
-from urllib.parse import unquote_to_bytes
+from urllib.parse import parse_qsl, unquote_to_bytes
 
 from msgspec import Struct
-from twisted.web.http import parse_qs
 
 from uring.errors import BadRequest
 from uring.request_handlers.arguments import Consistency
 from uring.request_handlers.encoding.decode import convert
+from uring.utils.inputs.misspellings import quoted
 
 T = TypeVar("T", bound=Struct)
 
@@ -34,27 +35,32 @@ def parse_query(uri: bytes, shape: type[T], strict: bool = False) -> T:
     """
     found: dict[str, str] = {}
     known = shape.__struct_encode_fields__
-    query = uri.partition(b"?")[2]
-    for name, values in parse_qs(query, keep_blank_values=True).items() if query else ():
-        text = name.decode("utf-8", "replace")
-        if text not in known:
-            if strict and text != "consistency":
+    for name, value in _pairs(uri):
+        if name not in known:
+            if strict and name != "consistency":
                 raise BadRequest(f"unknown parameter; use {', '.join(known)}")
             continue
-        if len(values) > 1:
-            raise BadRequest(f"{text} must be given only once")
-        found[text] = _decode(values[0])
+        if name in found:
+            raise BadRequest(f"{name} must be given only once")
+        found[name] = _decode(value.encode("latin-1"))
     return convert(found, shape)
 
 
-def refuse_query(uri: bytes) -> None:
-    """Raise BadRequest if the query string of an action has options.
+def _pairs(uri: bytes) -> list[tuple[str, str]]:
+    """Return the query's names and values, as Latin-1.  Twisted would also split at ";"."""
+    query = uri.partition(b"?")[2].decode("latin-1")
+    return parse_qsl(query, keep_blank_values=True, encoding="latin-1") if query else []
+
+
+def refuse_unknown_parameters(uri: bytes, known: Collection[str], advice: str) -> None:
+    """Raise BadRequest if the query of a request that changes something has other names.
 
     Ignoring one, such as ``?prefix=a`` or ``?dry_run=true``, would do more than the caller asked.
     """
-    names = {each.partition(b"=")[0] for each in uri.partition(b"?")[2].split(b"&")}
-    if names - {b"", b"consistency"}:
-        raise BadRequest("this route takes no query parameters; its options go in the JSON body")
+    for name, _ in _pairs(uri):
+        if name not in known and name != "consistency":
+            takes = f"only {' and '.join(known)}" if known else "no parameters"
+            raise BadRequest(f"this route takes {takes} in its query, not {quoted(name)}; {advice}")
 
 
 def text_after(uri: bytes, prefix: bytes) -> str:

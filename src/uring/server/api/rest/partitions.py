@@ -10,7 +10,7 @@ from twisted.web.http import Request
 from uring.request_handlers.arguments import Arguments
 from uring.request_handlers.partitions import GetAllPartitions, GetPartitions, Numbers, Steer
 from uring.server.api.rest.base_routes import Routes, body
-from uring.server.api.rest.parameters import name_in, refuse_query
+from uring.server.api.rest.parameters import name_in
 
 
 class WorkerBody(Arguments, frozen=True):
@@ -37,13 +37,11 @@ class PartitionRoutes(Routes):
     @app.route("/partitions/<name>/undrain", methods=["POST"], defaults={"action": "undrain"})
     @app.route("/partitions/<name>/end-wait", methods=["POST"], defaults={"action": "end-wait"})
     async def steer_worker(self, request: Request, name: str, action: Any) -> bytes:
-        refuse_query(request.uri)
         worker = body(request, WorkerBody).worker
         return await self.run(request, Steer(name_in(request), action, worker))
 
     @app.route("/partitions/<name>/pause", methods=["POST"], defaults={"action": "pause"})
     @app.route("/partitions/<name>/resume", methods=["POST"], defaults={"action": "resume"})
     async def steer_partitions(self, request: Request, name: str, action: Any) -> bytes:
-        refuse_query(request.uri)
         parts = body(request, PartitionsBody).partitions
         return await self.run(request, Steer(name_in(request), action, partitions=parts))

@@ -40,7 +40,7 @@ class RingRoutes(Routes):
             raise NotFound('the ring has no size yet; set it with POST /mring {"size": 64}')
         return as_json(request, 200, {"size": size})
 
-    @app.route("/mring", methods=["POST"])
+    @app.route("/mring", query=["ring"], methods=["POST"])
     async def set_ring_size(self, request: Request) -> bytes:
         status, size, error = await self.outcome(
             request, _for_ring(request, body(request, ring.SetSize))
@@ -54,13 +54,17 @@ class RingRoutes(Routes):
     async def ring_nodes(self, request: Request, name: str = "") -> bytes:
         return await self.run(request, _for_ring(request, parse_query(request.uri, ring.GetNodes)))
 
-    @app.route("/mring/node", methods=["POST"])
-    @app.route("/rings/<name>/node", methods=["POST"])
+    @app.route("/mring/node", query=["ring"], methods=["POST"])
+    @app.route("/rings/<name>/node", query=["ring"], methods=["POST"])
     async def add_ring_node(self, request: Request, name: str = "") -> bytes:
         return await self.run(request, _for_ring(request, body(request, ring.AddNode)))
 
-    @app.route("/mring/node/", branch=True, methods=["DELETE"], strict_slashes=False)
-    @app.route("/rings/<name>/node/", branch=True, methods=["DELETE"], strict_slashes=False)
+    @app.route(
+        "/mring/node/", query=["ring"], branch=True, methods=["DELETE"], strict_slashes=False
+    )
+    @app.route(
+        "/rings/<name>/node/", query=["ring"], branch=True, methods=["DELETE"], strict_slashes=False
+    )
     async def remove_ring_node(self, request: Request, name: str = "") -> bytes:
         prefix = b"/".join(request.path.split(b"/")[: 4 if name else 3])
         if request.path == prefix:
@@ -82,22 +86,22 @@ class RingRoutes(Routes):
         view = parse_query(request.uri, ring.GetHandoffs)
         return await self.run(request, _for_ring(request, view))
 
-    @app.route("/mring/handoff/limits", methods=["POST"])
+    @app.route("/mring/handoff/limits", query=["ring"], methods=["POST"])
     async def limit_handoffs(self, request: Request) -> bytes:
         if parse_query(request.uri, ring.OfAnyRing).is_named:
             raise BadRequest("a named ring has no such limits; pass parallel to its workers' join")
         return await self.run(request, body(request, ring.Limit))
 
-    @app.route("/mring/plan", methods=["POST"])
-    @app.route("/rings/<name>/plan", methods=["POST"])
+    @app.route("/mring/plan", query=["ring"], methods=["POST"])
+    @app.route("/rings/<name>/plan", query=["ring"], methods=["POST"])
     async def plan_ring(self, request: Request, name: str = "") -> bytes:
         return await self.run(request, _for_ring(request, body(request, ring.Plan)))
 
-    @app.route("/mring/commit", methods=["POST"])
-    @app.route("/rings/<name>/commit", methods=["POST"])
+    @app.route("/mring/commit", query=["ring"], methods=["POST"])
+    @app.route("/rings/<name>/commit", query=["ring"], methods=["POST"])
     async def commit_ring(self, request: Request, name: str = "") -> bytes:
         return await self.run(request, _for_ring(request, body(request, ring.Commit)))
 
-    @app.route("/mring/abandon", methods=["POST"])
+    @app.route("/mring/abandon", query=["ring"], methods=["POST"])
     async def abandon_ring_node(self, request: Request) -> bytes:
         return await self.run(request, _for_ring(request, body(request, ring.Abandon)))

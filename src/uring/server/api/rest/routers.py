@@ -8,7 +8,7 @@ from twisted.web.http import Request
 
 from uring.request_handlers import routers
 from uring.server.api.rest.base_routes import Routes
-from uring.server.api.rest.parameters import name_in, parse_query, refuse_query
+from uring.server.api.rest.parameters import name_in, parse_query
 
 
 class OwnerQuery(Struct, frozen=True):
@@ -34,5 +34,4 @@ class RouterRoutes(Routes):
 
     @app.route("/routers/<name>/secret", methods=["POST"])
     async def router_secret(self, request: Request, name: str) -> bytes:
-        refuse_query(request.uri)
         return await self.run(request, routers.GetRouterSecret(router=name_in(request)))

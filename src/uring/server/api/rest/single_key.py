@@ -39,7 +39,12 @@ from uring.server.api.rest.conditional_requests import (
     is_unchanged,
     parse_conditions,
 )
-from uring.server.api.rest.parameters import ReadParameters, parse_query, text_after
+from uring.server.api.rest.parameters import (
+    ReadParameters,
+    parse_query,
+    refuse_unknown_parameters,
+    text_after,
+)
 
 _log = Logger(namespace="uring.rest")
 
@@ -50,6 +55,9 @@ _ALLOWED = b"DELETE, GET, HEAD, OPTIONS, POST, PUT"
 _ALLOWED_CAS = b"OPTIONS, POST"
 _CAS = b"/cas"
 _NO_CAS = replies.not_allowed(_ALLOWED_CAS, "if the key ends in /cas, write %2Fcas")
+_CONDITIONS = (
+    "a condition goes in the header If-Match or If-None-Match, and a lease sets a lifetime"
+)
 _MISSING = replies.refused(NotFound("the key does not exist"))
 
 
@@ -114,6 +122,7 @@ class KeyResource(Resource):
             elif method == b"GET":
                 self._get(key, uri, headers, respond)
             else:
+                refuse_unknown_parameters(uri, ("lease",), _CONDITIONS)
                 lease = parse_query(uri, PutParameters).lease
                 conditions = Conditions(lease=lease)
                 if headers is not None:

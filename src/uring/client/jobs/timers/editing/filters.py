@@ -7,11 +7,20 @@ from typing import Any, TypeAlias
 
 from uring.client.argument_checks import check_text
 from uring.client.errors import InvalidValue
-from uring.client.jobs.timers.editing.none_key import ANY_KEY, AnyKey
 from uring.client.jobs.timers.records import check_concurrency_key
 from uring.core.recipes.timer_filters import NO_KEY, TIMER_STATES, NoKey, TimerFilter
 
-KeyFilter: TypeAlias = str | NoKey | AnyKey | None
+KeyFilter: TypeAlias = str | NoKey | None
+
+
+def prefix_to_cancel(prefix: str | None, concurrency_key: KeyFilter, state: str | None) -> str:
+    """Raise ValueError without any filter, since a variable that is None would empty the set."""
+    if prefix is None and concurrency_key is None and state is None:
+        raise InvalidValue(
+            'give a prefix, concurrency_key or state; cancel_many("") cancels all timers, and '
+            "concurrency_key=uring.client.NO_KEY those without a key"
+        )
+    return "" if prefix is None else prefix
 
 
 def make_filter(now: float, prefix: str, concurrency_key: KeyFilter, state: Any) -> TimerFilter:
@@ -19,9 +28,7 @@ def make_filter(now: float, prefix: str, concurrency_key: KeyFilter, state: Any)
     if state is not None and state not in TIMER_STATES:
         raise InvalidValue(f'state must be "given_up" or "due", not {state!r:.100}')
     key: str | NoKey | None
-    if concurrency_key is ANY_KEY:
-        key = None
-    elif concurrency_key is NO_KEY:
+    if concurrency_key is NO_KEY:
         key = NO_KEY
     elif concurrency_key == "":
         raise InvalidValue("concurrency_key must not be empty; pass NO_KEY for timers without one")
