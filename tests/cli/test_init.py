@@ -109,11 +109,11 @@ class InitTests(SynchronousTestCase):
         self.assertEqual(stat.S_IMODE(self.folder.stat().st_mode), 0o700)
         self.assertEqual(stat.S_IMODE((self.folder / "node-1").stat().st_mode), 0o755)
 
-    @slow
     def test_a_lost_settings_file_is_no_obstacle(self):
         self.init("a", URING_SETTINGS=str(self.folder / "admin" / "config.toml"))
         self.assertTrue((self.folder / "admin" / "config.toml").exists())
 
+    @slow
     def test_nothing_is_overwritten(self):
         self.init("a", "b", "c")
         before = self.contents()

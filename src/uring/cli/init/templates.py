@@ -108,7 +108,7 @@ def systemd_unit() -> str:
     # Remove the configuration check in ExecStartPre=.  The check needs the private key, and some
     # systemd versions do not pass credentials to ExecStartPre=.
     unit = re.sub(r"(?m)^ExecStartPre=.*\n", "", unit[unit.index("[Unit]") :])
-    unit = re.sub(r"(?m)^# (?:The secret that nodes share).*\n(?:#.*\n)*", "", unit)
+    unit = re.sub(r"(?m)^# The secret that nodes.*\n(?:#.*\n)*", "", unit)
     unit = re.sub(
         r"(?m)^ExecStart=.*",
         r"LoadCredential=node.key:/etc/uring/node.key\n"
