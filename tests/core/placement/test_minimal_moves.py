@@ -172,6 +172,16 @@ class ZoneTests(SynchronousTestCase):
         spoiled = [v for v in range(90) if len({zones[(v + step) % 90] for step in range(3)}) < 3]
         self.assertEqual((spoiled, ring.spoiled), ([], 0))
 
+    @slow
+    def test_zones_do_not_put_two_replicas_on_one_node(self) -> None:
+        ring = array("H", [NOBODY] * 256)
+        nodes: list[NodeShare] = []
+        for slot, zone in enumerate("ababa"):
+            loads = {each.slot: ring.count(each.slot) for each in nodes}
+            nodes.append(NodeShare(slot, zone=zone))
+            rearrange(ring, loads, nodes, 3)
+        self.assertEqual(windows_spoiled(ring, 3), 0)
+
     def test_two_zones(self) -> None:
         """With fewer zones than replicas, neighbours are at least in different ones."""
         nodes = [NodeShare(slot, zone="ab"[slot % 2]) for slot in range(8)]

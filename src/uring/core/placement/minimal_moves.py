@@ -44,12 +44,24 @@ _TAKERS_TRIED = 8
 clash."""
 
 
+def _search_nodes_first(
+    state: PlacementState,
+    moves: Moves,
+    before: Owners | None,
+    limits: Mapping[int, tuple[int, int]],
+) -> None:
+    """Separate the replicas' nodes, then their zones, whose clashes would use up the budget."""
+    if state.zones:
+        reduce_clashes(PlacementState(state.owners, state.replicas, {}), moves, before, limits)
+    reduce_clashes(state, moves, before, limits)
+
+
 def rearrange(
     owners: Owners,
     loads: Mapping[int, int],
     nodes: Sequence[NodeShare],
     replicas: int,
-    search: Callable[..., None] = reduce_clashes,
+    search: Callable[..., None] = _search_nodes_first,
 ) -> Moves:
     """Reassign ``owners`` in place so that ``nodes`` share the ring, and return the moves.
 
