@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import socket
 from contextlib import chdir
 from pathlib import Path
-from unittest import TestCase
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -17,7 +17,7 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, local_cluster, sync
 from uring.client.internal import context_of
-from uring.client.local_cluster import announced, choose, running
+from uring.client.local_cluster import Choice, announced, choose, running
 from uring.errors import Unavailable
 from uring.testing.node import fresh_node
 
@@ -88,18 +88,41 @@ class ChoiceTests(ServiceTestCase):
 
     def test_a_program_elsewhere_lists_the_services_instead_of_choosing(self):
         self.start(self.shop, "shop:1")
-        stop = self.start(self.blog, "blog:1")
+        self.start(self.blog, "blog:1")
         client = self.client(self.root, wait_for_ready=False)
-        stop()
         error = self.assertRaises(Unavailable, client.get, "key")
         for name in ("shop", "blog"):
             self.assertIn(f"URING_NODE_DIR={self.root}/state/{name}", str(error))
 
-    def test_a_newer_development_cluster_is_still_chosen_beside_services(self):
-        self.start(self.shop, "shop:1")
+    def test_a_program_elsewhere_gets_neither_the_only_service_nor_its_token(self):
+        self.start(self.blog, "blog:1")
+        for directory in (self.shop, self.root / "home", self.root / "state"):
+            client = self.client(directory, wait_for_ready=False)
+            error = self.assertRaises(Unavailable, client.get, "key")
+            self.assertIn(f"URING_NODE_DIR={self.root}/state/blog", str(error))
+            self.assertIsNone(context_of(client).configuration.located().token)
+
+    def test_a_development_cluster_is_chosen_even_if_a_service_is_newer(self):
         self.start(self.blog, "blog:1")
         with announced(["a:1", "b:1"], self.root / "trial/uring-data"):
+            os.utime(self.root / f"up/{os.getpid()}.json", (0, 0))
             self.assertEqual(self.chosen(self.root), ("a:1", False))
+
+    def test_a_program_elsewhere_stops_waiting_once_a_development_cluster_runs(self):
+        self.start(self.blog, "blog:1")
+        locator = context_of(self.client(self.shop)).configuration.locator
+        with announced(["a:1", "b:1"], self.root / "trial/uring-data"):
+            found = locator.look_again()
+        self.assertEqual((found.endpoints, found.obstacle), (("a:1", "b:1"), None))
+
+    def test_the_default_address_is_used_beside_a_service_unless_it_is_the_services(self):
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        self.patch(local_cluster, "DEFAULT_ENDPOINT", address)
+        self.start(self.blog, "blog:1")
+        self.assertEqual(choose(self.root), Choice(None))
+        self.start(self.shop, address)
+        self.assertIn("URING_NODE_DIR=", choose(self.root).obstacle)
 
     def test_root_and_home_count_only_for_programs_that_run_there(self):
         self.start(Path("/"), "root:1", "root")
@@ -116,7 +139,7 @@ class ChoiceTests(ServiceTestCase):
         self.assertEqual(json.loads(path.read_text()).keys() - {"directory"}, old.keys())
         path.write_text(json.dumps(old))
         self.assertEqual(self.chosen(self.shop), ("old:1", True))
-        self.assertEqual(self.chosen(self.shop / "jobs"), ("old:1", False))
+        self.assertEqual(self.chosen(self.shop / "jobs"), (None, False))
 
     def test_a_stopped_service_keeps_its_directory_through_a_reboot_while_it_has_data(self):
         self.start(self.shop, "shop:1")
@@ -127,7 +150,7 @@ class ChoiceTests(ServiceTestCase):
         self.assertEqual(self.chosen(self.shop / "jobs"), (None, False))
         self.assertIn(str(self.root / "state/shop"), choose(self.shop).obstacle)
         (self.root / "state/shop/node").rmdir()
-        self.assertEqual(self.chosen(self.shop), ("blog:1", False))
+        self.assertNotIn("is not running", choose(self.shop).obstacle)
 
     def test_a_service_that_was_restarted_from_elsewhere_is_not_taken_for_stopped(self):
         self.start(self.shop, "shop:1")()
@@ -139,14 +162,6 @@ class ChoiceTests(ServiceTestCase):
         directory = self.root / os.fsdecode(b"caf\xe9 100%25")
         self.start(directory, "cafe:1", "cafe")
         self.assertEqual(choose(directory).cluster.directory, directory)
-
-    def test_a_program_warns_once_if_it_takes_the_node_of_another_service(self):
-        self.start(self.blog, "blog:1")
-        with TestCase().assertLogs("uring.client") as logs:
-            for directory in (self.blog, self.shop, self.shop):
-                self.assertEqual(self.client(directory).address, "blog:1")
-        (warning,) = logs.output
-        self.assertIn(f"blog:1 ({self.root}/state/blog)", warning)
 
     def test_a_client_is_created_without_its_token_file_and_in_a_deleted_directory(self):
         self.start(self.blog, "blog:1")

@@ -103,7 +103,7 @@ class NamedNodeTests(ServiceTestCase):
         record_service(self.shop, self.folder / "node")
         self.assertEqual(choose(self.shop / "jobs").cluster.endpoints, ("shop:1",))
         self.start(self.blog, "blog:1")
-        self.assertIn("2 services are running", choose(self.root).obstacle)
+        self.assertIn(f"URING_NODE_DIR={self.folder}", choose(self.root).obstacle)
 
     def test_a_wrong_path_is_explained(self):
         self.start_privately("shop:1")
@@ -112,7 +112,6 @@ class NamedNodeTests(ServiceTestCase):
         self.assertIn("Not a directory", choose_named(self.folder / "token").obstacle)
 
     def test_a_program_waits_for_its_directorys_first_start_but_not_for_data_that_has_moved(self):
-        self.start(self.blog, "blog:1")
         self.start(self.shop, "shop:1")()
         (self.folder / "node").rename(self.folder / "node.new")
         self.assertIn("start it", choose(self.shop).obstacle)

@@ -8,6 +8,7 @@ from itertools import count
 from unittest.mock import Mock, patch
 
 from tests.client.local_services import ServiceTestCase
+from uring.cli.exit_codes import Stop
 from uring.cli.one_machine import node
 from uring.cli.settings import Settings
 from uring.client.local_cluster import LocalSearch, announced, choose
@@ -25,9 +26,9 @@ class NeighborTests(ServiceTestCase):
         self.start(self.blog, "blog:1")
         (self.shop / "uring-node").mkdir()
         (self.shop / "uring-node/token").touch()
-        self.assertIsNotNone(choose(self.shop).cluster)
+        self.assertNotIn("is not running", choose(self.shop).obstacle)
         (self.shop / "uring-node/node").mkdir()
-        self.assertIsNone(choose(self.shop / "jobs").cluster)
+        self.assertIn("is not running", choose(self.shop / "jobs").obstacle)
         with announced(["shop:1"], self.blog / "../shop/uring-node", directory=self.blog):
             self.assertEqual(choose(self.shop).cluster.endpoints, ("shop:1",))
 
@@ -38,9 +39,12 @@ class NeighborTests(ServiceTestCase):
             self.assertEqual(choose(self.shop).cluster.endpoints, ("shop:1",))
             self.assertIn("use the one at shop:1", self.notice(self.shop))
 
-    def test_a_command_mentions_only_the_node_of_another_service(self):
+    def test_a_command_refuses_the_node_of_another_service(self):
         self.start(self.blog, "blog:1")
-        self.assertIn("another service, at blog:1", self.notice(self.root))
+        error = self.assertRaises(Stop, self.notice, self.root)
+        self.assertIn(f"URING_NODE_DIR={self.root}/state/blog", error.message)
+        with announced(["a:1", "b:1"], self.root / "trial/uring-data"):
+            self.assertEqual(self.notice(self.root), "")
         self.start(self.shop, "shop:1")
         self.assertEqual(self.notice(self.shop), "")
 

@@ -154,10 +154,10 @@ class Settings:
         found = self._choice.cluster
         if self._uses_named_node:
             return found
-        text = self._choice.warning
+        text = None
         if found is not None and self._choice.is_own:
             text = shared_directory_warning(found.directory)
-        elif found is not None and text is None and (number := len(local_cluster.clusters())) > 1:
+        elif found and (number := sum(not it.is_service for it in local_cluster.clusters())) > 1:
             text = (
                 f'{number} "uring up" clusters are running; using the one at '
                 f"{found.endpoints[0]} ({found.data})"

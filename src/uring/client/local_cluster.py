@@ -13,14 +13,12 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
-import logging
 import os
 import shlex
 import socket
 import stat
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote, unquote_to_bytes
@@ -377,6 +375,7 @@ def default_node() -> tuple[str, ...]:
 
 _IF_REFUSED = 'If its program refuses to start, put "uring up --" in front of this command'
 _UNREADABLE = "which this user cannot read (Permission denied); run as the service's user"
+_ONLY_SERVICES = 'no "uring up" was started in this directory, and only services run elsewhere'
 
 
 class Choice(NamedTuple):
@@ -385,16 +384,6 @@ class Choice(NamedTuple):
     """Whether the cluster is the named one, or belongs to the program's directory."""
     obstacle: str | None = None
     """Why the program must use no cluster at the moment, not even the default address."""
-
-    @property
-    def warning(self) -> str | None:
-        found = self.cluster
-        if found is None or self.is_own or not found.is_service:
-            return None
-        return (
-            f'no "uring up" was started in this directory; using the node of another service, at '
-            f"{found.endpoints[0]} ({found.data})"
-        )
 
 
 def choose_named(folder: Path) -> Choice:
@@ -452,16 +441,23 @@ def choose(directory: Path | None) -> Choice:
                 f"{_IF_REFUSED}"
             )
             return Choice(None, obstacle=obstacle)
-    return _choose_newest([it for it in found if Path(it.data).parent == directory] or found)
+    return _choose_elsewhere(found, directory)
 
 
-def _choose_newest(found: list[LocalCluster]) -> Choice:
-    services = sorted(each.data for each in found if each.is_service)
-    if len(services) < 2 or not found[0].is_service:
-        return Choice(found[0] if found else None)
+def _choose_elsewhere(found: list[LocalCluster], directory: Path | None) -> Choice:
+    """Never choose a service: an unrelated program would get its admin token, and run its jobs."""
+    services = [each for each in found if each.is_service]
+    development = [each for each in found if not each.is_service]
+    if development:
+        nearby = (each for each in development if Path(each.data).parent == directory)
+        return Choice(next(nearby, development[0]))
+    is_default_taken = any(DEFAULT_ENDPOINT in each.endpoints for each in services)
+    if not services or (not is_default_taken and default_node()):
+        return Choice(None)
+    folders = sorted(each.data for each in services)
     obstacle = (
-        f"{len(services)} services are running, and none was started in this directory; choose "
-        f"one with {' or '.join(map(assignment, services))}"
+        f'{_ONLY_SERVICES}.  For a cluster to experiment with, run "uring up".  To work on a '
+        f"service's data, set {' or '.join(map(assignment, folders))}"
     )
     return Choice(None, obstacle=obstacle)
 
@@ -511,8 +507,6 @@ class LocalSearch:
         self._is_settled = False
         choice = self._choose()
         self.destination = self._destination(choice.cluster)._replace(obstacle=choice.obstacle)
-        if choice.warning is not None:
-            _warn_once(f"{choice.warning}.  To choose a cluster, set URING_NODE_DIR.")
 
     def look_again(self) -> Destination:
         known = self.destination
@@ -538,7 +532,9 @@ class LocalSearch:
         choice = self._choose()
         if choice.obstacle is not None:
             return known._replace(obstacle=choice.obstacle)
-        return self._destination(choice.cluster) if choice.is_own else known
+        # Other directories' services are no reason to keep waiting once there is a cluster to use.
+        had_no_choice = (known.obstacle or "").startswith(_ONLY_SERVICES)
+        return self._destination(choice.cluster) if choice.is_own or had_no_choice else known
 
     def _follow(self, known: Destination) -> Destination:
         """Find the same data again, because services can swap their ports when they restart."""
@@ -566,8 +562,3 @@ def _stored_token(file: str | None) -> TokenSource:
         return TokenSource(file and read_token(file, file), file)
     except ValueError:  # the file is read again when the node asks for a token
         return TokenSource(None, file)
-
-
-@cache
-def _warn_once(text: str) -> None:
-    logging.getLogger("uring.client").warning(text)
