@@ -66,7 +66,8 @@ class SettingsFileTests(CommandTestCase):
     def test_forms(self):
         """The settings and the token can be saved in any form, with units and with ~."""
         tokens = saved_forms(TOKEN + "\n")
-        for name, data in saved_forms('timeout = "2m"\ntoken-file = "~/token"\n').items():
+        text = 'timeout = "2m"\ntoken-file = "~/token"\nendpoints = "a:1"\n'
+        for name, data in saved_forms(text).items():
             self.file.write_bytes(data)
             (self.home / "token").write_bytes(tokens[name])
             self.uring("get", "k")
@@ -76,7 +77,7 @@ class SettingsFileTests(CommandTestCase):
         """URING_SETTINGS names another file, whose paths can begin with its folder."""
         other = self.home / "admin.toml"
         self.assertIn("No such file", self.uring("get", "k", code=2, URING_SETTINGS=str(other)))
-        other.write_text('token-file = "${config_dir}/token"')
+        other.write_text('token-file = "${config_dir}/token"\nendpoints = "a:1"')
         (self.home / "token").write_text(TOKEN)
         self.uring("get", "k", URING_SETTINGS="~/admin.toml")
         self.assertEqual(self.token, TOKEN)
@@ -85,7 +86,7 @@ class SettingsFileTests(CommandTestCase):
         """The Python clients read their variables in the same way."""
         (self.home / "token").write_bytes(saved_forms(TOKEN + "\n")["UTF-16"])
         os.environ.update(URING_TOKEN_FILE="~/token", URING_TIMEOUT="1m")
-        found = configure(["a:1, https://b:2"], None, None, True, True, None, None)
+        found = configure(["http://a:1, https://b:2"], None, None, True, True, None, None)
         self.assertEqual((found.token, found.timeout), (TOKEN, 60))
         self.assertEqual(found.endpoints, ("a:1", "https://b:2"))
 
@@ -199,7 +200,7 @@ class TokenTests(CommandTestCase):
             self.assertEqual(self.sent(*words), "stored", words)
 
     def test_the_stored_token_is_not_sent_to_other_nodes(self):
-        for endpoints in ("a:1", "b:2", "c:1", "b:1,c:1"):
+        for endpoints in ("http://a:1", "http://b:2", "http://c:1", "b:1,http://c:1"):
             self.assertIsNone(self.sent("-e", endpoints), endpoints)
             self.assertIsNone(self.sent(URING_ENDPOINTS=endpoints), endpoints)
         self.assertIsNone(self.sent("-e", "https://c:1", "--ca=~/other.pem"))
@@ -207,9 +208,23 @@ class TokenTests(CommandTestCase):
         self.assertIsNone(self.sent("-e", "https://c:1"))
         self.assertIsNone(self.sent("-e", "https://c:1", URING_CA="~/ca.pem"))
 
-    def test_file_without_endpoints(self):
+    def test_a_file_without_endpoints_gives_its_token_only_to_nodes_that_its_ca_verifies(self):
         self.configure()
+        for address in ("c:1", "https://c:1", "http://c:1", "127.0.0.1:1"):
+            self.assertIsNone(self.sent("-e", address), address)
+        self.configure('ca = "~/ca.pem"')
         self.assertEqual(self.sent("-e", "c:1"), "stored")
+        self.assertIsNone(self.sent("-e", "http://c:1"))
+        self.assertIsNone(self.sent("-e", "c:1", "--ca=~/other.pem"))
+
+    def test_a_local_cluster_gets_its_own_token_unless_the_stored_one_is_for_it(self):
+        files = str(self.home / "ca.pem"), str(self.home / "option")
+        running = [local_cluster.LocalCluster(("https://127.0.0.1:1",), "/data", *files)]
+        self.patch(local_cluster, "clusters", lambda: running)
+        self.configure()
+        self.assertEqual(self.sent(), "option")
+        self.configure('ca = "~/copy.pem"')
+        self.assertEqual(self.sent(), "stored")
 
     def test_refusal_is_explained(self):
         async def look(client, key, **options):
@@ -217,7 +232,7 @@ class TokenTests(CommandTestCase):
 
         self.patch(KeyCalls, "look", look)
         code = exit_codes.code_of(Unauthorized(""))
-        self.assertIn("only to that file's", self.uring("get", "k", "-e", "c:1", code=code))
+        self.assertIn("only to that file's", self.uring("get", "k", "-e", "http://c:1", code=code))
         self.assertNotIn("only to that file's", self.uring("get", "k", code=code))
         self.assertIn("is empty", self.uring("get", "k", code=code, URING_TOKEN=""))
 

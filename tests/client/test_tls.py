@@ -12,10 +12,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from contrib.certificates import Authority
 from tests.selection import slow
 from tests.support.http import SiteTestCase
-from tests.support.waiting import TEST_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client import Client
 from uring.client.errors import TlsFailed, TlsNotSpoken, WrongCertificate
 from uring.client.tls import TlsTrust
+from uring.client.watches import watch
 from uring.errors import TlsRequired, UringError
 from uring.raft_node.peers.tls import ClientTls, Files
 from uring.server.shared_port import PeerOrHttpFactory
@@ -99,7 +100,17 @@ class SecureClientTests(SiteTestCase):
         address = f"localhost:{plain.getHost().port}"
         client = Client(f"https://{address}", timeout=NEVER)
         self.opened.append(client)
-        await self.refused(client, TlsNotSpoken, f"{address} does not speak TLS")
+        await self.refused(client, TlsNotSpoken, f"use http://{address}")
+
+    async def test_a_watch_raises_if_its_only_node_does_not_speak_tls(self) -> None:
+        self.patch(watch, "REJECTED_SECONDS", 0)
+        endpoint = TCP4ServerEndpoint(self.reactor, 0, interface="127.0.0.1")
+        plain: Any = await endpoint.listen(PeerOrHttpFactory(None, self.site, self.clock))
+        self.addCleanup(plain.stopListening)
+        client = Client(f"https://localhost:{plain.getHost().port}", ca=str(self.authority.path))
+        self.opened.append(client)
+        with self.assertRaises(TlsNotSpoken):
+            await client.watch().read(WAIT_SECONDS)
 
 
 class TrustTests(SynchronousTestCase):

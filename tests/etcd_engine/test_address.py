@@ -25,10 +25,25 @@ class AddressTests(SynchronousTestCase):
 
     def test_login(self):
         """The password is in a file, or in the address."""
-        self.assertEqual(parse("etcd://me@a:1?password-file=/p").login, Login("me", "", "/p"))
-        self.assertEqual(parse("etcd://me:p%2F@:w@a:1,b:2/x").login, Login("me", "p/@:w"))
+        self.assertEqual(parse("etcds://me@a:1?password-file=/p").login, Login("me", "", "/p"))
+        self.assertEqual(parse("etcds://me:p%2F@:w@a:1,b:2/x").login, Login("me", "p/@:w"))
         for wrong in ("me@a:1", "a:1?password-file=p", "me:w@a:1?password-file=p", ":w@a:1"):
-            self.assertRaises(ValueError, parse, f"etcd://{wrong}")
+            self.assertRaises(ValueError, parse, f"etcds://{wrong}")
+
+    def test_a_password_leaves_the_machine_unencrypted_only_with_etcd_plus_http(self):
+        for place in ("me:w@a:1", "me@127.0.0.1:1,[2001:db8::1]:1?password-file=p"):
+            self.assertIn(
+                "etcd+http://", str(self.assertRaises(ValueError, parse, f"etcd://{place}"))
+            )
+        self.assertEqual(parse("etcd+http://me:w@a:1").endpoints, ("a:1",))
+        self.assertEqual(parse("etcd://me:w@localhost:1").endpoints, ("localhost:1",))
+
+    def test_the_clients_ca_or_certificate_implies_tls(self):
+        for files in (("ca.pem", None), (None, ("c.pem", "c.key"))):
+            found = parse("etcd://a:1,[::1]:1").with_defaults(*files)
+            self.assertEqual(found.endpoints, ("https://a:1", "[::1]:1"))
+            self.assertEqual(parse("etcd+http://a:1").with_defaults(*files).endpoints, ("a:1",))
+        self.assertRaises(ValueError, parse, "etcd+http://a:1?ca=x")
 
     def test_password_is_not_shown(self):
         for wrong in (
@@ -40,6 +55,6 @@ class AddressTests(SynchronousTestCase):
         ):
             self.assertNotIn("secret", str(self.assertRaises(ValueError, parse, wrong)))
             self.assertNotIn("secret", without_password(wrong))
-        self.assertNotIn("secret", repr(parse("etcd://me:secret@a:1")))
+        self.assertNotIn("secret", repr(parse("etcds://me:secret@a:1")))
         self.assertEqual(without_password("etcd://me:12,3@a:1/x"), "etcd://me:***@a:1/x")
         self.assertEqual(without_password("etcd://a:1,b:2/x@y"), "etcd://a:1,b:2/x@y")

@@ -139,7 +139,7 @@ class ChannelTests(SynchronousTestCase):
 
     def test_login(self):
         """The client logs in again for each way in which etcd refuses a token."""
-        writing, member = self.begin("etcd://me:secret@a:1")
+        writing, member = self.begin("etcd+http://me:secret@a:1")
         member.answer(None, 9, "etcdserver: authentication is not enabled")
         self.assertNotIn("token", member.answer(None, 3, "etcdserver: user name is empty"))
         member.answer(m.AuthenticateResponse(HEADER, "first"))

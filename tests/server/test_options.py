@@ -240,6 +240,8 @@ class EngineTests(SynchronousTestCase):
         """The data can be in etcd; then options for nodes that store data are refused."""
         self.assertEqual(parse("--engine", "etcd://a:2379").engine, "etcd://a:2379")
         self.assertRaises(UsageError, parse, "--engine", "a:2379")
+        error = self.assertRaises(UsageError, parse, "--engine", "etcds://me:secret@a:2379")
+        self.assertIn("password-file=FILE", str(error))
         for words in (["-b"], ["-p", "a:1"], ["--backup-dir", "x"]):
             error = self.assertRaises(UsageError, parse, "--engine", "etcd://a:2379", *words)
             self.assertIn("--engine", str(error))

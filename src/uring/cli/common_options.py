@@ -10,6 +10,7 @@ from click.core import ParameterSource
 
 from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Source, names_node, parse_endpoints
+from uring.utils.runtime.endpoints import ETCD
 
 _PRECEDENCE = (
     ParameterSource.DEFAULT_MAP,
@@ -51,6 +52,8 @@ def _keep(context: click.Context, option: Any, value: Any) -> None:
         return
     if source is ParameterSource.DEFAULT_MAP and option.name == "endpoints" and names_node():
         return
+    if source is ParameterSource.COMMANDLINE and option.name == "endpoints":
+        _require_no_password(value)
     # Accept "table", which the first release used, as an alias for "text".
     if option.name == "output" and value == "table":
         value = "text"
@@ -59,6 +62,16 @@ def _keep(context: click.Context, option: Any, value: Any) -> None:
     if earlier is None or _PRECEDENCE.index(source) >= _PRECEDENCE.index(earlier.kind):
         setattr(context.obj, option.name, value)
         context.obj.sources[option.name] = Source(source, option.source(context))
+
+
+def _require_no_password(endpoints: tuple[str, ...]) -> None:
+    if endpoints[0].startswith(ETCD):
+        from uring.etcd_engine.address import require_no_password
+
+        try:
+            require_no_password(endpoints[0])
+        except ValueError as problem:
+            raise click.BadParameter(str(problem)) from None
 
 
 def _option(*names: str, **more: Any) -> click.Option:
@@ -71,9 +84,9 @@ OPTIONS = (
         type=Parsed("endpoints", parse_endpoints),
         show_envvar=True,
         metavar="HOST:PORT,...",
-        help="Nodes to connect to; list all, because no others are tried.  For TLS, use "
-        "https://HOST:PORT.  [default: the "
-        "cluster on this machine]",
+        help="Nodes to connect to; list all, because no others are tried.  With a token, CA or "
+        "certificate, HOST:PORT means TLS unless it is loopback.  To choose yourself, use "
+        "https://HOST:PORT or http://HOST:PORT.  [default: the cluster on this machine]",
     ),
     _option(
         "--ca",

@@ -21,13 +21,13 @@ from uring.cli.settings import Settings
 from uring.core.etcd_protocol import messages as m
 from uring.core.etcd_protocol.encoding import Message
 from uring.errors import Unauthorized, UringError
-from uring.etcd_engine.address import SCHEMES, EtcdAddress, Login, parse
+from uring.etcd_engine.address import SCHEMES, EtcdAddress, Login, parse, require_no_password
 from uring.etcd_engine.grpc import methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import Method, R
+from uring.utils.inputs.addresses import PLAIN, SECURE
 from uring.utils.runtime import threaded
-from uring.utils.runtime.endpoints import SECURE
 
 PAGE_KEYS = 100
 """The number of keys per page.  A whole page must fit in one transaction."""
@@ -46,6 +46,7 @@ class EtcdClient:
         self._attempt_seconds = settings.timeout / 2
         runtime = threaded.ThreadedRuntime(lambda each: each)
         try:
+            require_no_password(address)
             found = parse(address) if self.is_engine else _parse_plain(address)
             found = found.with_defaults(settings.ca, settings.certificate)
             found = evolve(found, login=login or found.login)
@@ -147,12 +148,12 @@ def _parse_plain(address: str) -> EtcdAddress:
     parts = place.split(",")
     if len({each.startswith(SECURE) for each in parts}) > 1:
         raise ValueError("use https:// for all endpoints of an address, or for none")
-    hosts = ",".join(
-        each.removeprefix(SECURE).removeprefix("http://").rstrip("/") for each in parts
-    )
+    hosts = ",".join(each.removeprefix(SECURE).removeprefix(PLAIN).rstrip("/") for each in parts)
     if "/" in hosts:
         raise ValueError("only etcd:// and etcds:// have a path; name other keys with PREFIX")
     scheme = "etcds://" if place.startswith(SECURE) else "etcd://"
+    if all(each.startswith(PLAIN) for each in parts):
+        scheme = "etcd+http://"
     return evolve(parse(f"{scheme}{hosts}{mark}{query}"), prefix=b"")
 
 

@@ -65,7 +65,7 @@ def probe_all(
     for level in range(depth + 1):
         probes = (_probe(settings, each, not level, brief) for each in addresses)
         results += threaded.run(gather(*probes))
-        addresses = _unknown_addresses(results)
+        addresses = list(map(settings.with_scheme, _unknown_addresses(results)))
     unique: dict[object, ProbeResult] = {}
     for each in results:
         is_closed = each.outcome == Outcome.UNAUTHORIZED and not each.named
@@ -259,7 +259,10 @@ def is_address(text: str) -> bool:
 
 
 def _unknown_addresses(results: Sequence[ProbeResult]) -> list[str]:
-    """Return the addresses that nodes have reported but that have not been probed yet."""
+    """Return the addresses that nodes have reported but that have not been probed yet.
+
+    Each has the scheme of the node that reported it.
+    """
     known = {plain(result.address) for result in results}
     found: dict[str, str] = {}
     for result in results:

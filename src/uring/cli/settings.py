@@ -21,12 +21,12 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
 from uring.cli.settings_file import Default
-from uring.utils.inputs.addresses import split_list
+from uring.utils.inputs.addresses import SECURE, split_list, with_scheme
 from uring.utils.inputs.environment import getenv
 from uring.utils.inputs.escaping import printable
 from uring.utils.inputs.files import InputError, read_pem
 from uring.utils.inputs.misspellings import mistaken_variables
-from uring.utils.runtime.endpoints import ETCD, SECURE, endpoint
+from uring.utils.runtime.endpoints import ETCD, endpoint, normalised
 
 if TYPE_CHECKING:
     from uring.client.local_cluster import Choice, LocalCluster
@@ -54,16 +54,18 @@ class TokenScope(NamedTuple):
     ca: str | None
     """The path of the cluster's CA certificate file."""
 
-    def includes(self, endpoint: str, trusted: str | None) -> bool:
-        """Return whether the token may be sent to ``endpoint``.
+    def includes(self, address: str, trusted: str | None) -> bool:
+        """Return whether the token may be sent to ``address``.
 
         ``trusted`` is the client's CA file.  If it holds only the cluster's own CA, even an
         unlisted TLS endpoint is allowed.  This is safe because the client sends the token only
         after verifying that this CA issued the server's certificate.
         """
-        if endpoint.lower() in map(str.lower, self.endpoints):
+        # An entry without a scheme implies TLS, but the user may still ask for its http:// form.
+        listed = {endpoint(each, tls).lower() for each in self.endpoints for tls in (True, False)}
+        if endpoint(address).lower() in listed:
             return True
-        if not (endpoint.startswith(SECURE) and self.ca and trusted):
+        if not (address.startswith(SECURE) and self.ca and trusted):
             return False
         try:
             return read_pem(trusted) == read_pem(self.ca)
@@ -75,7 +77,7 @@ class TokenScope(NamedTuple):
 class Settings:
     """The values of the common options, from the command line, the environment or a file."""
 
-    endpoints: tuple[str, ...] = ()
+    endpoints: tuple[str, ...] = field(default=(), repr=False)  # etcd's may have a password
     timeout: float = 10.0
     patience: float | None = None
     """Deprecated: how long to keep retrying.  If it is set, ``timeout`` applies to each attempt."""
@@ -85,12 +87,13 @@ class Settings:
     cert_file: str | None = None
     key_file: str | None = None
     token_file: str | None = None
-    defaults: Mapping[str, Default] = field(default_factory=dict, compare=False)
+    defaults: Mapping[str, Default] = field(default_factory=dict, compare=False, repr=False)
     """The option defaults from the settings file."""
     sources: dict[str, Source] = field(default_factory=dict, compare=False)
     """Where each explicitly set field got its value."""
     accepts_etcd: bool = field(default=False, compare=False)
     """Whether the command works directly against an etcd:// address, without a uring node."""
+    _has_withheld_token: bool = field(default=False, init=False, compare=False)
 
     @cached_property
     def nodes(self) -> tuple[str, ...]:
@@ -117,7 +120,22 @@ class Settings:
         found = self.endpoints or local_cluster.default_node()
         if not found:
             raise Stop(exit_codes.UNAVAILABLE, NO_CLUSTER)
-        return found
+        return found if _is_etcd(found) else tuple(map(self.with_scheme, found))
+
+    def with_scheme(self, address: str) -> str:
+        """Add the scheme that ``address`` implies with these credentials."""
+        return with_scheme(address, any((self.has_token, self.authority, self.cert_file)))
+
+    @property
+    def has_token(self) -> bool:
+        from uring.client.configuration import token_in_environment
+
+        return bool(self._token_origin()[0] or token_in_environment())
+
+    @property
+    def is_guess(self) -> bool:
+        """Whether :attr:`nodes` is the default address, where any program may be listening."""
+        return not self.endpoints and self._local is None
 
     def _warn_of_ignored_variables(self) -> None:
         """Warn if an environment variable meant to select a cluster is empty or misnamed."""
@@ -188,17 +206,24 @@ class Settings:
         if self.token_file is not None and source.kind is not ParameterSource.DEFAULT_MAP:
             return self.token_file, source.name, None
         if not has_token_variable():
+            local = self._local
             if self.token_file is not None and not self._uses_named_node:
-                return self.token_file, source.name, self._scope_of_settings_file()
-            if (local := self._local) and local.token_file:
+                scope = self._scope_of_settings_file()
+                if (
+                    local is None
+                    or local.token_file is None
+                    or scope.includes(local.endpoints[0], self.authority)
+                ):
+                    return self.token_file, source.name, scope
+            if local and local.token_file:
                 return local.token_file, local.token_file, TokenScope(local.endpoints, local.ca)
         return None, "URING_TOKEN", None
 
-    def _scope_of_settings_file(self) -> TokenScope | None:
+    def _scope_of_settings_file(self) -> TokenScope:
         listed = self.defaults.get("endpoints")
         ca = self.defaults.get("ca")
         if listed is None:
-            return None
+            return TokenScope((), ca.value if ca else None)
         try:
             return TokenScope(parse_endpoints(listed.value), ca.value if ca else None)
         except ValueError as problem:
@@ -211,14 +236,15 @@ class Settings:
 
     def why_no_token(self) -> str | None:
         """Explain why no token was sent although one seems to be configured, or return None."""
-        from uring.client.configuration import has_token_variable, token_in_environment
+        from uring.client.configuration import has_token_variable
 
-        if self.withholds_token(self.endpoints):
+        if self._has_withheld_token:
             return (
                 "The settings file's token is sent only to that file's endpoints and to nodes "
-                "that its ca verifies; for others, use --token-file or URING_TOKEN"
+                "that its ca verifies; add this node to its endpoints, or use --token-file or "
+                "URING_TOKEN"
             )
-        if has_token_variable() and not (self._token_origin()[0] or token_in_environment()):
+        if has_token_variable() and not self.has_token:
             return "URING_TOKEN or URING_TOKEN_FILE is empty; give it a value, or unset it"
         return None
 
@@ -232,6 +258,7 @@ class Settings:
         from uring.client.transport.requests import authorization
 
         if self.withholds_token(nodes):
+            self._has_withheld_token = True
             return None
         file, source, _ = self._token_origin()
         try:
@@ -280,6 +307,7 @@ class Settings:
         found = configure(
             nodes, seconds, None, retry, False, self.authority, token, cert=cert, key=key
         )
+        found = found._replace(is_guess=self.is_guess)
         if follows_node:  # it can restart on another port while "uring cron" keeps running
             from uring.client.local_cluster import LocalSearch
 
@@ -310,7 +338,7 @@ def parse_endpoints(given: str) -> tuple[str, ...]:
 
         parse(given)
         return (given,)
-    found = tuple(map(endpoint, split_list(given)))
+    found = tuple(map(normalised, split_list(given)))
     if not found:
         raise ValueError("name at least one node, as host:port")
     return found

@@ -50,6 +50,13 @@ class Configuration(NamedTuple):
     """The file that ``token`` came from.  It is read again when a node rejects the token."""
     locator: Locator | None = None
     """Finds the cluster if no endpoints were named.  The fields above have its first choice."""
+    is_guess: bool = False
+    """Whether nobody has named the endpoints.  Unless the locator finds a cluster, they are then
+    the default address, where any program may be listening."""
+
+    def __repr__(self) -> str:
+        """Hide the token and etcd's password, because error trackers record variables."""
+        return f"<Configuration for {'etcd' if self.etcd else ','.join(self.endpoints)}>"
 
     @property
     def token_source(self) -> TokenSource:
@@ -82,8 +89,8 @@ class Configuration(NamedTuple):
             return self._replace()
         if not (named := _variable("URING_ENDPOINTS")) and self.locator is not None:
             return self._replace()
-        nodes, etcd = _addresses(named)
-        return self._replace(endpoints=nodes, etcd=etcd, locator=None)
+        nodes, etcd = _addresses(named, any((self.token, self.ca, self.certificate)))
+        return self._replace(endpoints=nodes, etcd=etcd, locator=None, is_guess=not named)
 
 
 UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), None, None)
@@ -105,9 +112,14 @@ def configure(
 ) -> Configuration:
     """Build a Configuration from a client's arguments, or raise ValueError or TypeError."""
     named = endpoints or _variable("URING_ENDPOINTS")
-    nodes, etcd = _addresses(named)
     if not named:
         _warn_of_mistaken_variables()
+    ca = _authorities(ca)
+    own_token = _default_token() if token is None else TokenSource(token)
+    token, token_file = own_token or TokenSource()
+    authorization(token)
+    certificate = _certificate(cert, key)
+    nodes, etcd = _addresses(named, any((token, ca, certificate)))
     timeout = _timeout(timeout)
     if attempt_timeout is not None:
         attempt_timeout = check_seconds("attempt_timeout", attempt_timeout, _TIMEOUT_SECONDS_MIN)
@@ -120,16 +132,6 @@ def configure(
         text = "patience and repeat are deprecated; use timeout, attempt_timeout and retry"
         warnings.warn(text, DeprecationWarning, stacklevel=3)
         limits = patient_limits(timeout, patience or 0.0, bool(repeat), len(nodes))
-    ca = os.fspath(ca) if ca is not None else getenv("URING_CA")
-    if ca is not None:
-        from uring.utils.runtime.tls_contexts import authorities
-
-        authorities(ca)
-        ca = os.path.abspath(expand(ca))  # the file is reread later, possibly after a chdir
-    own_token = _default_token() if token is None else TokenSource(token)
-    token, token_file = own_token or TokenSource()
-    authorization(token)
-    certificate = _certificate(cert, key)
     configuration = Configuration(
         nodes,
         etcd,
@@ -141,8 +143,19 @@ def configure(
         follows_tests=not endpoints,
         token_file=token_file,
         locator=None if named else _locator(ca, own_token),
+        is_guess=not named,
     )
     return configuration.located()
+
+
+def _authorities(given: Any) -> str | None:
+    ca = os.fspath(given) if given is not None else getenv("URING_CA")
+    if ca is None:
+        return None
+    from uring.utils.runtime.tls_contexts import authorities
+
+    authorities(ca)
+    return os.path.abspath(expand(ca))  # the file is reread later, possibly after a chdir
 
 
 def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
@@ -183,7 +196,7 @@ def _warn_of_mistaken_variables() -> None:
         logging.getLogger("uring.client").warning(warning)
 
 
-def _addresses(given: Sequence[Any]) -> tuple[tuple[str, ...], str | None]:
+def _addresses(given: Sequence[Any], has_credentials: bool) -> tuple[tuple[str, ...], str | None]:
     """Parse the given addresses into a tuple of node endpoints and an etcd address or None."""
     if not given:
         return (DEFAULT_ENDPOINT,), None
@@ -192,7 +205,7 @@ def _addresses(given: Sequence[Any]) -> tuple[tuple[str, ...], str | None]:
             raise ValueError("specify one address for etcd: etcd://HOST:PORT,HOST:PORT")
         return (DEFAULT_ENDPOINT,), given[0]
     texts = [part for each in given for part in _split(each)]
-    return tuple(map(endpoint, texts or [""])), None
+    return tuple(endpoint(each, has_credentials) for each in texts or [""]), None
 
 
 def _split(given: Any) -> list[Any]:

@@ -228,6 +228,7 @@ class Context:
             self._http,
             locator=given.locator,
             certificate=given.certificate,
+            is_guess=given.is_guess,
         )
 
     def _forget_ended_loops(self) -> None:

@@ -8,11 +8,12 @@ from urllib.parse import parse_qsl, unquote
 
 from attrs import evolve, field, frozen
 
+from uring.utils.inputs.addresses import PLAIN, SECURE
 from uring.utils.inputs.files import expand, read_secret
-from uring.utils.runtime.endpoints import SECURE, endpoint
+from uring.utils.runtime.endpoints import endpoint, normalised
 
-SCHEMES = {"etcd://": "", "etcds://": SECURE}
-"""Maps each URL scheme to the string that is prepended to its endpoints.  ``etcds://`` is TLS."""
+SCHEMES = {"etcd://": "", "etcds://": SECURE, "etcd+http://": PLAIN}
+"""Maps each URL scheme to the scheme of its members.  ``etcd://`` leaves it to the credentials."""
 DEFAULT_PREFIX = "/uring/"
 _FILES = ("ca", "cert", "key", "password-file")
 _PASSWORD = re.compile(r"(?<=://)([^:@/?\[]*):(?:[^/?]*|(?![0-9]+[,/?]).*)@", re.DOTALL)
@@ -39,8 +40,8 @@ class Login:
 
 @frozen
 class EtcdAddress:
-    endpoints: tuple[str, ...]
-    """The members' endpoints, normalized by :func:`uring.utils.runtime.endpoints.endpoint`."""
+    members: tuple[str, ...]
+    """The members' addresses, with a scheme only if the user has chosen one."""
     prefix: bytes
     """The prefix of all of uring's keys in etcd."""
     ca: str | None = None
@@ -48,6 +49,12 @@ class EtcdAddress:
     certificate: tuple[str, str] | None = None
     """The paths of the client certificate and its private key, if etcd requires one."""
     login: Login | None = None
+
+    @property
+    def endpoints(self) -> tuple[str, ...]:
+        """The members' addresses, in the form that connections take."""
+        has_credentials = any((self.login, self.ca, self.certificate))
+        return tuple(endpoint(each, has_credentials) for each in self.members)
 
     def with_defaults(self, ca: str | None, certificate: tuple[str, str] | None) -> EtcdAddress:
         """Return a copy that uses ``ca`` and ``certificate`` where the address specifies none."""
@@ -71,15 +78,31 @@ def parse(text: str) -> EtcdAddress:
     user, _, hosts = authority.rpartition("@")
     if not user and _PASSWORD.search(text):
         raise ValueError("in a password, write %2F for / and %3F for ?, or use password-file=FILE")
-    endpoints = tuple(endpoint(SCHEMES[scheme] + host) for host in hosts.split(","))
+    members = tuple(normalised(SCHEMES[scheme] + host) for host in hosts.split(","))
     prefix = f"/{unquote(path).strip('/')}/" if path.strip("/") else DEFAULT_PREFIX
     ca, cert, key, password_file = _files(query)
-    if (ca or cert or key) and not SCHEMES[scheme]:
+    if (ca or cert or key) and SCHEMES[scheme] != SECURE:
         raise ValueError("ca, cert and key are files for TLS: write etcds:// or https://")
     if (cert is None) != (key is None):
         raise ValueError("a certificate needs its key: write cert=FILE&key=FILE")
     certificate = None if cert is None or key is None else (cert, key)
-    return EtcdAddress(endpoints, prefix.encode(), ca, certificate, _login(user, password_file))
+    found = EtcdAddress(members, prefix.encode(), ca, certificate, _login(user, password_file))
+    # Do not merely try TLS, because an --engine process would start, and never become ready.
+    if not SCHEMES[scheme] and found.endpoints != members:
+        raise ValueError(
+            "the password would cross the network unencrypted: for TLS, write etcds:// (or "
+            "https:// for uring copy); to accept that, write etcd+http:// (or http://)"
+        )
+    return found
+
+
+def require_no_password(argument: str) -> None:
+    """Raise ValueError if an address on a command line has a password."""
+    if _PASSWORD.search(argument if "://" in argument else f"://{argument}"):
+        raise ValueError(
+            "every local user can read a password on a command line; put it in a file, and write "
+            "NAME@HOST:PORT?password-file=FILE after the scheme"
+        )
 
 
 def without_password(text: str) -> str:

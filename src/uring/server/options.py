@@ -184,6 +184,15 @@ _OPTIONS = {
 """Maps each Settings field to its option: (name, short name, default, help, bounds)."""
 
 
+def _require_no_password(engine: str) -> None:
+    from uring.etcd_engine.address import require_no_password
+
+    try:
+        require_no_password(engine)
+    except ValueError as problem:
+        raise usage.UsageError(f"--engine: {problem}") from None
+
+
 def _with_source(problem: str, configured: Sequence[Argument]) -> str:
     """Prefix an error message with the place where the invalid option was set.
 
@@ -256,6 +265,8 @@ class Options(usage.Options):
             configured = arguments(self.configurable(), names, os.environ, file)
         except InputError as problem:
             raise usage.UsageError(str(problem)) from None
+        if "engine" in names:
+            _require_no_password(names["engine"])
         self.warnings += unknown_variables(os.environ).values()
         self.words = [*(each.word for each in configured), *given]
         try:

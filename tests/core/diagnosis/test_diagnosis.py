@@ -377,7 +377,7 @@ class AddressTests(SynchronousTestCase):
         """The advice has the right scheme and options."""
         for code, advice in (
             ("tls_required", "-e https://10.0.0.1:8080"),
-            ("tls_not_spoken", "-e 10.0.0.1:8080"),
+            ("tls_not_spoken", "-e http://10.0.0.1:8080"),
             ("tls_failed", "--ca FILE"),
             ("wrong_certificate", "subjectAltName"),
         ):

@@ -94,7 +94,8 @@ class NodeTests(SynchronousTestCase):
             asked = [address(2), address(3)]
             (found,) = told(own, line(2), gone(3), leader=None, role="NonMember", ask=asked)
             self.assertEqual(found.kind, Kind.NOT_A_MEMBER)
-            add = f"uring -e {address(2)},{address(3)} members add 1 {address(1)}  # only if"
+            others = f"http://{address(2)},http://{address(3)}"
+            add = f"uring -e {others} members add 1 {address(1)}  # only if"
             self.assertIn(add, found.next[0])
 
     def test_added_incompletely(self) -> None:
@@ -107,7 +108,7 @@ class NodeTests(SynchronousTestCase):
         """A node that has met members is to be added, and must not found a cluster of its own."""
         own = line(1, age=0.0, member=False, voter=False)
         (found,) = told(own, cluster=None, leader=None, ask=[address(2)])
-        self.assertEqual(found.next, (f"uring -e {address(2)} members add 1 {address(1)}",))
+        self.assertEqual(found.next, (f"uring -e http://{address(2)} members add 1 {address(1)}",))
         self.assertNotIn("--bootstrap", " ".join(found.next))
 
     def test_clocks(self) -> None:

@@ -28,6 +28,7 @@ from uring.client.wrappers import core_of
 from uring.errors import UringError
 from uring.utils.runtime import threaded
 from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.endpoints import endpoint
 
 PREFIX = "uring-bench/"
 SECONDS = 10.0
@@ -101,6 +102,8 @@ def bench(
         settings.timeout,
     )
     nodes = settings.nodes
+    if settings.is_guess:
+        client.status()  # unlike the load's connections, the client first checks who is there
     starts = [number % len(nodes) for number in range(clients)]
     everybody = [_client(load.runtime, settings, nodes[at:] + nodes[:at]) for at in starts]
     try:
@@ -122,7 +125,7 @@ def _requests(prefix: str, keys: int, value: str, reads: float) -> Iterator[Requ
 def _client(runtime: Runtime, settings: Settings, nodes: Sequence[str]) -> Connect:
     network = runtime.network(settings.authority, settings.certificate)
     headers = authorization(settings.token_for(nodes))
-    endpoints = cycle(nodes)
+    endpoints = cycle(map(endpoint, nodes))
 
     async def connect(timeout: float) -> LoadConnection:
         connection = WebSocketConnection(runtime, next(endpoints))

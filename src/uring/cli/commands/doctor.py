@@ -19,6 +19,7 @@ from uring.core.diagnosis.cluster_view import ClusterView
 from uring.core.diagnosis.diagnose import diagnose
 from uring.core.diagnosis.findings import Finding, ordered
 from uring.core.diagnosis.procfs import Machine
+from uring.utils.inputs.addresses import PLAIN, with_scheme
 
 AGAIN_SECONDS = 1.5
 """The delay between rounds of probes.
@@ -71,7 +72,7 @@ def doctor(
             raise
         show_diagnosis(settings, ClusterView([]), refusals)
         raise Stop(exit_codes.FINDINGS) from None
-    named += endpoints(node) if node is not None else []
+    named += [_reach(settings, each) for each in endpoints(node)] if node is not None else []
     view, findings = examine(settings, named, None if node is None else LocalNode(node, Machine()))
     if not (settings.endpoints or node or view.clusters):
         # "uring up" keeps the node's port open until its command has stopped.
@@ -79,6 +80,16 @@ def doctor(
     show_diagnosis(settings, view, findings)
     if findings:
         raise Stop(exit_codes.FINDINGS)
+
+
+def _reach(settings: Settings, address: str) -> str:
+    """Add a scheme to an address from a node's options, which lacks one if the node has no TLS.
+
+    Those options are no consent to send a token unencrypted, but an endpoint with http:// is.
+    """
+    allows_plain = any(each.startswith(PLAIN) for each in settings.endpoints)
+    sends_token = settings.has_token and not settings.withholds_token([address])
+    return with_scheme(address, sends_token and not allows_plain)
 
 
 def examine(

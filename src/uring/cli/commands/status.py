@@ -13,6 +13,7 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.errors import UringError
+from uring.utils.inputs.addresses import PLAIN
 
 _FIELDS = (
     *("id", "role", "term", "leader", "last_index", "commit_index", "applied_index"),
@@ -26,9 +27,10 @@ def status(client: Client, settings: Settings) -> None:
     """Show the status of the nodes given with --endpoint, or else of the local cluster."""
     found: dict[str, Any] = {}
     problems = []
-    for endpoint in settings.nodes:
+    for address in settings.nodes:
+        endpoint = address.removeprefix(PLAIN)
         try:
-            with settings.blocking_client(endpoint, retry=False) as node:
+            with settings.blocking_client(address, retry=False) as node:
                 found[endpoint] = state = node.status()
             if state.get("faults"):
                 problems.append(f"{endpoint}: {'; '.join(state['faults'])}")

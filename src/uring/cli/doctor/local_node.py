@@ -18,7 +18,6 @@ from twisted.python.usage import UsageError
 from uring.cli.local_cluster.cluster import PortTaken, require_free
 from uring.cli.node_probe import is_address
 from uring.core.diagnosis.cluster_view import (
-    SECURE,
     Cluster,
     ClusterView,
     MemberView,
@@ -48,6 +47,7 @@ from uring.server.replaced_files import require_original
 from uring.server.security import secure
 from uring.server.start_command import twist_uring
 from uring.server.startup_checks import conversion_problem
+from uring.utils.inputs.addresses import SECURE
 from uring.utils.inputs.files import exists
 
 INODES_MIN = 100

@@ -32,13 +32,17 @@ def prepare(runtime: Runtime, given: Configuration) -> Callable[[], EtcdTranspor
 
     Raises ValueError if the etcd address is invalid.
     """
-    assert given.etcd is not None
-    address = parse(given.etcd).with_defaults(given.ca, given.certificate)
+    address = address_of(given)
     if address.ca or address.certificate:
         authorities(address.ca, address.certificate)
     if address.login is not None:
         address.login.read_password()
     return partial(EtcdTransport, runtime, address, given)
+
+
+def address_of(given: Configuration) -> EtcdAddress:
+    assert given.etcd is not None
+    return parse(given.etcd).with_defaults(given.ca, given.certificate)
 
 
 class EtcdTransport(failover.Transport):

@@ -84,10 +84,12 @@ class Client(BaseClient):
     Releasing and closing still work, but finish in the background.
 
     :param endpoints: The nodes' addresses, as separate arguments or one comma-separated string.
-        Each address is ``host:port``, or ``https://host:port`` for TLS.  A DNS name can resolve to
-        several nodes.  Pass ``etcd://host:port,host:port`` to use an etcd cluster instead of uring
-        nodes, which needs the full uring package.  Defaults to ``URING_ENDPOINTS``, then the node
-        in ``URING_NODE_DIR``, then the local ``uring up`` cluster, then 127.0.0.1:8080.
+        Each address is ``https://host:port``, ``http://host:port`` or ``host:port``.  The last form
+        uses TLS if the client has a token, CA or certificate, unless the host is loopback.  A DNS
+        name can resolve to several nodes.  Pass ``etcd://host:port,host:port`` to use an etcd
+        cluster instead of uring nodes, which needs the full uring package.  Defaults to
+        ``URING_ENDPOINTS``, then the node in ``URING_NODE_DIR``, then the local ``uring up``
+        cluster, then 127.0.0.1:8080.
     :param timeout: The time limit for each call in seconds, including retries.  Defaults to
         ``URING_TIMEOUT``, or 10.
     :param attempt_timeout: How many seconds to wait for one node before trying another.  Defaults

@@ -7,7 +7,7 @@ from functools import partial
 from typing import NamedTuple
 
 from uring.client.transport.keepalive import Liveness
-from uring.client.transport.rest import RestConnections
+from uring.client.transport.rest import RestConnections, require_uring
 from uring.client.transport.websocket_connection import STAMPED, UNSTAMPED, SharedWebSocket
 from uring.client.transport.websocket_frames import NoWebSocket
 from uring.core.recipes.known_cluster import REPLACED, KnownCluster
@@ -76,6 +76,8 @@ class Plan(NamedTuple):
     delay: float
     timeout: float
     """The timeout for each address, in seconds."""
+    asks_name: bool = False
+    """Whether the server must first say that it is uring."""
 
 
 class Finder:
@@ -148,6 +150,8 @@ class Finder:
         async def at_address(endpoint: str, route: Route, has_choice: bool) -> Node:
             node = Node(self._runtime, endpoint, route, self._on_change)
             try:
+                if plan.asks_name:
+                    await self._ask_name(endpoint, route, plan.timeout)
                 if plan.needs_websocket and not self.needs_rest(endpoint):
                     node.connection = await self._open(node, plan.timeout)
                 if node.connection is None and has_choice:
@@ -160,6 +164,15 @@ class Finder:
         first_of = partial(race, self._runtime, delay=plan.delay, discard=Node.retire, repeat=True)
         found: Node = await first_of([partial(at_endpoint, each) for each in plan.endpoints])
         return found
+
+    async def _ask_name(self, endpoint: str, route: Route, timeout: float) -> None:
+        from uring.utils.runtime.http import HttpClient  # lazy: most programs use no HTTP
+
+        http = HttpClient(self._runtime, route)
+        try:
+            await require_uring(http, endpoint, timeout)
+        finally:
+            http.close_idle()
 
     async def _open(self, node: Node, timeout: float) -> SharedWebSocket | None:
         """Open a WebSocket to ``node``, or return None if commands must use REST instead.

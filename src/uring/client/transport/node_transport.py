@@ -48,6 +48,9 @@ class NodeTransport(Transport):
 
     If ``locator`` is given, it is asked for the endpoints, the token and the CA before each search
     for a node.  ``certificate`` is the client's own, for the network with another CA.
+
+    If ``is_guess`` is True and no locator knows the server, it gets the token only after it has
+    said that it is uring.
     """
 
     def __init__(
@@ -61,12 +64,14 @@ class NodeTransport(Transport):
         cluster: KnownCluster | None = None,
         locator: Locator | None = None,
         certificate: tuple[str, str] | None = None,
+        is_guess: bool = False,
     ) -> None:
         super().__init__(runtime, endpoints, limits, token, cluster)
         self._http = http
         self._use_network(network)
         self._locator = locator
         self._certificate = certificate
+        self._is_guess = is_guess
         self._destination: Destination | None = None
         self._node: Node | None = None
         self._searches: dict[bool, _Search] = {}
@@ -90,6 +95,11 @@ class NodeTransport(Transport):
 
     def _headers(self) -> dict[str, str]:
         return {**self._authorization, HEADER: str(self.cluster.expectation)}
+
+    @property
+    def _asks_name(self) -> bool:
+        is_announced = self._destination is not None and self._destination.data is not None
+        return self._is_guess and not is_announced and bool(self._authorization)
 
     def cluster_replaced(self) -> None:
         super().cluster_replaced()
@@ -161,6 +171,8 @@ class NodeTransport(Transport):
         self.reload_token()
         node = await self._require_node(False, timeout)
         socket = WebSocket(self._runtime, on_text, on_close)
+        if self._http is not None and self._asks_name:
+            await rest.require_uring(self._http, self.endpoint, timeout)
         route = self._network if node is None else node.route
         endpoint = self.endpoint
         generation = self.cluster.generation
@@ -224,6 +236,7 @@ class NodeTransport(Transport):
             cluster=self.cluster,
             locator=self._locator,
             certificate=self._certificate,
+            is_guess=self._is_guess,
         )
 
     def _ask_spare(self, command: Sendable, limits: Limits) -> Awaitable[Answer]:
@@ -262,10 +275,12 @@ class NodeTransport(Transport):
         if request is None:
             return Answer(0, NotSupported.status, None)
         if self._http is not None:
-            if self._locator is not None and (self.outage or not self.has_reached_cluster):
+            if self._is_guess and (self.outage or not self.has_reached_cluster):
                 if obstacle := self._relocate():
                     raise obstacle
                 endpoint = self.endpoint
+                if self._asks_name:
+                    await rest.require_uring(self._http, endpoint, limit)
             return await rest.send(self._http, endpoint, request, self._headers(), limit, write)
         assert self._node is not None
         self._node.rest.closes_when_idle |= self._closes_when_idle
@@ -365,7 +380,8 @@ class NodeTransport(Transport):
         if is_replacement:
             endpoints.append(endpoints.pop(0))
             self._network.rotate()
-        plan = Plan(endpoints, needs_websocket, is_replacement, min(delay, seconds), seconds)
+        delay = min(delay, seconds)
+        plan = Plan(endpoints, needs_websocket, is_replacement, delay, seconds, self._asks_name)
         failures: dict[str, UringError] = {}
         finding = self._runtime.start(self._adopt_first(plan, failures))
         search = self._searches[needs_websocket] = _Search(finding, failures)

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 from uring.client.transport.keepalive import LATE_SECONDS, QUIET_SECONDS, Liveness
 from uring.client.transport.requests import Answer, Request
 from uring.core.recipes.known_cluster import HEADER
-from uring.errors import Unavailable
+from uring.errors import TlsRequired, Unavailable
 from uring.utils.runtime.base import Cancellable, Runtime, Task
+from uring.utils.runtime.errors import Unreachable
 from uring.utils.runtime.network import CONNECT_SECONDS, Http, NoResponse, Route
 
 if TYPE_CHECKING:
@@ -44,6 +45,17 @@ async def send(
     return Answer.of(
         response.status, response.body, response.header("ETag"), response.header(HEADER)
     )
+
+
+async def require_uring(http: Http, endpoint: str, limit: float) -> None:
+    """Ask the server for its name, without a token.  Raises UringError unless it is uring."""
+    answer = await send(http, endpoint, Request("GET", "/"), {}, limit)
+    found = answer.data if isinstance(answer.data, Mapping) else {}
+    if found.get("name") == "uring":
+        return
+    if "code" in found and isinstance(refusal := answer.exception(), TlsRequired | Unavailable):
+        raise refusal
+    raise Unreachable(f"{endpoint} (another program listens there, so the token was not sent)")
 
 
 class RestConnections:

@@ -14,6 +14,10 @@ class TokenSource(NamedTuple):
     file: str | None = None
     """The file that ``token`` was read from, if any."""
 
+    def __repr__(self) -> str:
+        """Hide the token, because error trackers record the variables of a traceback."""
+        return f"TokenSource(token={self.token and '***'!r}, file={self.file!r})"
+
     def headers(self) -> dict[str, str]:
         """Return the Authorization header for the token that the file has now."""
         if self.file is not None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias
 from attrs import define, field, frozen
 
 from uring.client.calls.values import Value, from_json, key_from_json
-from uring.client.errors import InvalidValue, error_from
+from uring.client.errors import InvalidValue, TlsNotSpoken, error_from
 from uring.client.results import Item, parse_item
 from uring.client.transport.requests import Feed
 from uring.client.watches.sources import open_watch
@@ -308,6 +308,8 @@ class Watch(Subscription[News]):
         except Unavailable as error:
             self._context.runtime.log.debug("moving a watch to another node: {error}", error=error)
             self._failure = error
+            if isinstance(error, TlsNotSpoken) and not self._context.transport.has_reached_cluster:
+                self._rejection = error  # the address is wrong, so waiting would hide that
         except UringError as error:
             self._rejection = error
             self._failure = error

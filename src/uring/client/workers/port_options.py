@@ -89,14 +89,21 @@ def _is_wildcard(host: str) -> bool:
     return False
 
 
+def _endpoints(configuration: Configuration) -> tuple[str, ...]:
+    if configuration.etcd is None:
+        return configuration.endpoints
+    from uring.client.etcd.transport import address_of  # lazy: the client's wheel lacks it
+
+    return address_of(configuration).endpoints
+
+
 def _certificate(
     configuration: Configuration, terms: Terms, cert: Any, key: Any, plaintext: bool, host: str
 ) -> tuple[str, str] | None:
     if cert is not None and plaintext:
         raise InvalidValue("pass either cert or plaintext=True, not both")
     if cert is None and key is None:
-        addresses = [configuration.etcd] if configuration.etcd else configuration.endpoints
-        if not plaintext and any(each.startswith((SECURE, "etcds://")) for each in addresses):
+        if not plaintext and any(each.startswith(SECURE) for each in _endpoints(configuration)):
             raise InvalidValue(
                 f"the cluster uses TLS, but {terms.traffic} would send your data unencrypted; pass "
                 f"this worker's certificate as cert= and {terms.key_option}=, or accept that with "

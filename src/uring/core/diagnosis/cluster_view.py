@@ -16,9 +16,7 @@ from attrs import define, field, frozen
 
 from uring.core.diagnosis.procfs import Process
 from uring.core.recipes.problems import ProcessProblems
-
-SECURE = "https://"
-"""The address prefix of nodes that use TLS."""
+from uring.utils.inputs.addresses import PLAIN, SECURE, with_scheme
 
 
 class Outcome(StrEnum):
@@ -122,8 +120,12 @@ class ProbeResult:
 
     @property
     def scheme(self) -> str:
-        """The URL scheme for endpoints in this node's cluster: "https://", or "" without TLS."""
-        return SECURE if self.address.startswith(SECURE) else ""
+        """The scheme that the addresses which this node reports inherit, or "" if it has none."""
+        return next((each for each in (SECURE, PLAIN) if self.address.startswith(each)), "")
+
+    def endpoint_at(self, address: str) -> str:
+        """Return how a suggested command names another node of this node's cluster."""
+        return with_scheme(self.scheme + address, has_credentials=False)
 
     @property
     def has_diverged(self) -> bool:
@@ -150,8 +152,8 @@ class ProbeResult:
 
 
 def plain(address: str) -> str:
-    """Return the address without "https://"."""
-    return address.removeprefix(SECURE)
+    """Return the address without its scheme."""
+    return address.removeprefix(SECURE).removeprefix(PLAIN)
 
 
 @frozen

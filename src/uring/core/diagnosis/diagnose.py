@@ -29,6 +29,7 @@ from uring.core.diagnosis.peer_authentication import check_peer_authentication
 from uring.core.diagnosis.rejected_nodes import RefusedNodes
 from uring.core.recipes.problems import ProcessProblems
 from uring.errors import TlsRequired
+from uring.utils.inputs.addresses import with_scheme
 
 CLOCK_SECONDS = 2.0
 """Clock skew above this is reported, because it affects certificates, logs and due times."""
@@ -113,7 +114,7 @@ def diagnose_from_node(
     if status.get("role") == "NonMember" and status.get("cluster") and has_state:
         return [_removed(status, str(own.get("address", "")), scheme)]
     result = ProbeResult(
-        scheme + str(own.get("address", "")),
+        with_scheme(scheme + str(own.get("address", "")), has_credentials=False),
         named=True,
         status=status,
         nodes=tuple(nodes),
@@ -136,7 +137,7 @@ def _removed(status: Mapping[str, Any], address: str, scheme: str) -> Finding:
     No other checks run on such a node, because its view of the members is out of date.
     """
     node_id = status["id"]
-    members = ",".join(scheme + each for each in status["ask"])
+    members = ",".join(with_scheme(scheme + each, has_credentials=False) for each in status["ask"])
     purpose = "only if it should rejoin; otherwise stop it"
     return Finding(
         Kind.NOT_A_MEMBER,
@@ -244,7 +245,7 @@ def _tls_advice(result: ProbeResult) -> str:
     if result.code == TlsRequired.code:
         return f"uring -e https://{where} --ca FILE doctor"
     if result.code == "tls_not_spoken":
-        return f"uring -e {where} doctor  # it does not speak TLS"
+        return f"uring -e http://{where} doctor  # this sends any token unencrypted"
     if result.code == "certificate_not_valid_yet":
         return "timedatectl status  # here, and on the machine that has issued the certificate"
     if result.code == "own_certificate_expired":

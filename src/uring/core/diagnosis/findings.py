@@ -11,6 +11,7 @@ from attrs import field, frozen
 
 from uring.core.diagnosis.cluster_view import Cluster, MemberView, ProbeResult, plain
 from uring.core.diagnosis.procfs import Process
+from uring.utils.inputs.addresses import SECURE
 
 RENEW = (
     "uring init --renew  # run next to uring-cluster, or pass --dir; if uring init did not "
@@ -158,7 +159,7 @@ def curl(seen: ProbeResult, address: str, path: str) -> str:
     The command skips certificate verification, which is safe because it sends no secret.
     """
     url = shlex.quote(f"{seen.scheme or 'http://'}{address}/{path}")
-    return f"curl -v{'k' if seen.scheme else ''} {url}"
+    return f"curl -v{'k' if seen.scheme == SECURE else ''} {url}"
 
 
 def check_connection(cluster: Cluster, member: MemberView) -> str:

@@ -61,7 +61,7 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
     ]
     if len(unknown) >= cluster.quorum:
         text += f" through node {cluster.contact.id}; the others may continue without it"
-        others = ",".join(cluster.contact.scheme + member.address for member in unknown)
+        others = ",".join(cluster.contact.endpoint_at(member.address) for member in unknown)
         question = "from another machine: do they have a leader?"
         advice.insert(0, f"uring -e {others} doctor  # {question}")
     reasons = [

@@ -159,7 +159,7 @@ class RefusedNodes:
         advice = (
             remount,
             f"remove --peer {peer} from the node at {own}, or --peer {own} from the node at {peer}",
-            f"uring -e {result.scheme}{first},{result.scheme}{second} status",
+            f"uring -e {result.endpoint_at(first)},{result.endpoint_at(second)} status",
         )
         evidence = f"at {own}: {problem.reason}"
         self._add(Kind.WRONG_CLUSTER, f"{first} and {second}", text, [evidence], advice)
@@ -248,7 +248,7 @@ class RefusedNodes:
             self._other_directory(cluster, member, result.advertised, problem.reason, why)
         else:
             text = "it has restarted without its data, or another node has the same ID"
-            advice = f"uring -e {result.scheme}{problem.address} doctor"
+            advice = f"uring -e {result.endpoint_at(problem.address)} doctor"
             advice += f"  # whether node {result.id} runs elsewhere"
             self._add(Kind.WIPED, name, text, [why], [advice])
 
@@ -263,7 +263,7 @@ class RefusedNodes:
             elif result.status.get("connected"):
                 del advice[0]
         elif members := result.status.get("ask"):
-            advice = [f"uring -e {result.scheme}{members[0]} {add}"]
+            advice = [f"uring -e {result.endpoint_at(members[0])} {add}"]
         elif "bootstrap" in (result.status.get("fault_codes") or ()):
             advice = [str(result.status.get("unavailable"))]
         elif result.problems:

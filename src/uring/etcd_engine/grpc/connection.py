@@ -15,7 +15,7 @@ from uring.core.etcd_protocol.http2_frames import NUMBER, frame
 from uring.etcd_engine.grpc.errors import CallFailed, Kind
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
 from uring.utils.runtime.endpoints import SECURE, host_and_port
-from uring.utils.runtime.errors import TlsFailed, Unreachable, standard_tls_failure
+from uring.utils.runtime.errors import TlsFailed, TlsNotSpoken, Unreachable, standard_tls_failure
 from uring.utils.runtime.network import Network, Receiver, Stream
 from uring.utils.runtime.tls_contexts import renewable_context
 from uring.utils.runtime.tls_stream import TlsStream
@@ -42,6 +42,11 @@ _HELLO = (
     h2.PREFACE
     + frame(h2.Kind.SETTINGS, 0, 0, h2.SETTING.pack(h2.INITIAL_WINDOW, h2.WINDOW_BYTES))
     + frame(h2.Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(h2.NUMBER_MAX - _FIRST_WINDOW))
+)
+
+_WITHOUT_TLS = (
+    "to send everything unencrypted, including any password, start the address with "
+    'etcd+http://, or with http:// if it is a HOST:PORT of "uring copy"'
 )
 
 
@@ -197,13 +202,20 @@ class GrpcConnection:
             if "ALERT" in (problem.reason or ""):
                 advice = "add cert=FILE&key=FILE to the address, with a certificate that it trusts"
                 return TlsFailed(f"{where} has refused the connection ({problem.reason}); {advice}")
-            return standard_tls_failure(where, problem) or Unreachable(f"{where} ({problem})")
+            failure = standard_tls_failure(where, problem)
+            if isinstance(failure, TlsNotSpoken):
+                return TlsNotSpoken(
+                    f"{where.removeprefix(SECURE)} does not speak TLS; {_WITHOUT_TLS}"
+                )
+            return failure or Unreachable(f"{where} ({problem})")
         if isinstance(problem, str):
             return Unreachable(f"{where} ({problem})")
         if self.is_connected:
             return Unreachable(f"{where} (no answer)")
-        needed = "a certificate" if where.startswith(SECURE) else "TLS"
-        return Unreachable(f"{where} (it has closed the connection; does it require {needed}?)")
+        question = "does it require TLS?"
+        if where.startswith(SECURE):
+            question = f"does it require a certificate?  If it does not speak TLS, {_WITHOUT_TLS}"
+        return Unreachable(f"{where} (it has closed the connection; {question})")
 
     @property
     def has_room(self) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from uring.core.diagnosis.cluster_view import SECURE
 from uring.core.diagnosis.diagnose import diagnose_from_node
 from uring.core.diagnosis.jobs import process_gaps
 from uring.core.engine.interface import Engine
@@ -11,6 +10,7 @@ from uring.core.keyspace.ranges import prefix_range
 from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems
 from uring.errors import UringError
 from uring.request_handlers.arguments import Outcome, Revision, Task
+from uring.utils.inputs.addresses import SECURE
 
 
 class GetCluster(Task, frozen=True):

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
+from ipaddress import ip_address
 
+SECURE = "https://"
+PLAIN = "http://"
 _URL = re.compile(r"(?is)https?://(.*?)/?")
 
 
@@ -20,3 +23,22 @@ def without_scheme(text: str) -> str:
     """
     found = _URL.fullmatch(text.strip())
     return text if found is None else found[1]
+
+
+def with_scheme(address: str, has_credentials: bool) -> str:
+    """Add the scheme that "host:port" implies, so that it means the same to every client.
+
+    With a token, password, CA or certificate, that is TLS.  A loopback address stays as it is,
+    because it never implies TLS.
+    """
+    if address.startswith((SECURE, PLAIN)) or _is_loopback(address.rpartition(":")[0]):
+        return address
+    return (SECURE if has_credentials else PLAIN) + address
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        found = ip_address(host.strip("[]"))
+    except ValueError:
+        return host.lower() == "localhost"  # DNS may decide about any other name
+    return (getattr(found, "ipv4_mapped", None) or found).is_loopback

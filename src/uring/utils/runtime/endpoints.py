@@ -4,25 +4,35 @@ from __future__ import annotations
 
 import re
 
-SECURE = "https://"
-ETCD = ("etcd://", "etcds://")
+from uring.utils.inputs.addresses import PLAIN, with_scheme
+from uring.utils.inputs.addresses import SECURE as SECURE
+
+ETCD = ("etcd://", "etcds://", "etcd+http://")
 """The URL schemes that identify an etcd cluster."""
 DEFAULT_ENDPOINT = "127.0.0.1:8080"
 """The address that a node listens on by default."""
-_ENDPOINT = re.compile(
-    r"(?ai:http://|(https://))?(\[[0-9A-Fa-f:.%\w]+\]|[A-Za-z0-9._-]+):([0-9]{1,5})/?"
-)
+_ENDPOINT = re.compile(r"(?ai:(https?://))?(\[[0-9A-Fa-f:.%\w]+\]|[A-Za-z0-9._-]+):([0-9]{1,5})/?")
+_SECRETS = re.compile(r"[^/']+(?=@)|(?<=\?)[^']+|(?<=\.)[\w-]{40,}")
+"""Matches where an invalid endpoint may have a secret: a login, a query, or a misplaced token."""
 
 
-def endpoint(text: str) -> str:
-    """Normalise to "host:port", or "https://host:port" for TLS.  Raises ValueError if invalid."""
+def endpoint(text: str, has_credentials: bool = False) -> str:
+    """Return "host:port", or "https://host:port" for TLS, which is the form that connections take.
+
+    Raises ValueError if ``text`` is invalid.
+    """
+    return with_scheme(normalised(text), has_credentials).removeprefix(PLAIN)
+
+
+def normalised(text: str) -> str:
+    """Normalise an endpoint, but keep its scheme or lack of one.  Raises ValueError if invalid."""
     found = _ENDPOINT.fullmatch(_in_ascii(text)) if isinstance(text, str) else None
     if found is None or int(found[3]) > 65535:
         raise ValueError(
-            f"{text!r} is not an endpoint; use host:port or https://host:port, such as "
-            "10.0.0.1:8080"
+            f"{_SECRETS.sub('***', repr(text))} is not an endpoint; use host:port or "
+            "https://host:port, such as 10.0.0.1:8080"
         )
-    return f"{SECURE if found[1] else ''}{found[2]}:{int(found[3])}"
+    return f"{(found[1] or '').lower()}{found[2]}:{int(found[3])}"
 
 
 def _in_ascii(text: str) -> str:
@@ -40,6 +50,6 @@ def _in_ascii(text: str) -> str:
 
 
 def host_and_port(address: str) -> tuple[str, int]:
-    """Split a normalised endpoint into host and port, removing an IPv6 address's brackets."""
+    """Split a result of :func:`endpoint` into host and port, without an IPv6 host's brackets."""
     host, _, port = address.removeprefix(SECURE).rpartition(":")
     return host.strip("[]"), int(port)

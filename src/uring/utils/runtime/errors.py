@@ -21,7 +21,7 @@ class TlsFailed(Unreachable):
 
 
 class TlsNotSpoken(TlsFailed):
-    """The endpoint starts with https://, but the node does not use TLS."""
+    """The client tried TLS, but the node does not use it."""
 
     code = "tls_not_spoken"
 
@@ -145,7 +145,10 @@ def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFail
         )
     if "wrong version" in reason.lower().replace("_", " ") or "RECORD_LAYER" in reason:
         address = endpoint.removeprefix(SECURE)
-        return TlsNotSpoken(f"{address} does not speak TLS; remove https://")
+        return TlsNotSpoken(
+            f"{address} does not speak TLS, which a token, CA or certificate implies; to send "
+            f"everything unencrypted, including any token, use http://{address}"
+        )
     return TlsFailed(
         f"TLS with {endpoint} failed ({reason}); if the certificate is not trusted, specify the "
         "file of the authority that signed it (ca=FILE, --ca FILE)"
