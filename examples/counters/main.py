@@ -36,7 +36,9 @@ def parser() -> argparse.ArgumentParser:
     parser.add_argument("--data", type=Path, help="directory of the counts (mring-node-NAME)")
     parser.add_argument("--http", type=int, default=0, help="port for clients")
     parser.add_argument("--port", type=int, default=0, help="port for other nodes")
-    parser.add_argument("--host", default="127.0.0.1")
+    parser.add_argument(
+        "--host", default="127.0.0.1", help="whoever reaches this address can change the counts"
+    )
     parser.add_argument("--ttl", type=float, default=10.0, help="seconds until it counts as gone")
     parser.add_argument("--size", type=int, default=64, help="vnodes, if the ring has no size yet")
     return parser
@@ -59,6 +61,7 @@ async def run(reactor: Any, options: argparse.Namespace) -> None:
         store.instance,
         store,
         ttl=options.ttl,
+        plaintext=True,  # the HTTP port on the same host lets anybody change the counts anyway
     )
     await node.start()
     root = Resource()

@@ -30,7 +30,7 @@ class Store:
     """The state of a node: counts, the last increment of each client, and arriving data."""
 
     def __init__(self, directory: Path) -> None:
-        directory.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(0o700, parents=True, exist_ok=True)
         self._db = sqlite3.connect(directory / "counters.sqlite", isolation_level=None)
         self._db.execute("PRAGMA journal_mode=WAL")
         self._db.execute("PRAGMA synchronous=FULL")

@@ -1,13 +1,15 @@
-"""A ring member whose cluster is replaced by an empty one."""
+"""Ring members that meet another cluster, or one of its workers."""
 
 from __future__ import annotations
 
 import shutil
+from pathlib import Path
 from typing import Any
 
 from twisted.internet.task import deferLater
 from twisted.logger import LogLevel, capturedLogs
 
+from examples.counters.store import Store
 from tests.client.mring.recording_storage import Storage
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
@@ -57,3 +59,31 @@ class ReplacedClusterTests(ProcessTestCase):
         member, client = await self.replace_cluster(hold=False)
         await self.until(client.ring_nodes)
         await self.until(lambda: member.serves(0))
+
+
+@slow
+class TwoClustersTests(ProcessTestCase):
+    async def member(self, address: str, name: str, host: str = "127.0.0.1") -> Any:
+        client = Client(address, reactor=self.reactor)
+        self.addCleanup(client.close)
+        await client.set_ring_size(2)
+        store = Store(Path(self.mktemp()))
+        self.addCleanup(store.close)
+        member = RingMember(client, name, host, 0, store.instance, store)
+        self.addCleanup(deferLater, self.reactor, 0.5)  # for the member's last pauses to end
+        self.addCleanup(member.stop)
+        await member.start()
+        return member
+
+    async def test_handoff_from_another_cluster_is_refused_while_the_same_one_is_due(self) -> None:
+        own = (await self.formed(1)).servers[0].address
+        self.directory /= "other"
+        self.directory.mkdir()
+        other = (await self.formed(1)).servers[0].address
+        (await self.member(own, "a")).stop()
+        receiver = await self.member(own, "b")
+        stranger = await self.member(other, "a")
+        address = f"127.0.0.1:{receiver.port}"
+        await stranger._ask("Join", node="b", instance="b", address=address, ttl=600)
+        await self.until(lambda: stranger._backoffs or stranger.owners[1] == "b")
+        self.assertIn("a worker of another cluster", "".join(stranger._obstacles()))

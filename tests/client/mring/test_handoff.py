@@ -12,12 +12,12 @@ from twisted.trial.unittest import TestCase
 
 from examples.counters.store import CHUNK_ROWS, Store
 from tests.selection import slow
-from uring.client.mring.handoff import FRAME_BYTES_MAX, Receiver, factory, send_vnode
+from uring.client.mring.handoff import FRAME_BYTES_MAX, Receiver, Transfer, factory, send_vnode
 from uring.errors import Unavailable
 
 
-async def refuse_others(vnode: int, target: object) -> str | None:
-    return None if target in (None, "n2") else "this is n2"
+async def refuse_others(transfer: Transfer) -> str | None:
+    return None if transfer.target in ("", "n2") else "this is n2"
 
 
 class PeerTests(TestCase):
@@ -34,7 +34,7 @@ class PeerTests(TestCase):
 
     async def send(self, began: int, address: str = "") -> None:
         where = address or f"127.0.0.1:{self.door.getHost().port}"
-        await send_vnode(self.reactor, where, 5.0, self.source, "n1", "n2", 4, began)
+        await send_vnode(self.reactor, where, 5.0, self.source, Transfer(4, began, "n1", "n2"))
 
     @slow
     async def test_all_of_it(self) -> None:
@@ -95,7 +95,7 @@ class PeerTests(TestCase):
     async def test_transfer_for_another_member_fails(self) -> None:
         address = f"127.0.0.1:{self.door.getHost().port}"
         with self.assertRaisesRegex(Unavailable, "this is n2"):
-            await send_vnode(self.reactor, address, 5.0, self.source, "n1", "n3", 4, 1)
+            await send_vnode(self.reactor, address, 5.0, self.source, Transfer(4, 1, "n1", "n3"))
 
     async def test_oversized_chunk_is_named_in_the_error(self) -> None:
         self.source.add(4, "x" * 1_500_000, "client", 1)

@@ -26,6 +26,7 @@ TTL = 3.0
 
 class ReceivingStorage(Storage):
     async def begin(self, vnode: int, source: str, began: int) -> int:
+        self.calls.append(("begin", vnode))
         return 0
 
 
@@ -42,7 +43,7 @@ class MemberTests(SynchronousTestCase):
         self.ask("SetSize", size=SIZE)
 
     async def send_vnode(self, *arguments: Any) -> None:
-        vnode = arguments[-2]
+        vnode = arguments[-1].vnode
         self.sends[vnode] += 1
         if vnode in self.failing:
             await deferLater(self.clock, self.seconds_to_fail)
@@ -73,14 +74,71 @@ class MemberTests(SynchronousTestCase):
     def served(self, member: RingMember) -> list[int]:
         return [vnode for vnode in range(SIZE) if member.serves(vnode)]
 
-    def start_transfer(self, **fields: Any) -> dict[str, Any]:
-        """Send HandoffStart to the member that was started last, and return its answer."""
+    def connect(self) -> Any:
+        """Connect to the member that was started last."""
         receiver = self.clock.tcpServers[-1][1].buildProtocol(None)
-        transport = StringTransport()
-        receiver.makeConnection(transport)
-        receiver.stringReceived(json.dumps({"HandoffStart": {"began": 1, **fields}}).encode())
+        receiver.makeConnection(StringTransport())
+        return receiver
+
+    def answer(self, receiver: Any, message: str, **fields: Any) -> dict[str, Any]:
+        receiver.transport.clear()
+        receiver.stringReceived(json.dumps({message: fields}).encode())
         self.advance(TICK)
-        return json.loads(transport.value()[4:])
+        return json.loads(receiver.transport.value()[4:])
+
+    def start_transfer(self, **fields: Any) -> dict[str, Any]:
+        return self.answer(self.connect(), "HandoffStart", began=1, **fields)
+
+    def receiver_of_pending_handoffs(self) -> Any:
+        """Return the member "b", to which "a" has yet to send the vnodes 8 to 15."""
+        self.failing = set(range(SIZE))
+        self.started("a")
+        return self.started("b")
+
+    def test_transfer_that_is_not_due_from_its_source_is_not_stored(self) -> None:
+        member = self.receiver_of_pending_handoffs()
+        for source, vnode in ("a", 0), ("c", 15), ("b", 15):
+            answer = self.start_transfer(src=source, dst="b", vnode=vnode)
+            self.assertIn("expects no handoff", answer["error"])
+        self.assertIn("cannot confirm", self.start_transfer(src="a", dst="b", vnode=SIZE)["error"])
+        self.assertEqual(member.vnodes.calls, [])
+        self.assertNotIn("error", self.start_transfer(src="a", dst="b", vnode=15))
+
+    def test_transfer_of_a_members_own_vnode_is_refused(self) -> None:
+        self.started("a")
+        for source in "ab":
+            self.assertIn("expects no", self.start_transfer(src=source, dst="a", vnode=0)["error"])
+
+    def test_transfer_is_refused_once_the_vnode_has_arrived_by_another(self) -> None:
+        member = self.receiver_of_pending_handoffs()
+        late = self.connect()
+        self.assertNotIn("error", self.answer(late, "HandoffStart", src="a", vnode=15, began=1))
+        self.failing.clear()
+        self.advance(3)
+        self.assertTrue(member.serves(15))
+        for message in "HandoffData", "HandoffFinish":
+            answer = self.answer(late, message, vnode=15, chunk=0, data="")
+            self.assertIn("expects no handoff", answer["error"])
+
+    def test_stopped_member_stores_nothing(self) -> None:
+        self.receiver_of_pending_handoffs().stop()
+        self.assertIn("has stopped", self.start_transfer(src="a", dst="b", vnode=15)["error"])
+
+    def test_host_other_than_loopback_needs_plaintext(self) -> None:
+        vnodes: Any = Storage()
+        client = self.cluster.client()
+        for host in "10.0.0.1", "0.0.0.0", "", "::", "fd00::1", "store-0":
+            error = self.assertRaises(ValueError, RingMember, client, "a", host, 0, "i", vnodes)
+            self.assertIn("plaintext=True", str(error))
+            RingMember(client, "a", host, 0, "i", vnodes, plaintext=True)
+        for host in "127.0.0.2", "::1", "localhost":
+            RingMember(client, "a", host, 0, "i", vnodes)
+
+    def test_deprecated_signature_takes_plaintext(self) -> None:
+        arguments = self.clock, ["127.0.0.1:1"], "a", "10.0.0.1", 0, "i", Storage()
+        self.assertRaises(ValueError, RingMember, *arguments)
+        self.assertTrue(RingMember(*arguments, plaintext=True).plaintext)
+        self.assertEqual(len(self.flushWarnings()), 2)
 
     def test_transfer_for_another_member_is_refused(self) -> None:
         self.started("a")
@@ -88,9 +146,7 @@ class MemberTests(SynchronousTestCase):
         self.assertIn("leads to 'a' instead of 'b'", answer["error"])
 
     def test_transfer_from_an_older_release_is_checked_with_the_cluster(self) -> None:
-        self.failing = set(range(SIZE))
-        self.started("a")
-        self.started("b")
+        self.receiver_of_pending_handoffs()
         self.assertIn("error", self.start_transfer(src="c", vnode=0))
         self.assertNotIn("error", self.start_transfer(src="a", vnode=15))
 

@@ -2,7 +2,7 @@
 
 Each message is a JSON object with a four-byte length prefix, and the receiver acknowledges it::
 
-    -> {"HandoffStart":{"src":"n1","dst":"n2","vnode":4,"began":17}}
+    -> {"HandoffStart":{"src":"n1","dst":"n2","cluster":"...","vnode":4,"began":17}}
     <- {"ack":"HandoffStart","next":0}
     -> {"HandoffData":{"vnode":4,"chunk":0,"data":"..."}}
     <- {"ack":"HandoffData","chunk":0}
@@ -10,14 +10,15 @@ Each message is a JSON object with a four-byte length prefix, and the receiver a
     <- {"ack":"HandoffFinish"}
 
 ``data`` is base64-encoded.  ``next`` is the first chunk that the receiver is missing, so an
-interrupted transfer resumes there.  Releases up to 0.8.0 neither send nor check ``dst``.
+interrupted transfer resumes there.  Releases up to 0.8.0 neither send nor check ``dst``, and those
+up to 0.19.1 do the same with ``cluster``, the ID of the sender's cluster.
 """
 
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 from twisted.internet.defer import Deferred, DeferredLock, DeferredQueue
@@ -82,22 +83,36 @@ class Vnodes(Protocol):
         """Make the received data durable.  Called after the last chunk of ``vnode`` has arrived."""
 
 
+class Transfer(NamedTuple):
+    """What the sender says about a transfer.  An older sender leaves the last fields empty."""
+
+    vnode: int
+    began: int
+    source: str
+    target: str = ""
+    cluster: str = ""
+
+
+class _Refused(Exception):
+    pass
+
+
 class Receiver(Int32StringReceiver):
     """Stores the transfers of one connection.
 
-    ``refusal`` gets a transfer's vnode and the name of its intended receiver, if the sender gave
-    one.  It returns the reason to refuse the transfer, or None.
+    ``refusal`` returns the reason to refuse a transfer, or None.  It is asked for each message,
+    because one can arrive after another transfer has made this member the vnode's owner.
     """
 
     MAX_LENGTH = FRAME_BYTES_MAX
 
     def __init__(
-        self, vnodes: Vnodes, refusal: Callable[[int, object], Awaitable[str | None]]
+        self, vnodes: Vnodes, refusal: Callable[[Transfer], Awaitable[str | None]]
     ) -> None:
         self._vnodes = vnodes
         self._refusal = refusal
         self._lock = DeferredLock()
-        self._began: dict[int, int] = {}
+        self._transfers: dict[int, Transfer] = {}
 
     def stringReceived(self, string: bytes) -> None:
         self._lock.run(lambda: Deferred.fromCoroutine(self._handle(string)))
@@ -105,37 +120,46 @@ class Receiver(Int32StringReceiver):
     async def _handle(self, data: bytes) -> None:
         try:
             ack = await self._store(json_or_text(data))
+        except _Refused as reason:
+            ack = {"ack": "", "error": str(reason)}
         except Exception as problem:
             _log.failure("a part of a vnode could not be stored")
             ack = {"ack": "", "error": f"{type(problem).__name__}: {problem}"}
         self.sendString(msgspec.json.encode(ack))
 
     async def _store(self, message: object) -> dict[str, Any]:
-        began = self._began
+        transfers = self._transfers
         match message:
             case {
                 "HandoffStart": {
                     "src": str(source),
                     "vnode": int(vnode),
-                    "began": int(start),
+                    "began": int(began),
                     **rest,
                 }
             }:
-                if reason := await self._refusal(vnode, rest.get("dst")):
-                    return {"ack": "", "error": reason}
-                missing = await self._vnodes.begin(vnode, source, start)
-                began[vnode] = start
+                target, cluster = (str(rest.get(name) or "") for name in ("dst", "cluster"))
+                transfer = Transfer(vnode, began, source, target, cluster)
+                await self._check(transfer)
+                missing = await self._vnodes.begin(vnode, source, began)
+                transfers[vnode] = transfer
                 return {"ack": "HandoffStart", "next": missing}
             case {
                 "HandoffData": {"vnode": int(vnode), "chunk": int(number), "data": str(data)}
-            } if vnode in began:
+            } if vnode in transfers:
                 content = b64decode(data, validate=True)
-                await self._vnodes.store(vnode, began[vnode], number, content)
+                await self._check(transfers[vnode])
+                await self._vnodes.store(vnode, transfers[vnode].began, number, content)
                 return {"ack": "HandoffData", "chunk": number}
-            case {"HandoffFinish": {"vnode": int(vnode)}} if vnode in began:
-                await self._vnodes.complete(vnode, began.pop(vnode))
+            case {"HandoffFinish": {"vnode": int(vnode)}} if vnode in transfers:
+                await self._check(transfers[vnode])
+                await self._vnodes.complete(vnode, transfers.pop(vnode).began)
                 return {"ack": "HandoffFinish"}
-        return {"ack": "", "error": "not a valid message, or HandoffStart is missing"}
+        raise _Refused("not a valid message, or HandoffStart is missing")
+
+    async def _check(self, transfer: Transfer) -> None:
+        if reason := await self._refusal(transfer):
+            raise _Refused(reason)
 
 
 class Sender(Int32StringReceiver):
@@ -159,20 +183,14 @@ def factory(protocol: Callable[[], Int32StringReceiver]) -> Factory:
 
 
 async def send_vnode(
-    reactor: Any,
-    address: str,
-    timeout: float,
-    vnodes: Vnodes,
-    source: str,
-    target: str,
-    vnode: int,
-    began: int,
+    reactor: Any, address: str, timeout: float, vnodes: Vnodes, transfer: Transfer
 ) -> None:
-    """Send the data of a vnode, which must not change meanwhile, to ``target`` at ``address``.
+    """Send the data of a vnode, which must not change meanwhile, to the member at ``address``.
 
     Returns once that member has stored all the data durably, and raises Unavailable on failure.
     Calling again with the same ``began`` sends only the missing chunks.
     """
+    vnode, began, source, target, cluster = transfer
     host, _, port = address.rpartition(":")
     endpoint = HostEndpoint(reactor, host.strip("[]"), int(port), timeout=timeout)
     sender: Any = None
@@ -191,7 +209,9 @@ async def send_vnode(
 
     try:
         sender = await endpoint.connect(factory(Sender))
-        started = await send("HandoffStart", src=source, dst=target, vnode=vnode, began=began)
+        started = await send(
+            "HandoffStart", src=source, dst=target, cluster=cluster, vnode=vnode, began=began
+        )
         number = started["next"]
         while (data := await vnodes.chunk(vnode, number)) is not None:
             await send("HandoffData", vnode=vnode, chunk=number, data=b64encode(data).decode())

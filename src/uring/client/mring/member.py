@@ -15,14 +15,16 @@ from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from uring.client.argument_checks import check_seconds
+from uring.client.argument_checks import check_flag, check_seconds
+from uring.client.errors import InvalidValue
 from uring.client.leases.renewal import HeldLease
-from uring.client.mring.handoff import Receiver, Vnodes, factory, send_vnode
+from uring.client.mring.handoff import Receiver, Transfer, Vnodes, factory, send_vnode
 from uring.client.problems import Problem
 from uring.client.tls import Trust
 from uring.client.twisted import Client
 from uring.client.websocket_session import WebSocketSession
 from uring.client.workers.joining import JoinLoop
+from uring.client.workers.port_options import is_loopback
 from uring.core.recipes.known_cluster import REPLACED
 from uring.core.recipes.problems import STUCK_HANDOFF, ring_worker_subject
 from uring.core.recipes.rings import RESERVED_NAME
@@ -48,6 +50,7 @@ _GRACE_SECONDS = 3.0
 """How long handoffs may fail before the member reports a problem."""
 _HANGING_SECONDS = 60.0
 """A handoff that takes this long is reported, although it may still succeed."""
+_ADDRESS_ADVICE = "each worker needs a host and port at which the others can reach it"
 _log = Logger(namespace="uring.ring")
 
 
@@ -86,6 +89,8 @@ class RingMember:
     :param weight: The size of this member's share, relative to other members.
     :param zone: This member's location.  The ring avoids giving adjacent vnodes to the same zone.
     :param parallel: How many vnodes this member sends at a time.
+    :param plaintext: Pass True to allow a ``host`` other than loopback.  The port has neither
+        authentication nor encryption, so only the other members may be able to reach it.
     """
 
     _client: Client
@@ -98,6 +103,7 @@ class RingMember:
     weight: int = 1
     zone: str = ""
     parallel: int = 2
+    plaintext: bool = field(default=False, kw_only=True)
     owners: dict[int, str] = field(factory=dict, init=False)
     """Maps each vnode to the name of its owner, as of the last time the ring was read."""
     addresses: dict[str, str] = field(factory=dict, init=False)
@@ -139,9 +145,16 @@ class RingMember:
         if owns_client:
             text = "pass a Client to RingMember, instead of a reactor and endpoints"
             warnings.warn(text, DeprecationWarning, stacklevel=2)
+            plaintext = options.pop("plaintext", False)
             args = _with_client(*args, **options)
-            options = {}
+            options = {"plaintext": plaintext}
         self.__attrs_init__(*args, **options)  # type: ignore[attr-defined]
+        if not (check_flag("plaintext", self.plaintext) or is_loopback(self.host)):
+            raise InvalidValue(
+                "a RingMember's port has neither authentication nor encryption, so whoever reaches "
+                f"{self.host!r} could forge a handoff; use client.ring, or admit only the other "
+                "workers to that port and pass plaintext=True"
+            )
         self._owns_client = owns_client
         self._join_loop = JoinLoop(
             self._client._context, self.name, is_server=True, final=PreconditionFailed
@@ -268,6 +281,11 @@ class RingMember:
     @property
     def _current_generation(self) -> int:
         return self._client._context.transport.cluster.generation
+
+    @property
+    def _cluster_id(self) -> str:
+        """Empty if the nodes are too old to report it."""
+        return self._client._context.transport.cluster.id
 
     def _leave_replaced_cluster(self, lease: HeldLease) -> None:
         """Join the new cluster's ring if the data is disposable, and otherwise stop."""
@@ -425,14 +443,26 @@ class RingMember:
         for vnode in self._backoffs.keys() - {handoff["vnode"] for handoff in self._pending}:
             del self._backoffs[vnode]
 
-    async def _refusal(self, vnode: int, target: object) -> str | None:
-        """Return the reason to refuse a transfer of ``vnode`` to ``target``, or None."""
-        if target is None:  # senders up to 0.8.0 do not name the target
-            target = (await self._ask("GetVnode", vnode=vnode))["target"]
-        if target != self.name:
+    async def _refusal(self, transfer: Transfer) -> str | None:
+        """Return the reason to refuse a transfer, or None if this member's cluster expects it."""
+        if transfer.target not in ("", self.name):
             return (
-                f"this address leads to {self.name!r} instead of {target!r}; each worker needs a "
-                "host and port at which the others can reach it"
+                f"this address leads to {self.name!r} instead of {transfer.target!r}; "
+                f"{_ADDRESS_ADVICE}"
+            )
+        if not self._running:
+            return f"{self.name!r} has stopped"
+        try:
+            found = await self._ask("GetVnode", vnode=transfer.vnode)
+        except UringError as error:
+            return f"{self.name!r} cannot confirm the handoff with its cluster: {error}"
+        if transfer.cluster and self._cluster_id not in ("", transfer.cluster):
+            return f"this address leads to a worker of another cluster; {_ADDRESS_ADVICE}"
+        route = found["owner"], found["target"]
+        if route != (transfer.source, self.name) or transfer.source == self.name:
+            return (
+                f"the cluster of {self.name!r} expects no handoff of this vnode from "
+                f"{transfer.source!r}; if that lasts, check that both workers use the same cluster"
             )
         return None
 
@@ -524,10 +554,11 @@ class RingMember:
         # Give the transfer a unique, increasing ID.  The high bits hold the revision, and the low
         # 16 bits distinguish transfers that begin at the same revision.
         began = self._last_transfer = max(self._last_transfer + 1, handoff["began"] << 16)
+        transfer = Transfer(vnode, began, self.name, handoff["target"], self._cluster_id)
         route = (self._client.reactor, handoff["address"], self._client.timeout)
         for more in reversed(range(_SENDS)):
             try:
-                await send_vnode(*route, self.vnodes, self.name, handoff["target"], vnode, began)
+                await send_vnode(*route, self.vnodes, transfer)
                 return
             except Unavailable:
                 if not more:
