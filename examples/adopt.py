@@ -141,7 +141,7 @@ def adopt(sources, target, ring, size, allows_missing=False):
     target.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=".adopting-", dir=target.parent) as temporary:
         root = Path(temporary, "root")
-        root.mkdir()
+        root.mkdir(0o700)
         copy_files(folders, root, size)
         os.sync()
         root.rename(target)

@@ -104,8 +104,9 @@ def restore(
     """Restore a ring's files from the BACKUP of its FolderStorage into TARGET.
 
     BACKUP is a folder, or s3://BUCKET/PREFIX.  TARGET must be new or empty, and can then be a
-    worker's root.  Every file is verified, and if one is damaged, nothing is restored.  The command
-    prints the time before which it has every write.  The workers can keep running.
+    worker's root.  A new one gets mode 700.  Every file is verified, and if one is damaged, nothing
+    is restored.  The command prints the time before which it has every write.  The workers can keep
+    running.
 
     --check needs no cluster.  It fails if the backup is damaged, if a worker has found a damaged
     database, or if a file's backup is overdue.  To restore a vnode's last intact state although its

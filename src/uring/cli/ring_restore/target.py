@@ -86,7 +86,8 @@ def _move_content(staged: Path, target: Path) -> None:
 def _creating_parents(target: Path) -> Iterator[None]:
     missing = [each for each in target.parents if not each.exists()]
     try:
-        create_directory(str(target.parent))
+        # If root restores, the worker's user must be able to reach the target after a chown.
+        create_directory(str(target.parent), 0o711)
         yield
     except BaseException:
         for each in missing:
@@ -98,10 +99,12 @@ def _creating_parents(target: Path) -> Iterator[None]:
 @contextmanager
 def _locked(staged: Path) -> Iterator[None]:
     """Create the folder, or take over the one that a killed restore has left."""
-    staged.mkdir(exist_ok=True)
+    staged.mkdir(0o700, exist_ok=True)
     with ExitStack() as stack:
         descriptor = os.open(staged, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         stack.callback(os.close, descriptor)
         if not try_lock(descriptor):
             raise BadTarget("another restore is writing to that target; wait for it")
+        if os.fstat(descriptor).st_mode & 0o077:  # a folder that was taken over
+            os.fchmod(descriptor, 0o700)
         yield

@@ -194,7 +194,7 @@ class Ring:
         :param worker: This worker's name, which must stay the same across restarts.
         :param directory: Where uring records which vnodes this worker has.  It must be on the
             data's volume.  For data in memory, use a new directory at each start, or None if the
-            ring has ``hold=False``.
+            ring has ``hold=False``.  If it is missing, it is created with mode 700.
         :param listen: The ``host:port`` on which other workers send vnodes.  The port can be 0.
         :param advertise: The ``host:port`` at which other workers reach this one, if it differs
             from ``listen``.  It is required if ``listen`` is a wildcard, such as ``0.0.0.0``.

@@ -51,13 +51,13 @@ def sync_directory(directory: str | os.PathLike[str]) -> None:
             os.close(descriptor)
 
 
-def create_directory(directory: str) -> None:
-    """Durably create a directory and its parents.  The path must be absolute."""
+def create_directory(directory: str, mode: int = 0o700) -> None:
+    """Durably create a directory and its parents, all with ``mode``.  The path must be absolute."""
     if os.path.isdir(directory):
         return
     parent = os.path.dirname(directory)
-    create_directory(parent)
-    os.makedirs(directory, exist_ok=True)
+    create_directory(parent, mode)
+    os.makedirs(directory, mode, exist_ok=True)
     sync_directory(parent)
 
 

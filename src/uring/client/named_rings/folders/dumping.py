@@ -79,7 +79,8 @@ def _read_pieces(snapshot: Snapshot) -> Iterator[bytes]:
     if not entries:
         return
     size = sum(_space_needed(path, status) for path, status in entries.items())
-    header = Header(is_first=True, is_last=False, size=size, entries=len(entries))
+    mode = snapshot.entries[snapshot.folder].st_mode
+    header = Header(is_first=True, is_last=False, size=size, entries=len(entries), mode=mode)
     recheck = _Throttled(snapshot.check_unchanged, time.monotonic() + RECHECK_SECONDS)
     parts: list[Part] = []
     length = 0

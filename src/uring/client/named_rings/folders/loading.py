@@ -113,7 +113,7 @@ class Loader:
             if header.is_last:
                 self._staging(vnode).verify_names()
         if header.is_last:
-            self._publish(vnode, header.entries)
+            self._publish(vnode, header.entries, header.mode)
 
     def _load_without_header(self, vnode: int, piece: bytes, parts: list[Part]) -> None:
         if vnode not in self._incoming:
@@ -155,9 +155,9 @@ class Loader:
         reservation.used_size = size
         reservation.used_entries = entries
 
-    def _publish(self, vnode: int, entries: int) -> None:
+    def _publish(self, vnode: int, entries: int, mode: int | None = None) -> None:
         self._create_folder(vnode)
-        self._staging(vnode).publish(self._root.folder(vnode), entries)
+        self._staging(vnode).publish(self._root.folder(vnode), entries, mode)
         self._release(vnode)
 
     def _publish_loaded(self, vnode: int) -> None:
@@ -221,7 +221,7 @@ class Staging:
 
     def begin(self) -> None:
         self.remove()
-        os.mkdir(self._folder)
+        os.mkdir(self._folder, 0o700)  # the vnode's folder may be all that protects its files
 
     def remove(self) -> None:
         remove_folder(self._folder)
@@ -258,7 +258,7 @@ class Staging:
         if unknown := found - expected:
             raise damaged(min(unknown)[0], "is not in the sender's manifest")
 
-    def publish(self, folder: str, entries: int) -> None:
+    def publish(self, folder: str, entries: int, folder_mode: int | None = None) -> None:
         """Give all files their real names in ``folder``, and return once that is durable."""
         modes = _read_modes(self._index)
         if len(modes) != entries:
@@ -269,7 +269,8 @@ class Staging:
         subfolders = {
             path_within(folder, name): mode for name, mode in modes.items() if stat.S_ISDIR(mode)
         }
-        for path, mode in subfolders.items():
+        folders = subfolders if folder_mode is None else {folder: folder_mode, **subfolders}
+        for path, mode in folders.items():
             create_subfolder(path, mode)
         for name in databases:
             _remove_database(paths[name])
@@ -278,7 +279,7 @@ class Staging:
         for name in sorted(files, key=lambda name: (name in databases, -len(name))):
             os.rename(self._path_of(name), paths[name])
         self.remove()
-        finish_subfolders(subfolders)
+        finish_subfolders(folders)
         for path in subfolders:
             with suppress(FileNotFoundError):  # a sidecar may already have reset its metadata
                 sync_directory(path)

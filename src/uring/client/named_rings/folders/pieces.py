@@ -63,6 +63,8 @@ class Header(msgspec.Struct, array_like=True):
     entries: _Count
     """The number of its files and subfolders."""
     page: Page | None = None
+    mode: int | None = None
+    """The mode of the vnode's own folder.  Workers up to 0.19.1 neither send nor read it."""
 
 
 class Part(msgspec.Struct, array_like=True):

@@ -43,11 +43,12 @@ class FolderStorage:
     A move or a restore preserves only the permission bits of files and subfolders, and the files'
     modification times and holes.  The receiver's user becomes the owner, and can always read the
     files and search the subfolders.  Hard links become separate files.  Setuid, setgid and sticky
-    bits, and extended attributes, are lost.  The vnode's own folder gets default permissions, so
-    restrict the root to keep other users out.
+    bits, and extended attributes, are lost.  A move also preserves the permission bits of the
+    vnode's own folder, unless that is empty.
 
     :param root: The folder that contains the vnodes' folders.  It records its worker, and refuses
-        any other.  It must be on the same volume as ``directory``, but must not contain it.
+        any other.  It must be on the same volume as ``directory``, but must not contain it.  If it
+        is missing, it is created with mode 700.  To let other users in, create it yourself.
     :param backup: A bucket, as ``"s3://BUCKET/PREFIX"``, or an existing folder that all of the
         ring's workers share.  The worker backs up its vnodes there.  A bucket needs the extra
         ``s3``, and the usual ``AWS_`` variables.  The ring needs ``hold=True``, and the storage

@@ -76,7 +76,7 @@ class Swap:
 
     def prepare(self) -> None:
         self.discard()
-        self._waiting.mkdir()
+        self._waiting.mkdir(0o700)
         self.new_files.mkdir()
 
     def discard(self) -> None:

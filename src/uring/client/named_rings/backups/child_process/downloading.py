@@ -78,7 +78,7 @@ class Downloader:
             manifest = reader.read_ordered(load.vnode, load.order, groups)
             if sum(len(each.chunks) for each in manifest.entries.values()) <= PREFETCHED_CHUNKS:
                 with suppress(FileExistsError):
-                    os.mkdir(os.path.dirname(folder))
+                    os.mkdir(os.path.dirname(folder), 0o700)
                 os.mkdir(folder)
                 reader.write_ordered(manifest, load.order, folder)
                 return folder
