@@ -68,7 +68,7 @@ class CommandTests(RouterTestCase):
         self.assertRegex(
             self.routers("show", "chats", code=1), "no running worker.*inner application"
         )
-        self.assertIn("owns the key 'a'", self.routers("owner", "chats", "a", code=1))
+        self.assertIn("owns this key", self.routers("owner", "chats", "a", code=1))
         self.assertIn("without a slash", self.routers("show", "a/b", code=2))
         self.assertIn("1 to 512 bytes", self.routers("owner", "chats", "", code=2))
 

@@ -27,7 +27,7 @@ class ReadTests(Scenario):
         context = self.operator.client._context
         calls = RouterCalls(context, "chats")
         self.assert_fails(NotFound, "no running worker", calls.summary())
-        self.assert_fails(NotFound, "owns the key", calls.owner("a"))
+        self.assert_fails(NotFound, "owns this key", calls.owner("a"))
         routes = {name: route.replace("/routers", "/unknown") for name, route in ROUTES.items()}
         self.enterContext(patch.dict(ROUTES, routes))
         for call in (calls.summary(), calls.owner("a"), list_routers(context)):

@@ -1,5 +1,7 @@
 """Keys in a query, a header or a cookie, and lists of patterns."""
 
+from types import SimpleNamespace
+
 from django.http.cookie import parse_cookie
 from starlette.requests import Request
 from twisted.trial.unittest import SynchronousTestCase
@@ -7,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.integrations.asgi.fakes import http_scope
 from tests.integrations.asgi.ring_support import RingRouterTestCase
 from tests.integrations.asgi.support import RouterTestCase
+from uring.client.routers.secret_keys import reveal
 from uring.integrations.asgi.keys import InvalidKey, KeyExtractor
 
 QUERY = "?room={key}"
@@ -24,7 +27,7 @@ def headers(*lines):
 
 class PatternTests(SynchronousTestCase):
     def assertKey(self, pattern, scope, key):
-        self.assertEqual(KeyExtractor(pattern).of(scope), key, scope)
+        self.assertEqual(reveal(KeyExtractor(pattern).of(scope)), key, scope)
 
     def assertInvalid(self, pattern, scope, text):
         self.assertIn(text, str(self.assertRaises(InvalidKey, KeyExtractor(pattern).of, scope)))
@@ -124,4 +127,30 @@ class RouterTests(Cases, RouterTestCase):
 
 
 class RingRouterTests(Cases, RingRouterTestCase):
-    pass
+    async def test_a_plain_key_cannot_lead_out_of_a_vnodes_folder(self):
+        worker = await self.worker(key=["/rooms/{key}", QUERY, HEADER, COOKIE])
+        requests = [worker.request(f"/rooms/{it}") for it in (".", "..", "../x", "a\\b", "a\0")]
+        requests += (
+            worker.request("/", query_string=b"room=" + it)
+            for it in (b"%2e%2E", b"%2Fetc", b"a/b", b"..%5Cb", b"a%00")
+        )
+        lines = b"x-tenant: ../b", b"x-tenant: .. ", b'cookie: cart=".."', b'cookie: cart="\\057a"'
+        requests += (worker.request("/", headers=headers(it)["headers"]) for it in lines)
+        for request in requests:
+            self.assertEqual((await request).status, 400, request.scope)
+            self.assertIn("{key:str}", request.text)
+        self.assertEqual(self.calls, [])
+        for key in "...", ".a", "a..b", "%2F", "Ada Löw":
+            self.assertEqual((await worker.request(f"/rooms/{key}")).status, 200)
+
+    async def test_the_converter_str_admits_any_key(self):
+        worker = await self.worker(key="?room={key:str}")
+        await worker.request("/", query_string=b"room=../a")
+        self.assertEqual(self.events, ["start ../a"])
+
+    async def test_a_plain_key_is_unrestricted_with_another_storage(self):
+        names = "dump", "load", "drop", "has_data"
+        storage = SimpleNamespace(**{it: getattr(self.storages["a"], it) for it in names})
+        worker = await self.worker(key=QUERY, storage=storage)
+        await worker.request("/", query_string=b"room=../a")
+        self.assertEqual(self.events, ["start ../a"])

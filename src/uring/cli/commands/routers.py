@@ -84,8 +84,9 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 def owner(client: Client, settings: Settings, name: str, key: str) -> None:
     """Show which process owns KEY in the router NAME.  Exit with 1 if none does.
 
-    Write KEY as the application sees it in `owned.key`, without percent-encoding.  For a
-    `SessionRouter`, pass the value of its cookie or header.
+    Write KEY as the application sees it in `owned.key`, without percent-encoding, or pass the
+    digest that uring shows for a secret key.  For a `SessionRouter`, pass the value of its cookie
+    or header.
     """
     if problem := key_problem(key):
         raise click.BadParameter(problem, param_hint="KEY")

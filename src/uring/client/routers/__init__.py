@@ -23,6 +23,7 @@ ended, which is why each ownership has a fencing token.
 Start with ``owners.py``, the interface through which a request finds its owner, and
 ``recorded_owners.py``, which implements it for ``Router``.  ``live_key.py`` runs one ownership, and
 ``endings.py`` has the rules by which it ends.  docs/reference/router.md has the guarantees.
+Any ``key`` here can be a digest; see ``secret_keys.py``.
 
 Only the connections between workers, in ``links.py`` and ``pools.py``, need asyncio.  The rest runs
 in any runtime, and thus in the simulator.

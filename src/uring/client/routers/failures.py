@@ -1,21 +1,32 @@
-"""Logs the application's exceptions, whose messages can contain a stranger's key."""
+"""Describes the application's exceptions, whose messages can contain a stranger's or secret key."""
 
 from __future__ import annotations
 
 import traceback
 
+from uring.client.routers.secret_keys import SecretKey, redact, reveal
+from uring.client.workers.error_text import describe_error
 from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Runtime
 
 
+def describe_failure(error: BaseException | None, key: str) -> str | None:
+    """Like ``describe_error``.  The message could have any part of a secret key, so omit it."""
+    text = describe_error(error)
+    return type(error).__name__ if text and isinstance(key, SecretKey) else text
+
+
 def log_failure(runtime: Runtime, text: str, error: BaseException, key: str) -> None:
     """Log ``error`` with its traceback.  ``text`` has a field for the key."""
-    if key.isprintable():
-        runtime.log_error(text, error, key=key)
+    parts = traceback.format_exception(error)
+    # Another key could forge a line of the log, or control the terminal that shows it.
+    if reveal(key).isprintable() and all(redact(part, key) == part for part in parts):
+        runtime.log_error(text, error, key=str(key))
         return
-    # The key could forge a line of the log, or control the terminal that shows it.
-    parts = [
-        part if part.startswith(("  File ", "\n")) else one_line(part.removesuffix("\n")) + "\n"
-        for part in traceback.format_exception(error)
-    ]
-    runtime.log.error(text + "\n{details}", key=key, details="".join(parts).rstrip())
+    details = "".join(
+        part
+        if part.startswith(("  File ", "\n"))
+        else one_line(redact(part, key).removesuffix("\n")) + "\n"
+        for part in parts
+    )
+    runtime.log.error(text + "\n{details}", key=str(key), details=details.rstrip())

@@ -9,13 +9,12 @@ from typing import Any, Literal, Protocol, TypeAlias
 from uring.client.problems import LOG_SECONDS
 from uring.client.routers import endings
 from uring.client.routers.descriptors import is_exhaustion
-from uring.client.routers.failures import log_failure
+from uring.client.routers.failures import describe_failure, log_failure
 from uring.client.routers.options import Lifespan
 from uring.client.routers.refusal import Refusal
 from uring.client.routers.shared import Shared
 from uring.client.routers.stages import ACTIVE, TRANSITIONS, LifespanStage, Stage
 from uring.client.routers.uses import Use
-from uring.client.workers.error_text import describe_error
 from uring.utils.inputs.escaping import one_line
 from uring.utils.runtime.base import Condition, Task
 
@@ -351,7 +350,7 @@ class LiveKey:
             step = "end" if self.has_failed_to_end else "start"
             text = f"the lifespan of the key {{key!r:.100}} has failed to {step}"
             log_failure(runtime, text, error, self.key)
-            self._report_failure(f"has failed to {step}: {describe_error(error)}")
+            self._report_failure(f"has failed to {step}: {describe_failure(error, self.key)}")
         finally:
             if self._lifespan is not LifespanStage.ENTERING:
                 stop_log.note_lifespan_exit(has_saved)

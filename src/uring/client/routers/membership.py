@@ -42,6 +42,22 @@ def has_placeholders(workers: Iterable[Item]) -> bool:
     return any(each.lease and not each.value for each in workers)
 
 
+def check_kind(record: Worker, other: Worker) -> None:
+    """Raise InvalidValue unless the two workers can belong to one router."""
+    if record.has_digests and not other.tag:
+        raise InvalidValue(
+            "this Router records only digests of its keys, because they come from a cookie or an "
+            f"Authorization header, but the worker {other.process!r} records the keys themselves, "
+            "as all do up to 0.19.1, so a key could get two owners; stop all of those workers "
+            "first, and if one was killed, wait for its ttl"
+        )
+    if other.kind != record.kind:
+        raise InvalidValue(
+            f"this worker is a {record.kind}, but the worker {other.process!r} is a "
+            f"{other.kind} with the same name; give each router its own name"
+        )
+
+
 class Membership(Session):
     """Never gives up, because the server goes on answering requests that have no key.
 
@@ -166,11 +182,7 @@ class Membership(Session):
 
     def _check_others(self, others: Iterable[Item]) -> None:
         for worker in filter(None, map(Worker.of, others)):
-            if worker.kind != self.record.kind:
-                raise InvalidValue(
-                    f"this worker is a {self.record.kind}, but the worker {worker.process!r} is a "
-                    f"{worker.kind} with the same name; give each router its own name"
-                )
+            check_kind(self.record, worker)
             if worker.host != self.record.host and self._advertises_loopback:
                 raise InvalidValue(
                     f"this worker advertises {self.record.address}, which the worker "

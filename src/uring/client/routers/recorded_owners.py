@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from uring.client.context import process_name
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.member_owners import MemberOwners
-from uring.client.routers.membership import Membership, host_id
+from uring.client.routers.membership import Membership, check_kind, host_id
 from uring.client.routers.options import KeyOptions
-from uring.client.routers.owners import Attempt, Forwarding, Identity, explain
+from uring.client.routers.owners import CONTACT_SECONDS, Attempt, Forwarding, Identity, explain
 from uring.client.routers.records import Records
 from uring.client.routers.refusal import NO_CLUSTER, Refusal
 from uring.client.routers.search import Search
@@ -24,8 +27,8 @@ from uring.client.workers.channel import Hello
 from uring.client.workers.errors import SessionEnded, StepFailed
 from uring.client.workers.port import WRONG_ADDRESS
 from uring.client.workers.port_options import PortOptions
-from uring.core.recipes.routers import Worker
-from uring.errors import Conflict, Unavailable
+from uring.core.recipes.routers import DIGESTS_TAG, Worker, workers_prefix
+from uring.errors import Conflict, Unavailable, UringError
 from uring.utils.runtime.base import Cancellable
 
 if TYPE_CHECKING:
@@ -63,6 +66,7 @@ class RecordedOwners(MemberOwners):
         port: PortOptions,
         ttl: float,
         silent_for: float | None,
+        has_digests: bool = False,
     ) -> None:
         super().__init__(context, name, port, ttl)
         self.table = KeyTable(context, self.subject, options, NO_CLUSTER)
@@ -70,6 +74,7 @@ class RecordedOwners(MemberOwners):
         self.patience = math.inf if silent_for is None else ttl + silent_for
         self._options = options
         self._silent_for = silent_for
+        self._tag = DIGESTS_TAG if has_digests else ""
 
     @property
     def identity(self) -> Identity | None:
@@ -80,10 +85,19 @@ class RecordedOwners(MemberOwners):
 
     async def start(self, forwarding: Forwarding) -> None:
         context = self._context
-        address = await self._port.open()
         record = Worker(
-            address, process_name(), host_id(), self._options.max_keys, sockets=forwarding.sockets
+            "",
+            process_name(),
+            host_id(),
+            self._options.max_keys,
+            sockets=forwarding.sockets,
+            tag=self._tag,
         )
+        if record.has_digests:
+            for other in await self._read_workers():
+                if not other.is_stopping:  # after gunicorn's SIGHUP, it is about to leave
+                    check_kind(record, other)
+        record = replace(record, address=await self._port.open())
         self._forwarding = forwarding
         self._membership = Membership(
             context, self._name, record, self._ttl, self._silent_for, self._lease_ended
@@ -92,6 +106,14 @@ class RecordedOwners(MemberOwners):
         self._search = Search(self._membership)
         self._membership.start()
         self._sweeping = context.runtime.spawn(self._records.keep_sweeping())
+
+    async def _read_workers(self) -> list[Worker]:
+        """Return none during an outage.  The membership checks them again before it joins."""
+        reading = self._context.lease_calls(self._ttl).page(workers_prefix(self._name))
+        with suppress(UringError, TimeoutError):
+            page = await self._context.runtime.timeout(CONTACT_SECONDS, reading)
+            return list(filter(None, map(Worker.of, page.items)))
+        return []
 
     def _lease_ended(self, lease: int, is_own: bool) -> None:
         if is_own:
@@ -107,7 +129,7 @@ class RecordedOwners(MemberOwners):
                 "event loop was blocked, as in a debugger, raise silent_for",
                 subject=self.subject,
                 count=len(keys),
-                key=keys[0],
+                key=str(keys[0]),
             )
 
     def _check_hello(self, hello: Hello) -> None:

@@ -32,6 +32,7 @@ from uring.client.routers.owners import (
 )
 from uring.client.routers.refusal import Refusal
 from uring.client.routers.search import PAUSE_SECONDS, PAUSE_SECONDS_MAX
+from uring.client.routers.secret_keys import reveal
 from uring.client.routers.stopping import Stopping
 from uring.client.routers.uses import Use
 from uring.client.routers.vnode_keys import NO_LEASE, NOT_SERVED, VnodeKeys
@@ -223,7 +224,8 @@ class RingOwners:
         state = self._follower.state
         if self._keys is None or state is None:
             return NOT_JOINED
-        name = state.names.get(state.vnodes[partition_number(key, len(state.vnodes))].owner)
+        vnode = partition_number(reveal(key), len(state.vnodes))
+        name = state.names.get(state.vnodes[vnode].owner)
         if lease:
             name = next((it for it, each in state.processes.items() if each.lease == lease), name)
         if name == self._name:

@@ -13,6 +13,7 @@ from uring.client.routers.endings import POLL_SECONDS
 from uring.client.routers.key_table import KeyTable
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.refusal import STOPPING, Refusal
+from uring.client.routers.secret_keys import reveal
 from uring.client.routers.stopping import Stopping
 from uring.core.recipes.partitions import partition_number
 from uring.errors import Unavailable
@@ -61,7 +62,7 @@ class VnodeKeys:
             self._capacity.remove(live)
 
     async def _serve(self, live: LiveKey, deadline: float) -> Refusal | None:
-        vnode = partition_number(live.key, self._admission.size)
+        vnode = partition_number(reveal(live.key), self._admission.size)
         live.vnode = vnode
         ownership = None
         while ownership is None:

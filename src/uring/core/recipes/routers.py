@@ -5,7 +5,7 @@
 ``routers/NAME/keys/KEY``
     The *record* of a key, which is percent-encoded.  The key's owner is the worker whose lease the
     record is attached to, and the record's revision is the owner's fencing token.  Its value only
-    names the process, for people.
+    names the process, for people.  If the keys are credentials, KEY is :func:`digest_of` the key.
 ``routers/NAME/reports/LEASE.json``
     A worker's report, attached to its lease; see ``worker_reports.py``.
 ``routers/NAME/ring-reports/LEASE.json``
@@ -14,6 +14,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import math
 import re
 from typing import Annotated, Literal, TypeAlias, cast
@@ -32,6 +33,9 @@ KEYS_MAX = 9000
 UPGRADE_NEEDED = "the cluster's nodes do not support routers; upgrade them to 0.11.0 or later"
 DRAIN_SECONDS_MAX = 30 * 24 * 3600
 TAG_PATTERN = "[0-9a-f]{16}"
+DIGESTS_TAG = "0" * 16
+"""Marks the workers of a ``Router`` whose records have digests.  Those up to 0.19.1 would ignore a
+new field, and own the same keys under other records.  But they do not join a worker with a tag."""
 GUIDE = "docs/guides/router.md"
 TROUBLESHOOTING = "docs/guides/router-troubleshooting.md"
 KeyKind: TypeAlias = Literal["worker", "record", "report"]
@@ -59,7 +63,11 @@ class Worker(Stored, frozen=True):
     sockets: str = ""
     """Equal for the workers of a host whose servers share their listening sockets, if known."""
     tag: Annotated[str, Meta(pattern=rf"\A({TAG_PATTERN})?\Z")] = ""
-    """Identifies the process in a ``SessionRouter``, and is empty in a ``Router``."""
+    """Identifies the process in a ``SessionRouter``.  In a ``Router``, empty or DIGESTS_TAG."""
+
+    @property
+    def has_digests(self) -> bool:
+        return self.tag == DIGESTS_TAG
 
     @property
     def is_draining(self) -> bool:
@@ -73,6 +81,8 @@ class Worker(Stored, frozen=True):
 
     @property
     def kind(self) -> str:
+        if self.has_digests:
+            return "Router with keys from a cookie or an Authorization header"
         return "SessionRouter" if self.tag else "Router"
 
 
@@ -97,6 +107,11 @@ def key_problem(key: object) -> str | None:
     if not 0 < size <= KEY_BYTES_MAX:
         return f"a key must have 1 to {KEY_BYTES_MAX} bytes, not {size}"
     return None
+
+
+def digest_of(key: str) -> str:
+    """Return what stands for a secret key in the cluster and in logs."""
+    return "sha256-" + hashlib.sha256(key.encode()).hexdigest()[:32]
 
 
 def router_prefix(name: str) -> str:

@@ -8,7 +8,7 @@ from typing import TypedDict
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
-from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes import routers
 from uring.core.recipes.locks import lock_key
 from uring.core.routers.workers import TEXT_LENGTH, WorkerView, views_of, workers_range
@@ -25,10 +25,17 @@ class Owner(TypedDict):
 
 
 async def read_owner(engine: Engine, name: str, key: str, stale: bool) -> Owner:
-    (found,) = await read(engine, _single(routers.record_of(name, key)), stale=stale)
-    if not found.items:
-        return await _read_session_owner(engine, name, key, stale)
-    (record,) = found.items
+    """If the router stores only the key's digest, the result has that in place of the key."""
+    for form in routers.digest_of(key), key:
+        (found,) = await read(engine, _single(routers.record_of(name, form)), stale=stale)
+        if found.items:
+            return await _read_record_owner(engine, name, form, found.items[0], stale)
+    return await _read_session_owner(engine, name, key, stale)
+
+
+async def _read_record_owner(
+    engine: Engine, name: str, key: str, record: KeyValue, stale: bool
+) -> Owner:
     worker_key = lock_key(routers.workers_prefix(name).removesuffix("/"), record.lease)
     (found,) = await read(engine, _single(worker_key), stale=stale)
     worker = next(iter(views_of(found)), None)
@@ -45,7 +52,7 @@ async def _read_session_owner(engine: Engine, name: str, key: str, stale: bool) 
             if worker["tag"] == tag:
                 return {"key": key, "token": 0, "process": worker["process"], "worker": worker}
     raise NotFound(
-        f"no worker of the router {name!r} owns the key {key!r}; for a SessionRouter, pass the "
+        f"no worker of the router {name!r} owns this key; for a SessionRouter, pass the "
         "value of its cookie or header; for a RingRouter, use: uring ring owner"
     )
 

@@ -48,5 +48,5 @@ def _view(item: KeyValue) -> WorkerView | None:
         "max_keys": max(0, min(worker.max_keys, routers.KEYS_MAX)),
         "stopping": worker.is_stopping,
         "drain_left": worker.drain_left(time.time()),
-        "tag": worker.tag,
+        "tag": "" if worker.has_digests else worker.tag,
     }

@@ -7,10 +7,9 @@ import math
 from collections.abc import Callable
 from copy import copy
 
-from uring.client.routers.failures import log_failure
+from uring.client.routers.failures import describe_failure, log_failure
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.uses import Use, UseKind
-from uring.client.workers.error_text import describe_error
 from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.exchange import (
     BURST_MESSAGES,
@@ -127,7 +126,7 @@ class AppCall(Exchange, Use):
         elif error is not None and not _follows_disconnect(error):
             # Frameworks raise all sorts of exceptions once their client is gone.
             text = "an interrupted request for the key {key!r:.100} has raised {error!r}"
-            _runtime.log.warn(text, key=key, error=describe_error(error))
+            _runtime.log.warn(text, key=str(key), error=describe_failure(error, key))
 
     def dispose(self) -> None:
         """Break an ended call's reference cycles, which spares the garbage collector."""

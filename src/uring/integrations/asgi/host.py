@@ -25,3 +25,5 @@ class Host:
     uvicorn: Uvicorn | None
     note_call: Callable[[str], None] = lambda key: None
     """Counts a call of the application for a key.  Sessions are not counted."""
+    conceal: Callable[[str], str] = str
+    """Returns a forwarded key as a ``SecretKey``, if the router's keys are secret."""

@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar, cast
 
 from uring.client.routers import links
+from uring.client.routers.failures import describe_failure
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.owners import Owners
 from uring.client.routers.refusal import Refusal
-from uring.client.workers.error_text import describe_error
 from uring.integrations.asgi.bodies import in_pieces, may_have_body
 from uring.integrations.asgi.call import AppCall, log_unless_disconnected
 from uring.integrations.asgi.exchange import BURST_MESSAGES, disconnect_message, refuse_send
@@ -78,6 +78,7 @@ class Forwarded:
     ) -> None:
         self._link = link
         self._request = request
+        self._key = host.conceal(request.key)
         self._host = host
         self._on_detach = on_detach
         self._scope = cast(Scope, request.scope)
@@ -97,11 +98,11 @@ class Forwarded:
     async def _serve(self, owners: Owners) -> None:
         request = self._request
         call = self._call
-        outcome: LiveKey | Refusal | None = owners.table.admit(request.key, call)
+        outcome: LiveKey | Refusal | None = owners.table.admit(self._key, call)
         if outcome is None:
             deadline = self._host.seconds() + request.seconds
             call.may_evict = request.may_evict
-            outcome = await owners.acquire(request.key, call, request.may_claim, deadline)
+            outcome = await owners.acquire(self._key, call, request.may_claim, deadline)
         if isinstance(outcome, Refusal):
             self._link.send(outcome)
             self._detach()
@@ -118,11 +119,11 @@ class Forwarded:
 
     def _end(self, error: BaseException | None) -> None:
         if error is not None:
-            log_unless_disconnected(error, self._request.key)
+            log_unless_disconnected(error, self._key)
         if not self._is_attached:
             return
         if self._call.is_finished:
-            self._link.send(links.Ended(describe_error(error)))
+            self._link.send(links.Ended(describe_failure(error, self._key)))
         else:
             self._link.close()
         self._detach()

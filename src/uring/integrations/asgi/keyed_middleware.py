@@ -52,9 +52,10 @@ class KeyedMiddleware(Middleware):
         key: str | Sequence[str] | KeyFunction,
         client: Client | None,
         drain: float | timedelta = 0,
+        has_folders: bool = False,
     ) -> None:
         super().__init__(app, client, drain)
-        self._keys = KeyExtractor(key)
+        self._keys = KeyExtractor(key, has_folders)
         self._keys.roots = root_paths(app, {})
 
     def _prepare_app(self, owners: Owners, lifespan: Scope) -> App:
@@ -63,7 +64,8 @@ class KeyedMiddleware(Middleware):
 
     def _create_worker(self, host: Host, owners: Owners) -> AsgiWorker:
         worker = super()._create_worker(host, owners)
-        worker.host = evolve(host, note_call=worker.monitor.traffic.recent.calls.append)
+        note_call = worker.monitor.traffic.recent.calls.append
+        worker.host = evolve(host, note_call=note_call, conceal=self._keys.conceal)
         return worker
 
     def _key_of(self, scope: Scope) -> str | None:

@@ -11,6 +11,7 @@ from typing import TypeAlias
 from uuid import UUID
 
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.routers.secret_keys import SecretKey
 from uring.core.recipes.routers import key_problem
 from uring.integrations.asgi.headers import NAME
 from uring.integrations.asgi.interface import Scope
@@ -26,6 +27,8 @@ _SOURCES = (
     (re.compile(rf"(?!(?i:cookie):)(?P<name>{NAME.pattern}): *{_KEY}"), read_header),
 )
 _EXAMPLES = '"/chats/{key}", "?room={key}", "X-Tenant: {key}" or "Cookie: cart={key}"'
+_CREDENTIAL_HEADERS = ("authorization", "proxy-authorization")
+_LEAVES_FOLDER = re.compile(r"\A\.\.?\Z|[/\\\0]")
 _SLUG = re.compile(r"[a-z0-9_-]{1,100}")
 _INTEGER = re.compile(r"\s*([+-]?[0-9]+)(?:\.0+)?\s*")
 _INNER = ("app", "application", "inner", "other_asgi_app")
@@ -54,6 +57,15 @@ def _as_slug(text: str) -> str:
     return text
 
 
+def _as_file_name(text: str) -> str:
+    if _LEAVES_FOLDER.search(text):
+        raise InvalidKey(
+            "the key must not be '.' or '..', or contain a slash, a backslash or NUL, unless the "
+            "router's pattern has {key:str}"
+        )
+    return text
+
+
 _NORMALIZERS = {"int": _as_int, "uuid": _as_uuid, "slug": _as_slug}
 
 
@@ -74,12 +86,18 @@ def _find_first(finders: Sequence[KeyFunction], scope: Scope) -> str | None:
 
 
 class KeyExtractor:
-    """The ``key`` option of a router."""
+    """The ``key`` option of a router.
 
-    def __init__(self, key: str | Sequence[str] | KeyFunction) -> None:
+    :param has_folders: Whether the application has a folder, to whose path it will join the key.
+    """
+
+    def __init__(self, key: str | Sequence[str] | KeyFunction, has_folders: bool = False) -> None:
+        self.is_secret = False
+        """Whether a pattern reads a credential.  Any other pattern can name the same key."""
         self.roots: tuple[str, ...] = ()
         """The application's own settings, which replace the server's ``root_path``."""
         self._normalize: Callable[[str], str] | None = None
+        self._default_normalizer = _as_file_name if has_folders else None
         self._cookies: list[str] = []
         patterns = key if isinstance(key, list | tuple) else [key]
         if inspect.iscoroutinefunction(key):
@@ -90,7 +108,10 @@ class KeyExtractor:
         if not patterns:
             raise InvalidValue(f"key needs at least one pattern, such as {_EXAMPLES}")
         parsed = [self._parse(each) for each in patterns]
-        normalizers = {_NORMALIZERS.get(converter) for _, converter in parsed}
+        normalizers = {
+            _NORMALIZERS.get(converter) if converter else self._default_normalizer
+            for _, converter in parsed
+        }
         if len(normalizers) > 1:
             raise InvalidValue(
                 f"all patterns of key must use the same converter, such as {{key:int}}: {patterns}"
@@ -112,11 +133,14 @@ class KeyExtractor:
             if found := syntax.fullmatch(pattern):
                 if read is read_cookie:
                     self._cookies.append(found["name"])
+                    self.is_secret = True
+                elif read is read_header and found["name"].lower() in _CREDENTIAL_HEADERS:
+                    self.is_secret = True
                 return partial(read, found["name"]), found["converter"]
         raise InvalidValue(
             f"{pattern!r} is not a valid key; it must be one of four kinds, with exactly one "
-            "{key}, {key:int}, {key:uuid} or {key:slug} as a whole segment or value, and no other "
-            f"placeholder: {_EXAMPLES}; for anything else, pass a function"
+            "{key}, {key:int}, {key:uuid}, {key:slug} or {key:str} as a whole segment or value, "
+            f"and no other placeholder: {_EXAMPLES}; for anything else, pass a function"
         )
 
     def _path_finder(self, before: str, after: str) -> KeyFunction:
@@ -143,11 +167,14 @@ class KeyExtractor:
             raise
 
     def check(self, key: str) -> str:
-        """Return the normal form of ``key``, or raise InvalidKey."""
+        """Return the normal form of ``key``, concealed if it is secret.  Raises InvalidKey."""
         if problem := key_problem(key):
             raise InvalidKey(problem)
         key = str.__str__(key)
-        return key if self._normalize is None else self._normalize(key)
+        return self.conceal(key if self._normalize is None else self._normalize(key))
+
+    def conceal(self, key: str) -> str:
+        return SecretKey(key) if self.is_secret else key
 
 
 def nested_apps(app: object) -> Iterator[object]:

@@ -12,6 +12,7 @@ from uring.client import LockLost
 from uring.client.errors import InvalidType
 from uring.client.routers.failures import log_failure
 from uring.client.routers.live_key import LiveKey
+from uring.client.routers.secret_keys import reveal
 from uring.client.routers.uses import Use, UseKind
 from uring.integrations.asgi.threads import Threads
 from uring.utils.runtime.asyncio import AsyncioRuntime
@@ -72,12 +73,17 @@ class Owned:
         self._loop = asyncio.get_running_loop()
 
     def __repr__(self) -> str:
-        return f"<Owned {self.key!r} token={self.token} is_held={self.is_held}>"
+        return f"<Owned {self._live.key!r} token={self.token} is_held={self.is_held}>"
 
     @property
     def key(self) -> str:
-        """The key.  Identify state only by it, and never use it as a file name unchecked."""
-        return self._live.key
+        """The key.  Identify state only by it.
+
+        It cannot name another folder if the pattern has ``{key:int}``, ``{key:uuid}`` or
+        ``{key:slug}``, or a plain ``{key}`` with a ``FolderStorage``.  Check any other key before
+        you use it as a file name.
+        """
+        return reveal(self._live.key)
 
     @property
     def state(self) -> Any:
@@ -125,7 +131,7 @@ class Owned:
         use = _Spawned(self._live)
         if not self._live.add_task(use):
             coroutine.close()
-            raise LockLost(f"this process no longer owns the key {self.key!r:.100}")
+            raise LockLost(f"this process no longer owns the key {self._live.key!r:.100}")
         use.start(coroutine)
         return use.task
 

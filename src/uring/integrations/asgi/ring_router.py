@@ -11,7 +11,7 @@ from uring.client import VnodeStorage
 from uring.client.argument_checks import check_timeout
 from uring.client.asyncio import Client
 from uring.client.named_rings.options import check_worker_options
-from uring.client.named_rings.storage import check_storage
+from uring.client.named_rings.storage import binder_of, check_storage
 from uring.client.routers.options import check_forwarding_port, check_key_options
 from uring.client.routers.ring_owners import RingOwners
 from uring.integrations.asgi.interface import App
@@ -27,7 +27,9 @@ class RingRouter(KeyedMiddleware):
     :meth:`uring.client.sync.Ring.join`.
 
     :param name: The name of the ring.
-    :param storage: Your data, as a :class:`FolderStorage` or another :class:`VnodeStorage`.
+    :param storage: Your data, as a :class:`FolderStorage` or another :class:`VnodeStorage`.  With
+        a ``FolderStorage``, a plain ``{key}`` refuses ``.``, ``..``, slashes, backslashes and NUL.
+        ``{key:str}`` admits them.
     :param timeout: How long a request waits for its key, and a vnode's keys may take to end.
     :param shutdown_timeout: How long a stop or a move waits for long requests and tasks.
     :param max_keys: How many keys are live at most.  The longest idle one ends for a new one.
@@ -57,7 +59,7 @@ class RingRouter(KeyedMiddleware):
         cert_key: str | PathLike[str] | None = None,
         plaintext: bool = False,
     ) -> None:
-        super().__init__(app, key, client)
+        super().__init__(app, key, client, has_folders=binder_of(storage) is not None)
         check_storage(self._context.runtime, storage)
         self._name = self.client.ring(name).name
         self._storage = storage

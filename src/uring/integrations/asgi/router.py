@@ -36,7 +36,8 @@ class Router(KeyedMiddleware):
     :param name: The name that all workers of this service share.
     :param key: A pattern such as ``/chats/{key}``, ``?room={key}``, ``X-Tenant: {key}`` or
         ``Cookie: cart={key}``, a list of patterns, or a function that returns the key for an ASGI
-        scope.  Requests without a key run where they arrive.
+        scope.  Requests without a key run where they arrive.  If a pattern names a cookie or
+        ``Authorization``, the cluster and the log get only digests of the keys.
     :param lifespan: Called with an :class:`Owned` when this process becomes a key's owner.  It
         returns an async context manager, which stays entered until the key leaves, and whose value
         is ``owned.state``.
@@ -110,7 +111,13 @@ class Router(KeyedMiddleware):
 
     def _create_owners(self) -> RecordedOwners:
         return RecordedOwners(
-            self._context, self._name, self._options, self._port, self._ttl, self._silent_for
+            self._context,
+            self._name,
+            self._options,
+            self._port,
+            self._ttl,
+            self._silent_for,
+            has_digests=self._keys.is_secret,
         )
 
     async def claim(self, key: str) -> Owned:

@@ -17,6 +17,7 @@ from uring.client.routers.live_key import LiveKey
 from uring.client.routers.owners import Owners, Peer
 from uring.client.routers.pools import Pools
 from uring.client.routers.refusal import UNREACHABLE, Refusal
+from uring.client.routers.secret_keys import reveal
 from uring.client.workers.channel import Channel
 from uring.core.recipes.rings import Parties
 from uring.integrations.asgi.call import AppCall
@@ -87,7 +88,8 @@ class AsgiWorker:
             tally.route = "forwarded"
             self._clients[relay] = began
             try:
-                request = links.Request(key, may_claim, seconds, forwarded_scope(scope), may_evict)
+                forwarded = forwarded_scope(scope)
+                request = links.Request(reveal(key), may_claim, seconds, forwarded, may_evict)
                 refusal = await relay.run(request, self.host.uvicorn)
             finally:
                 del self._clients[relay]

@@ -86,7 +86,8 @@ class Recent:
 
 
 def _shortened(ranking: list[tuple[str, N]]) -> tuple[tuple[str, N], ...]:
+    """Return plain strings, because msgspec does not encode a SecretKey."""
     return tuple(
-        (key if len(key) <= KEY_LENGTH else key[: KEY_LENGTH - 1] + "…", figure)
+        (str(key) if len(key) <= KEY_LENGTH else key[: KEY_LENGTH - 1] + "…", figure)
         for key, figure in ranking
     )

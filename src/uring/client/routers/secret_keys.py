@@ -1,0 +1,35 @@
+"""Keeps a key that is a credential, such as a session's cookie, out of the cluster and the log."""
+
+from __future__ import annotations
+
+import re
+from typing import Self
+
+from uring.core.recipes.routers import digest_of
+
+
+class SecretKey(str):
+    """A string with a key's digest, so that whatever stores or logs it reveals nothing.
+
+    Only the application, a ring's hash and the connection to the owner need :func:`reveal`.
+    """
+
+    plain: str
+
+    def __new__(cls, plain: str) -> Self:
+        key = super().__new__(cls, digest_of(plain))
+        key.plain = plain
+        return key
+
+
+def reveal(key: str) -> str:
+    """Return a key as its request has named it."""
+    return key.plain if isinstance(key, SecretKey) else key
+
+
+def redact(text: str, key: str) -> str:
+    """Replace a secret key in ``text``, even if it is escaped or lacks a scheme like "Bearer"."""
+    if not isinstance(key, SecretKey):
+        return text
+    forms = key.plain, repr(key.plain)[1:-1], *key.plain.split()[-1:]
+    return re.sub("|".join(map(re.escape, forms)), key, text)
