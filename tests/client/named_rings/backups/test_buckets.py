@@ -299,6 +299,7 @@ class LoadTests(BucketTestCase):
         for vnode in range(1, SIZE):
             self.assertEqual(self.download(*self.loads[vnode:]), {"x": b"%d" % vnode})
         self.assertEqual((requests, os.listdir(self.b.root / PREFETCHED_NAME)), ([], []))
+        self.assertEqual((self.b.root / PREFETCHED_NAME).stat().st_mode & 0o777, 0o700)
 
     def test_a_later_order_does_not_get_the_files_of_an_earlier_one(self):
         self.download(*self.loads[:2])

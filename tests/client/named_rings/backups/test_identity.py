@@ -36,6 +36,12 @@ class IdentityTests(BackupTestCase):
         fill(self.backup, {"lost+found": None, ".snapshot": None})
         self.assertEqual(self.a.open().id, self.b.open().id)
 
+    @folder_only
+    def test_other_users_cannot_write_to_the_folder_of_a_new_backup(self):
+        self.backup.chmod(0o777)
+        self.a.open()
+        self.assertEqual(self.backup.stat().st_mode & 0o777, 0o775)
+
     def test_of_two_workers_that_begin_a_backup_only_one_wins(self):
         self.after_first(self.a.copier._store, "list", self.b.open)
         self.assertEqual(self.a.open().id, self.b.open().id)

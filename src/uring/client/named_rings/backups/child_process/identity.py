@@ -14,6 +14,7 @@ import fcntl
 import os
 import secrets
 import shlex
+import stat
 import threading
 import time
 from collections.abc import Callable, Collection
@@ -175,6 +176,8 @@ class Identity:
 
     def _begin(self, request: Open) -> Header:
         if all(map(is_incidental, self._store.list())):
+            if not self._store.is_remote:
+                _exclude_other_writers(self._backup)
             self._store.check_publishing()
             new_id = secrets.token_hex(_ID_BYTES)
             header = Header(
@@ -236,6 +239,14 @@ class Claim:
         if silent < (needed := self._needed):
             advice = f"this worker takes it over once nobody has written to it for {needed:,.0f} s"
             raise _refusal(backup, advice)
+
+
+def _exclude_other_writers(folder: str) -> None:
+    """Whoever can write to a backup decides what a recovery loads."""
+    with suppress(OSError):  # the first write explains a read-only volume
+        status = os.stat(folder)
+        if status.st_mode & stat.S_IWOTH and status.st_uid == os.geteuid():
+            os.chmod(folder, stat.S_IMODE(status.st_mode) & ~stat.S_IWOTH)
 
 
 def _refusal(backup: BackupFolder, advice: str) -> BackupError:
