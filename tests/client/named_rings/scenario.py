@@ -142,6 +142,7 @@ class Scenario(SynchronousTestCase):
             "worker": machine.name,
             "directory": machine.directory,
             "listen": f"{machine.name}:{PORT}",
+            "plaintext": True,
             "ttl": TTL,
         }
         return machine.process.ring.join(machine.process.storage, **defaults | options)

@@ -1,5 +1,7 @@
 """The addresses of a router's port."""
 
+from functools import partial
+
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,3 +16,13 @@ class AdvertiseTests(SynchronousTestCase):
         for text, host in (("127.0.0.2", "127.0.0.2"), ("::1", "::1"), ("[::1]", "::1")):
             port = check_forwarding_port(configuration, advertise=text, **others)
             self.assertEqual((port.listen, port.advertise), ((host, 0), (host, 0)), text)
+
+    def test_an_address_other_than_loopback_needs_a_certificate_or_plaintext(self):
+        configuration = Client("127.0.0.1:1", reactor=Clock())._context.configuration
+        check = partial(check_forwarding_port, configuration, cert=None, cert_key=None)
+        pairs = (None, "10.0.0.1"), (None, "fd00::1"), ("[::1]:1", "web"), ("0.0.0.0:1", "::1")
+        for listen, advertise in pairs:
+            addresses = {"listen": listen, "advertise": advertise}
+            error = self.assertRaises(ValueError, check, plaintext=False, **addresses)
+            self.assertIn("plaintext=True", str(error))
+            self.assertIsNone(check(plaintext=True, **addresses).certificate)

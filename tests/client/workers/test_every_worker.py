@@ -75,8 +75,8 @@ async def member(process, work):
 
 
 async def ring(process, work):
-    listen = f"{process.machine.name}:{PORT}"
-    async with process.ring.join(process.storage, listen=listen, **ring_options(process)):
+    port = {"listen": f"{process.machine.name}:{PORT}", "plaintext": True}
+    async with process.ring.join(process.storage, **port, **ring_options(process)):
         await forever()
 
 

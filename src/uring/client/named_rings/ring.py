@@ -205,7 +205,8 @@ class Ring:
         :param cert: The file of a certificate for the advertised host, with which this worker
             receives vnodes by TLS.  Senders verify it with their client's ``ca``.
         :param key: The file of the certificate's private key, unless ``cert`` contains it.
-        :param plaintext: Pass True to receive vnodes without TLS, although the cluster uses it.
+        :param plaintext: Pass True to receive vnodes without TLS, although the address is not
+            loopback or the cluster uses TLS.
         """
         check_storage(self._context.runtime, storage)
         options = check_options(

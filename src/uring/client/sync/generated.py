@@ -824,7 +824,7 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
         :param worker: This worker's name, which must stay the same across restarts.
         :param directory: Where uring records which vnodes this worker has.  It must be on the
             data's volume.  For data in memory, use a new directory at each start, or None if the
-            ring has ``hold=False``.
+            ring has ``hold=False``.  If it is missing, it is created with mode 700.
         :param listen: The ``host:port`` on which other workers send vnodes.  The port can be 0.
         :param advertise: The ``host:port`` at which other workers reach this one, if it differs
             from ``listen``.  It is required if ``listen`` is a wildcard, such as ``0.0.0.0``.
@@ -835,7 +835,8 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
         :param cert: The file of a certificate for the advertised host, with which this worker
             receives vnodes by TLS.  Senders verify it with their client's ``ca``.
         :param key: The file of the certificate's private key, unless ``cert`` contains it.
-        :param plaintext: Pass True to receive vnodes without TLS, although the cluster uses it.
+        :param plaintext: Pass True to receive vnodes without TLS, although the address is not
+            loopback or the cluster uses TLS.
         """
         return self._call(
             self._core.join,

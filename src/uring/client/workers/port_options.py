@@ -64,6 +64,12 @@ def check_port_options(
         )
     is_plain = check_flag("plaintext", plaintext)
     certificate = _certificate(configuration.located(), terms, cert, key, is_plain, advertised[0])
+    exposed = [host for host, _ in (advertised, bound) if not is_loopback(host)]
+    if exposed and certificate is None and not is_plain:
+        raise InvalidValue(
+            f"{exposed[0]} is not a loopback address, so {terms.traffic} would send your data over "
+            f"the network unencrypted; {_remedy(terms)}"
+        )
     return PortOptions(bound, advertised, certificate)
 
 
@@ -97,6 +103,13 @@ def _endpoints(configuration: Configuration) -> tuple[str, ...]:
     return address_of(configuration).endpoints
 
 
+def _remedy(terms: Terms) -> str:
+    return (
+        f"pass this worker's certificate as cert= and {terms.key_option}=, or accept that with "
+        "plaintext=True"
+    )
+
+
 def _certificate(
     configuration: Configuration, terms: Terms, cert: Any, key: Any, plaintext: bool, host: str
 ) -> tuple[str, str] | None:
@@ -105,9 +118,8 @@ def _certificate(
     if cert is None and key is None:
         if not plaintext and any(each.startswith(SECURE) for each in _endpoints(configuration)):
             raise InvalidValue(
-                f"the cluster uses TLS, but {terms.traffic} would send your data unencrypted; pass "
-                f"this worker's certificate as cert= and {terms.key_option}=, or accept that with "
-                "plaintext=True"
+                f"the cluster uses TLS, but {terms.traffic} would send your data unencrypted; "
+                f"{_remedy(terms)}"
             )
         return None
     from uring.utils.runtime.tls_contexts import own_certificate, server_certificate_problem

@@ -61,7 +61,8 @@ class Router(KeyedMiddleware):
     :param cert: The file of a certificate for the advertised host, with which this worker receives
         requests by TLS.  Other workers verify it with their client's ``ca``.
     :param cert_key: The file of the certificate's private key, unless ``cert`` contains it.
-    :param plaintext: Pass True to receive requests without TLS, although the cluster uses it.
+    :param plaintext: Pass True to receive requests without TLS, although the address is not
+        loopback or the cluster uses TLS.
     """
 
     def __init__(

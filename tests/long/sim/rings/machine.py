@@ -127,6 +127,7 @@ class Machine:
             worker=self.name,
             directory=self.directory,
             listen=f"{self.host}:{PORT}",
+            plaintext=True,
             ttl=TTL,
             weight=self.weight,
             parallel=self.random.choice((1, 2, 4)),

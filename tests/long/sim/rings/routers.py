@@ -67,7 +67,7 @@ def choose_key_options(random, options):
 class RouterWorker:
     """Stands in for the result of ``ring.join``, and has the same options."""
 
-    def __init__(self, process, listen, **options):
+    def __init__(self, process, listen, plaintext, **options):
         self.process = process
         self.world = process.world
         host, port = listen.split(":")
