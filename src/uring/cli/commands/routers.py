@@ -115,7 +115,7 @@ def _read_router(client: Client, name: str) -> dict[str, Any]:
     except NotFound as error:
         raise NotFound(
             f"{error}.  If your server is running, it may serve the inner application instead of "
-            f'the router, as "fastapi run" does without "-e MODULE:app"; see {TROUBLESHOOTING}.  '
+            f"the router; see {TROUBLESHOOTING}.  "
             "For a RingRouter, use: uring ring show --ring NAME"
         ) from error
     threaded.run(complete_router(core_of(client), router))

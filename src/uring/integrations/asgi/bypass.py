@@ -1,4 +1,4 @@
-"""Warns if the server runs the application that a router wraps, instead of the router.
+"""Fails the startup if a server runs the application that a router wraps, instead of the router.
 
 No code of the router runs then.  So it leaves a middleware in the application, which only Starlette
 and FastAPI allow.
@@ -21,9 +21,7 @@ _is_routed = ContextVar("uring_is_routed", default=False)
 _log = StandardLog()
 
 
-class BypassWarning:
-    """Passes every call on unchanged."""
-
+class BypassGuard:
     def __new__(cls, app: App, router: str) -> Any:
         # Starlette builds its middleware in its first call.  Behind a router, add none at all.
         return app if _is_routed.get() else super().__new__(cls)
@@ -31,30 +29,35 @@ class BypassWarning:
     def __init__(self, app: App, router: str) -> None:
         self.app = app
         self._router = router
-        self._has_warned = False
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "lifespan" and not (_is_routed.get() or self._has_warned):
-            self._has_warned = True
-            _log.warn(
-                "The server runs the application without its {router}, so no request is routed. "
-                "Name the variable that holds the router, as in `uvicorn MODULE:app`, "
-                "`fastapi run -e MODULE:app` or `fastapi dev -e MODULE:app`. See {page}",
-                router=self._router,
-                page=TROUBLESHOOTING,
-            )
-        await self.app(scope, receive, send)
+        if _is_routed.get() or not _is_lifespan_of_server(scope):
+            await self.app(scope, receive, send)
+            return
+        text = (
+            f"The server runs the application without its {self._router}, so no request would be "
+            "routed. Name the variable that holds the router, as in `uvicorn MODULE:app`, "
+            f"`fastapi run -e MODULE:app` or `fastapi dev -e MODULE:app`. See {TROUBLESHOOTING}"
+        )
+        await receive()
+        _log.error("{text}", text=text)  # not every server shows the message
+        await send({"type": "lifespan.startup.failed", "message": text})
 
 
-def warn_if_bypassed(app: object, router: str) -> None:
+def _is_lifespan_of_server(scope: Scope) -> bool:
+    """Tests may run the inner application, and no test client states a ``spec_version``."""
+    return scope["type"] == "lifespan" and "spec_version" in scope.get("asgi", ())
+
+
+def refuse_bypass(app: object, router: str) -> None:
     starlette = sys.modules.get("starlette.applications")
     if starlette is None:
         return
     for each in nested_apps(app):
-        if isinstance(each, starlette.Starlette) and not hasattr(each, "uring_warns_of_bypass"):
+        if isinstance(each, starlette.Starlette) and not hasattr(each, "uring_refuses_bypass"):
             with suppress(RuntimeError):  # it has already started
-                each.add_middleware(BypassWarning, router=router)
-                each.uring_warns_of_bypass = True
+                each.add_middleware(BypassGuard, router=router)
+                each.uring_refuses_bypass = True
 
 
 @contextmanager

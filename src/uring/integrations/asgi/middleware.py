@@ -17,7 +17,7 @@ from uring.client.internal import context_of
 from uring.client.routers.counting.monitor import Monitor
 from uring.client.routers.counting.traffic import Tally
 from uring.client.routers.owners import Owners
-from uring.integrations.asgi.bypass import inside_router, warn_if_bypassed
+from uring.integrations.asgi.bypass import inside_router, refuse_bypass
 from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.draining import closing_connection, drained_on_sigterm
 from uring.integrations.asgi.exchange import answer, status_of
@@ -64,7 +64,7 @@ class Middleware(ABC):
         self._lifespan_loops: list[asyncio.AbstractEventLoop] = []
         self._latest_workers: dict[asyncio.AbstractEventLoop, AsgiWorker | None] = {}
         """Like ``_workers``, but with None during a startup, and kept until the next startup."""
-        warn_if_bypassed(app, type(self).__name__)
+        refuse_bypass(app, type(self).__name__)
 
     @property
     def is_stopping(self) -> bool:

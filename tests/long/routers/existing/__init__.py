@@ -7,7 +7,7 @@ It needs nginx, Chromium, Node.js 20 with npm, git's history and the package ind
   work with the guide's recipe, no router may warn of a mistake, and some sessions must fail
   without the router (``libraries.py``).
 - ``mcp_sse-full``: a full worker answers a new stream with 503, until another one closes.
-- ``fastapi-dev``, ``fastapi-run``: with ``-e``, and the warning without (``fastapi_commands.py``).
+- ``fastapi-dev``, ``fastapi-run``: with ``-e``, and the refusal without (``fastapi_commands.py``).
 - ``drain-APP-gunicorn``, ``-uvicorn``, ``-granian``, ``-rolling``: all workers are replaced, by
   SIGHUP or one server after another, while sessions keep starting.  None may be lost, no request
   may fail, and the old workers must exit long before ``drain``.

@@ -1,4 +1,4 @@
-"""The guide's ``fastapi`` commands use the router.  Without ``-e``, they cause a warning."""
+"""The guide's ``fastapi`` commands use the router.  Without ``-e``, they do not start."""
 
 import re
 
@@ -10,7 +10,7 @@ from tests.support.servers import HOST, is_listening
 WORKERS = {"dev": 1, "run": 3}
 
 
-async def _start(site, line):
+def _start(site, line):
     def create(name, port):
         program = Program(
             python("-m", *line.split(), f"--host={HOST}", f"--port={port}"),
@@ -23,23 +23,22 @@ async def _start(site, line):
         program.port = port
         return program
 
-    server = site.start_worker(create)
-    await eventually(lambda: is_listening(server.port), f"`{line}` listens")
-    return server
+    return site.start_worker(create)
 
 
 async def command(name, site):
     (line,) = re.findall(f"fastapi {name} .*", sources.FASTAPI_COMMANDS)
     service = Service(site, sources.CARTS)
-    server = await _start(site, line)
+    server = _start(site, line)
+    await eventually(lambda: is_listening(server.port), f"`{line}` listens")
     await service.wait_for_workers(WORKERS[name])
     checks = await libraries.check_recipe(service, [clients.shopping])
     keys = service.count_keys()
     server.kill()
-    await _start(site, line.replace("-e carts:app", "carts.py"))
-    warning = (await eventually(service.warnings, "the log has a warning"))[-1]
+    bare = _start(site, line.replace("-e carts:app", "carts.py"))
+    await eventually(lambda: "startup failed" in bare.output, "the startup fails")
     return [
         *checks,
         (f"the router has {keys} carts as keys", keys == libraries.SESSIONS),
-        (f"without -e, the log says: {warning}", f"fastapi {name} -e" in warning),
+        ("without -e, the log names that option", f"fastapi {name} -e" in bare.output),
     ]
