@@ -15,7 +15,7 @@ from operator import methodcaller
 from typing import TypeAlias, TypeVar
 
 from uring.client.named_rings import rules
-from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.errors import BackupError, LoadRefused
 from uring.client.named_rings.gates import POLL_SECONDS
 from uring.client.named_rings.handoff_sender import create_drain_policy
 from uring.client.named_rings.resources import Resources, Session
@@ -255,14 +255,19 @@ class Loads:
 
     async def _swap_files(self, number: int, situation: Situation) -> None:
         order = _order_of(situation)
-        await self._calls.run(lambda source: source.begin_swap(number, order))
+        # This needs the child process, which takes one request at a time.
+        await self._calls.read_backup(lambda source: source.begin_swap(number, order), lambda: True)
         await self._finish_swap(number, partial(self._fail, number, situation))
 
     async def _resume_swap(self, number: int) -> None:
         def report(error: Exception) -> None:
             self._retries.fail(number, f"vnode {number}: {error}", is_certain=True)
 
-        await self._finish_swap(number, report)
+        try:
+            await self._finish_swap(number, report)
+        except StepFailed as error:
+            if not _is_refusal(error):
+                raise
         self._inherited.discard(number)
         self._failed.pop(number, None)
         self._retries.forget(number)
@@ -274,7 +279,7 @@ class Loads:
                 await self._calls.run(lambda source: source.finish_swap(number))
                 break
             except StepFailed as error:
-                if self._has_exited:
+                if self._has_exited or _is_refusal(error):
                     raise
                 on_failure(error)
                 self._resources.changes.notify()
@@ -307,6 +312,10 @@ class Loads:
 
 def _is_wanted(session: Session, number: int, situation: Situation) -> bool:
     return session.is_active and session.state.vnodes[number].has_order_of(situation.vnode)
+
+
+def _is_refusal(error: StepFailed) -> bool:
+    return isinstance(error.__cause__, LoadRefused)
 
 
 def _order_of(situation: Situation) -> Order:

@@ -59,8 +59,9 @@ class BackupSource(Protocol):
     def finish_swap(self, vnode: int) -> None:
         """Durably set the vnode's files aside, and put the downloaded ones in their place.
 
-        It can be repeated.  After a crash, a swap has either not begun, or is finished before the
-        worker joins, or is in the link's ``unfinished_swaps``.
+        After LoadRefused, the vnode's files are unchanged.  After any other error, repeat the call.
+        After a crash, a swap has either not begun, or ends before the worker joins, or is in the
+        link's ``unfinished_swaps``.
         """
 
     def has_files(self) -> bool:

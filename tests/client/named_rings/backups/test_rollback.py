@@ -1,12 +1,16 @@
 """``uring ring rollback`` with a real node and a real worker."""
 
+import errno
 import json
+import os
 import re
 import shlex
 import shutil
+import sqlite3
 import subprocess
+import sys
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from unittest.mock import Mock
 
 from msgspec.structs import replace
@@ -29,6 +33,12 @@ from uring.errors import BadRequest, NotFound, Unavailable
 
 GOOD = {"7/notes": b"good", "8/notes": b"neighbor"}
 MISTAKE = {"7/notes": b"mistake", "8/notes": b"later"}
+IDLE_CONNECTION = """
+import sqlite3, sys
+database = sqlite3.connect(sys.argv[1])
+print(database.execute("SELECT * FROM notes").fetchall(), flush=True)
+sys.stdin.read()
+"""
 
 
 class RollbackTestCase(WorkerTestCase):
@@ -177,6 +187,33 @@ class FailureTests(RollbackTestCase):
         self.make_mistake()
         with (self.folder / "7/notes").open("ab"):
             self.assert_cancelled("open for writing", "--file", "7")
+
+    def test_another_process_blocks_only_the_rollback_of_the_database_that_it_has_open(self):
+        self.make_mistake()
+        path = self.folder / "7/db"
+        with closing(sqlite3.connect(path)) as database:
+            database.executescript("PRAGMA journal_mode = WAL; CREATE TABLE notes (text)")
+        words = sys.executable, "-c", IDLE_CONNECTION, path
+        with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
+            other.stdout.readline()
+            self.roll_back("--file", "7", code=CONFLICT)
+            self.assertIn(f"process {other.pid} has a lock on {path}", self.messages)
+            self.assertEqual((self.folder / "7/notes").read_bytes(), b"mistake")
+            self.roll_back("--file", "8")
+        self.roll_back("--file", "7")
+        self.assert_served(GOOD)
+
+    def test_a_folder_that_cannot_be_renamed_cancels_the_rollback(self):
+        def refusing(source, target):
+            if source == self.folder / "8":
+                raise OSError(errno.EXDEV, os.strerror(errno.EXDEV), str(source))
+            move(source, target)
+
+        self.make_mistake()
+        move = swapping._move
+        self.patch(swapping, "_move", refusing)
+        self.patch(waiting, "RETRY_SECONDS", 3600)  # a refusal needs no patience
+        self.assert_cancelled("8 cannot be set aside")
 
     def test_a_swap_that_fails_halfway_closes_only_its_vnode_also_after_a_restart(self):
         self.make_mistake()

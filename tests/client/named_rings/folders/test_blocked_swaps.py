@@ -1,4 +1,4 @@
-"""A swap that would stop halfway is refused before its first rename, and no other swap is."""
+"""A swap that would stop halfway is refused and changes nothing, and no other swap is."""
 
 import os
 import shutil
@@ -15,7 +15,7 @@ from uring.client.named_rings.backups.shared.options import Patterns
 from uring.client.named_rings.backups.shared.rollback_selection import Selection
 from uring.client.named_rings.errors import LoadRefused
 from uring.client.named_rings.folders import swapping
-from uring.client.named_rings.folders.swapping import Swap
+from uring.client.named_rings.folders.swapping import Swap, list_replaced
 
 NOBODY = 65534
 STRANGER = 65533
@@ -68,16 +68,23 @@ class BlockedSwapTests(SynchronousTestCase):
         return stat.S_IMODE((self.live / name).stat().st_mode)
 
     def assert_refused(self, text):
-        before = content(self.root)
-        with as_user(self.user):
-            error = self.assertRaises(LoadRefused, self.swap.begin, self.selection)
-        self.assertIn(text, str(error))
-        self.assertEqual(content(self.root), before)
+        before = self.state()
+        self.assertIn(text, str(self.assertRaises(LoadRefused, self.run_swap)))
+        self.assertEqual(self.state(), before)
+        self.assertEqual(list_replaced(self.root), [])
+        self.assertEqual(list(self.root.glob(".swapping-*")), [])
 
-    def assert_swaps(self):
+    def state(self):
+        modes = {path: path.lstat().st_mode for path in (self.live, *self.live.rglob("*"))}
+        return content(self.live), modes
+
+    def run_swap(self):
         with as_user(self.user):
             self.swap.begin(self.selection)
             self.swap.finish()
+
+    def assert_swaps(self):
+        self.run_swap()
         self.assertLessEqual((LIVE | BACKUP).items(), content(self.live).items())
 
     def test_an_unreadable_folder_blocks(self):
@@ -111,12 +118,19 @@ class BlockedSwapTests(SynchronousTestCase):
 
     def test_a_foreign_folder_blocks_if_it_must_leave(self):
         self.change("7", 0o555, STRANGER)
-        self.assert_refused(f"may not change {self.live}/7;")
+        self.assert_refused(f"{self.live}/7 cannot be set aside")
 
     def test_a_foreign_folder_blocks_if_it_must_lose_a_file(self):
         self.selection = Selection(("7/*", "8/a"))
         self.change("8", 0o755, STRANGER)
-        self.assert_refused(f"may not change {self.live}/8;")
+        self.assert_refused(f"{self.live}/8 cannot be set aside")
+
+    def test_read_only_folders_get_their_modes_back_if_a_later_file_cannot_leave(self):
+        self.selection = Selection(("7/*", "8/a"))
+        self.change("7/sub", 0o550)
+        self.change("7", 0o500)
+        self.change("8", 0o755, STRANGER)
+        self.assert_refused("cannot be set aside")
 
     def test_a_foreign_folder_blocks_if_it_must_gain_a_file(self):
         self.selection = Selection(("7/*", "8/b"))
@@ -132,12 +146,15 @@ class BlockedSwapTests(SynchronousTestCase):
         self.assert_swaps()
         self.assertEqual(self.mode_of("7"), 0o577)
 
-    def test_a_foreign_sticky_folder_blocks_only_foreign_files(self):
+    def test_a_foreign_sticky_folder_blocks_foreign_files(self):
         self.keep("7")
         self.change("7", 0o1777, STRANGER)
         self.change("7/a", 0o666, STRANGER)
-        self.assert_refused(f"may not change {self.live}/7/a;")
-        self.change("7/a", 0o666)
+        self.assert_refused(f"{self.live}/7/a cannot be set aside")
+
+    def test_a_foreign_sticky_folder_does_not_block_own_files(self):
+        self.keep("7")
+        self.change("7", 0o1777, STRANGER)
         self.assert_swaps()
 
     def test_an_own_sticky_folder_does_not_block_and_stays_sticky(self):
@@ -155,6 +172,7 @@ class BlockedSwapTests(SynchronousTestCase):
 
     def test_a_foreign_folder_blocks_a_root_that_cannot_override_permissions(self):
         self.user = 0
+        self.keep("7")
         self.patch(swapping, "may", lambda path, permissions: path != self.live / "7")
         self.assert_refused(f"may not change {self.live}/7;")
 
@@ -167,17 +185,17 @@ class BlockedSwapTests(SynchronousTestCase):
     def test_an_immutable_folder_blocks_even_root(self):
         self.user = 0
         self.set_flag("7")
-        self.assert_refused(f"may not change {self.live}/7;")
+        self.assert_refused(f"{self.live}/7 cannot be set aside")
 
     def test_an_immutable_folder_blocks_although_it_is_read_only(self):
         self.change("7", 0o555)
         self.set_flag("7")
-        self.assert_refused(f"may not change {self.live}/7;")
+        self.assert_refused(f"{self.live}/7 cannot be set aside")
 
     def test_an_append_only_file_blocks(self):
         self.keep("7")
         self.set_flag("7/a", "a")
-        self.assert_refused(f"may not change {self.live}/7/a;")
+        self.assert_refused(f"{self.live}/7/a cannot be set aside")
 
     def test_an_immutable_folder_with_only_excluded_files_blocks_only_a_new_mode(self):
         self.keep("7/cache")
@@ -219,7 +237,8 @@ class BlockedSwapTests(SynchronousTestCase):
         self.pretend_mount(self.live / "7/a")
         self.assert_swaps()
 
-    def test_a_mount_point_blocks(self):
+    def test_a_mount_point_blocks_if_it_must_gain_a_file(self):
+        self.keep("7")
         self.pretend_mount(self.live / "7")
         self.assert_refused("7 is a mount point")
 

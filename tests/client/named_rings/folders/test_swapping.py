@@ -1,5 +1,6 @@
 """A swap deletes nothing, and a crash leaves either the old or the new files."""
 
+import errno
 import os
 from itertools import count
 from pathlib import Path
@@ -69,6 +70,34 @@ class SwapTests(SynchronousTestCase):
                 self.assertLessEqual(set(os.listdir(self.root)), {"3", ".replaced"})
             self.assertEqual(self.outcome(), swapped)
             self.assertGreater(next(steps), 2)
+
+    def refuse_to_rename(self, name):
+        """Do what overlayfs does with a folder in its lower layer."""
+        rename = Path.rename
+
+        def refusing(source, target):
+            if source.match(f"3/{name}"):
+                raise OSError(errno.EXDEV, os.strerror(errno.EXDEV), str(source))
+            return rename(source, target)
+
+        self.patch(Path, "rename", refusing)
+
+    def test_a_swap_is_undone_if_its_last_old_file_cannot_leave_also_after_a_restart(self):
+        self.refuse_to_rename("uploads/7/late")
+        with self.assertRaises(LoadRefused):
+            for step in count():
+                self.assertFalse(self.swap_until(step, self.prepare(), PATTERNS))
+                self.assertEqual(finish_swaps(self.root), [])
+                self.assertEqual(self.outcome(), (TENANT | NEIGHBOR, []))
+        self.assertEqual(self.outcome(), (TENANT | NEIGHBOR, []))
+        self.assertGreater(step, 10)
+
+    def test_a_cancelled_swap_never_counts_as_finished(self):
+        self.refuse_to_rename("7.db")
+        swap = self.prepare()
+        swap.begin(Selection(PATTERNS))
+        self.assertIn("lower layer", str(self.assertRaises(LoadRefused, swap.finish)))
+        self.assertRaises(LoadRefused, swap.finish)
 
     def test_a_repeated_order_reports_what_it_has_set_aside_at_first(self):
         swap = self.prepare()

@@ -1,8 +1,9 @@
 """Replaces a vnode's files with those from a backup, and deletes none.
 
-The new files wait in a hidden folder, beside a *plan* that lists the files to set aside.  Renaming
-that folder begins the swap, and from then on, a restart finishes it.  The plan is removed once the
-old files have left, so that a retry never takes a new file for an old one.  Read-only folders are
+The new files wait in a hidden folder, beside a *plan* that lists the files to set aside.  Once that
+folder is renamed, a restart continues the swap.  If any old file cannot leave, the others return,
+and the swap is cancelled.  The plan is removed once all have left, so that a retry never takes a
+new file for an old one.  From then on, the swap can only be finished.  Read-only folders are
 writable meanwhile, until the *modes* beside the plan are applied.
 """
 
@@ -15,7 +16,7 @@ import re
 import secrets
 import stat
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -56,6 +57,8 @@ def finish_swaps(root: str) -> list[int]:
         vnode = int(begun.name.removeprefix(_BEGUN_PREFIX))
         try:
             Swap(root, vnode).finish()
+        except LoadRefused:  # it is cancelled, and its order is carried out again
+            continue
         except OSError:  # the worker tries again, and reports the cause
             unfinished.append(vnode)
     return unfinished
@@ -82,7 +85,13 @@ class Swap:
     def discard(self) -> None:
         remove_folder(str(self._waiting))
 
-    def begin(self, selection: Selection, keeps_sets: bool = False, token: int = 0) -> SetAside:
+    def begin(
+        self,
+        selection: Selection,
+        keeps_sets: bool = False,
+        token: int = 0,
+        check_unlocked: Callable[[Sequence[str]], None] = lambda files: None,
+    ) -> SetAside:
         """Return what the order with this token sets aside.  Raises LoadRefused or FilesInUse."""
         if not has_folder(str(self._live)):
             self.new_files.rename(self._live)
@@ -90,11 +99,13 @@ class Swap:
         plan = plan_swap(self._live, self.new_files, selection, keeps_sets)
         if plan.names and os.path.lexists(self._root / REPLACED_NAME):
             check_writable(self._root / REPLACED_NAME, self._waiting.stat().st_dev)
+        check_unlocked(plan.files)
         tag = f"{token % 0x100_0000:06x}" if token else secrets.token_hex(3)
         earlier = self._find_set_aside(tag)
         folder = self._new_folder(tag)
         _write_list(self._waiting / "plan", [folder, *plan.names])
-        _write_list(self._waiting / "modes", [f"{mode} {it}" for it, mode in plan.modes.items()])
+        _write_modes(self._waiting / "modes", plan.modes)
+        _write_modes(self._waiting / "old-modes", plan.old_modes)
         sync_directory(self._waiting)
         self._waiting.rename(self._begun)
         return earlier or (SetAside(folder, plan.files) if plan.files else SetAside())
@@ -113,14 +124,22 @@ class Swap:
         return SetAside(folder.name, sorted(str(each.relative_to(folder)) for each in files))
 
     def finish(self) -> None:
+        """Raises LoadRefused if the swap was cancelled.  After an OSError, call it again."""
         sync_directory(self._root)
+        if self.new_files.exists():  # an earlier call has failed just after the cancellation
+            raise LoadRefused("the current files cannot be set aside; check the worker's disk")
         self.discard()
         if not self._begun.exists():
             return
         plan = self._begun / "plan"
         if plan.exists():
             folder, *names = _read_list(plan)
-            self._set_aside(names, self._root / REPLACED_NAME / folder)
+            aside = self._root / REPLACED_NAME / folder
+            try:
+                self._set_aside(names, aside)
+            except OSError as error:
+                self._cancel(aside)
+                raise _refusal(error) from error
             plan.unlink()
         sync_directory(self._begun)
         if (self._begun / "files").exists():
@@ -129,8 +148,7 @@ class Swap:
             # Another merge would make folders writable again, after their modes are forgotten.
             remove_folder(str(self._begun / "files"))
             sync_directory(self._begun)
-        if (self._begun / "modes").exists():
-            self._set_modes(_read_list(self._begun / "modes"))
+        self._set_modes(self._begun / "modes")
         remove_folder(str(self._begun))
         sync_directory(self._root)
 
@@ -142,15 +160,43 @@ class Swap:
         for top in (aside, self._live):
             for parent in {(top / name).parent for name in names}:
                 sync_directory(parent)
-        with suppress(OSError):
-            if not has_files(str(aside)):  # an operator need not look at empty folders
-                remove_folder(str(aside))
+        _remove_if_empty(aside)
 
-    def _set_modes(self, modes: Sequence[str]) -> None:
-        for mode, name in (each.split(" ", 1) for each in modes):
+    def _cancel(self, aside: Path) -> None:
+        if aside.exists():
+            _merge(aside, self._live)
+            _remove_if_empty(aside)
+        self._set_modes(self._begun / "old-modes")
+        self._begun.rename(self._waiting)
+        sync_directory(self._root)
+
+    def _set_modes(self, modes: Path) -> None:
+        lines = _read_list(modes) if modes.exists() else []
+        for mode, name in (each.split(" ", 1) for each in lines):
+            folder = self._live / name
             with suppress(FileNotFoundError):  # another program may have removed it
-                (self._live / name).chmod(int(mode))
-                sync_directory(self._live / name)
+                if stat.S_IMODE(folder.stat().st_mode) != int(mode):  # it may be immutable
+                    folder.chmod(int(mode))
+                sync_directory(folder)
+
+
+def _refusal(error: OSError) -> LoadRefused:
+    advice = "correct the owner or the flags of it and its folder, or check the disk"
+    if error.errno in (errno.EXDEV, errno.EBUSY):
+        advice = "unmount it, or replace it with a copy if it is in an overlay's lower layer"
+    where = shown(str(error.filename or "a file"))
+    return LoadRefused(f"{where} cannot be set aside ({error.strerror}); {advice}")
+
+
+def _remove_if_empty(folder: Path) -> None:
+    """An operator need not look at empty folders."""
+    with suppress(OSError):
+        if not has_files(str(folder)):
+            remove_folder(str(folder))
+
+
+def _write_modes(path: Path, modes: Mapping[str, int]) -> None:
+    _write_list(path, [f"{mode} {name}" for name, mode in modes.items()])
 
 
 def _write_list(path: Path, texts: Sequence[str]) -> None:
@@ -181,7 +227,7 @@ def _move(source: Path, target: Path) -> None:
 
 # -- planning --------------------------------------------------------------------------------------
 #
-# Decides what a swap sets aside, and finds whatever could stop it halfway.
+# Decides what a swap sets aside, and finds what could stop it after the old files have left.
 
 
 class SwapPlan(NamedTuple):
@@ -191,6 +237,8 @@ class SwapPlan(NamedTuple):
     """All files that leave."""
     modes: dict[str, int]
     """The modes that some folders get at the end.  The vnode's own folder is ""."""
+    old_modes: dict[str, int]
+    """The modes that read-only folders get back if the swap is cancelled."""
 
 
 class _Listing:
@@ -217,6 +265,10 @@ class _Listing:
 
     def mode_of(self, path: str) -> int:
         return stat.S_IMODE(self.statuses[path].st_mode)
+
+    def read_only_modes(self, folders: Set[str]) -> dict[str, int]:
+        modes = {path: self.mode_of(path) for path in folders if _is_own(self.statuses[path])}
+        return {path: mode for path, mode in modes.items() if not mode & stat.S_IWUSR}
 
     def _read(self, parent: str) -> dict[str, os.stat_result]:
         found = {}
@@ -251,12 +303,14 @@ def plan_swap(folder: Path, new_files: Path, selection: Selection, keeps_sets: b
     files = sorted(outgoing & live.tree.files)
     staying = {"", *live.tree.folders} - outgoing
     arriving = new.tree.paths - staying
-    changed = {os.path.dirname(it) for it in (*names, *arriving)} & staying
+    receiving = {os.path.dirname(it) for it in arriving} & staying
+    changed = receiving | {os.path.dirname(it) for it in names}
     modes = _final_modes(live, new, selection, staying, changed)
     _check_closed(live, files)
-    for path in sorted({*names, *changed, *(modes.keys() & staying)}):
-        _check_changeable(live, path, new.statuses[""].st_dev, is_leaving=path in outgoing)
-    return SwapPlan(names, files, modes)
+    for path in sorted(receiving | (modes.keys() & staying)):
+        _check_changeable(live, path, new.statuses[""].st_dev)
+    moved = live.tree.folders & set(names)
+    return SwapPlan(names, files, modes, live.read_only_modes(changed | moved))
 
 
 def check_writable(folder: Path, device: int) -> None:
@@ -291,22 +345,16 @@ def _check_selection(live: _Listing, new: Tree, selection: Selection, keeps_sets
         )
 
 
-def _check_changeable(live: _Listing, path: str, device: int, is_leaving: bool) -> None:
-    """A folder needs write permission to be moved, and to gain or lose an entry."""
+def _check_changeable(live: _Listing, path: str, device: int) -> None:
+    """Refuse a folder that could not take a file, or its new mode."""
     status = live.statuses[path]
-    parent = live.statuses[os.path.dirname(path)]
-    where = shown(str(live.folder / path))
-    is_folder = stat.S_ISDIR(status.st_mode)
-    if is_folder and status.st_dev != device:
-        raise LoadRefused(
-            f"{where} is a mount point, to or from which no file can move; unmount it"
-        )
-    if _is_own(status):
-        is_fixed = _is_immutable(live.folder / path, status)
-    else:
-        is_fixed = is_leaving and bool(parent.st_mode & stat.S_ISVTX) and not _is_own(parent)
+    folder = live.folder / path
+    where = shown(str(folder))
+    if status.st_dev != device:
+        raise LoadRefused(f"{where} is a mount point, to which no file can move; unmount it")
     gets_permission = _is_own(status) and not status.st_mode & stat.S_IWUSR
-    if is_fixed or (is_folder and not gets_permission and not may(live.folder / path, os.W_OK)):
+    is_fixed = _is_own(status) and _is_immutable(folder, status)
+    if is_fixed or not (gets_permission or may(folder, os.W_OK)):
         raise LoadRefused(f"the worker's user may not change {where}; correct its owner or flags")
 
 
@@ -335,9 +383,7 @@ def _final_modes(
     live: _Listing, new: _Listing, selection: Selection, staying: set[str], changed: set[str]
 ) -> dict[str, int]:
     """Return the modes that the swap must suspend, and those of selected folders that stay."""
-    modes = {path: live.mode_of(path) for path in changed if _is_own(live.statuses[path])}
-    modes |= {path: new.mode_of(path) for path in new.tree.folders - staying}
-    modes = {path: mode for path, mode in modes.items() if not mode & stat.S_IWUSR}
+    modes = live.read_only_modes(changed) | new.read_only_modes(new.tree.folders - staying)
     for path in new.tree.folders & staying:
         mode = live.mode_of(path) & ~0o777 | new.mode_of(path) & 0o777
         if mode != live.mode_of(path) and selection.includes(path) and _is_own(live.statuses[path]):

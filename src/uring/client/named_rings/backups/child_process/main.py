@@ -44,9 +44,11 @@ from uring.client.named_rings.backups.shared.format import (
     Progress,
     complete_at,
     passes_of,
+    path_of,
 )
 from uring.client.named_rings.backups.shared.location import open_store
 from uring.client.named_rings.backups.shared.messages import (
+    CheckUnlocked,
     Done,
     Download,
     Failed,
@@ -67,8 +69,10 @@ from uring.client.named_rings.backups.shared.messages import (
 from uring.client.named_rings.backups.shared.options import MIRRORS_NAME
 from uring.client.named_rings.backups.shared.restoring import describe_damage
 from uring.client.named_rings.errors import BackupError, BucketError, CopiedDisk, LoadRefused
+from uring.client.named_rings.folders.files import shown
 from uring.client.named_rings.folders.space import add_cache
 from uring.utils.system.descriptors import close_inherited
+from uring.utils.system.file_locks import find_lock_holder
 
 SCRATCH_NAME = "backup-scratch"
 """The folder in the worker's directory where copies wait until they are stored."""
@@ -141,10 +145,25 @@ class Copier:
                 case Download():
                     self._loaded.add(request.load.vnode)
                     return self._downloader.download(request)
+                case CheckUnlocked():
+                    return self._check_unlocked(request)
         except CopiedDisk as error:
             return Failed(str(error), error.steps)
         except (BackupError, OSError) as error:
             return Failed(str(error), is_refusal=isinstance(error, LoadRefused))
+
+    def _check_unlocked(self, request: CheckUnlocked) -> Done:
+        """The worker cannot look itself, because closing a file would release its own locks."""
+        for name in request.names:
+            path = os.path.join(self._folder_of(request.vnode), path_of(name))
+            if (holder := find_lock_holder(path)) is not None:
+                process = f"process {holder}" if holder > 0 else "a process"
+                raise BackupError(
+                    f"{process} has a lock on {shown(path)}, and would keep using the replaced "
+                    "file; close its connection, or stop it"
+                )
+            self._heartbeat()
+        return Done()
 
     def _open(self, request: Open) -> Opened:
         self._progress_due_at = math.inf

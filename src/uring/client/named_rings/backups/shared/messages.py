@@ -115,6 +115,13 @@ class Download(Message, frozen=True):
     patterns: Patterns = Patterns()
 
 
+class CheckUnlocked(Message, frozen=True):
+    """Fails if a process has a lock on one of a vnode's files.  The reply is :class:`Done`."""
+
+    vnode: int
+    names: list[str]
+
+
 class Done(Message, frozen=True):
     warning: str = ""
     sequence: int = 0
@@ -147,5 +154,7 @@ class Locking(Message, frozen=True):
     path: str
 
 
-Request: TypeAlias = Open | Stage | Publish | Flush | StoreProgress | Identify | Download
+Request: TypeAlias = (
+    Open | Stage | Publish | Flush | StoreProgress | Identify | Download | CheckUnlocked
+)
 Reply: TypeAlias = Identified | Opened | Staged | Published | Done | Failed | Working | Locking

@@ -10,10 +10,17 @@ import os
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import accumulate
 
 from uring.client.named_rings.backups.shared.format import encode_name
-from uring.client.named_rings.backups.shared.messages import Done, Download, Identified, Identify
+from uring.client.named_rings.backups.shared.messages import (
+    CheckUnlocked,
+    Done,
+    Download,
+    Identified,
+    Identify,
+)
 from uring.client.named_rings.backups.shared.options import BackupOptions
 from uring.client.named_rings.backups.shared.rollback_selection import Selection
 from uring.client.named_rings.backups.worker_process.child_connection import Child
@@ -59,11 +66,17 @@ class FolderSource:
     def begin_swap(self, vnode: int, order: Order) -> None:
         selection = Selection.of(order, self._patterns)
         token = self._loads[vnode].token
+        swap = self._swap(vnode)
+        check = partial(self._check_unlocked, vnode)
         with self._noting_refusal(vnode):
-            self._set_aside[vnode] = self._swap(vnode).begin(selection, order.keeps_sets, token)
+            self._set_aside[vnode] = swap.begin(selection, order.keeps_sets, token, check)
+
+    def _check_unlocked(self, vnode: int, files: Sequence[str]) -> None:
+        self._running_child().call(CheckUnlocked(vnode, list(map(encode_name, files))), Done)
 
     def finish_swap(self, vnode: int) -> None:
-        self._swap(vnode).finish()
+        with self._noting_refusal(vnode):
+            self._swap(vnode).finish()
         if vnode in self._set_aside:
             self.outcomes.note_swap(self._loads.pop(vnode), self._set_aside.pop(vnode))
 
@@ -92,7 +105,8 @@ class FolderSource:
         try:
             yield
         except LoadRefused as error:
-            self.outcomes.note_refusal(self._loads[vnode], error)
+            if vnode in self._loads:  # an earlier process may have begun the swap
+                self.outcomes.note_refusal(self._loads[vnode], error)
             raise
 
     def _swap(self, vnode: int) -> Swap:
