@@ -214,7 +214,7 @@ class RecoveryTests(SynchronousTestCase):
         for is_alive in (True, False):
             summary["workers"][0]["alive"] = is_alive
             for option in ("--dry-run", "--force"):
-                has_warning = "cannot see the copies of a" in self.uring("recover", option)
+                has_warning = "cannot see the copies of a" in self.uring("recover", option, "--yes")
                 self.assertEqual(has_warning, not is_alive)
 
     def test_reopening_a_decision_warns_of_absent_workers_although_nothing_is_suspended(self):
@@ -223,13 +223,14 @@ class RecoveryTests(SynchronousTestCase):
         summary = summary_with(format=2, suspended=0)
         summary["workers"][0]["alive"] = False
         self.patch(Client, "all_rings", lambda client: [summary])
-        self.assertIn("cannot see the copies of a", self.uring("recover", "--force", "--prefer=b"))
+        output = self.uring("recover", "--force", "--prefer=b", "--yes")
+        self.assertIn("cannot see the copies of a", output)
 
     def test_abandon_names_the_copies_that_the_worker_has_kept(self) -> None:
         self.stop_worker(vnodes=0, suspended=0)
-        self.assertNotIn("copies", self.uring("abandon", "a"))
+        self.assertNotIn("copies", self.uring("abandon", "a", "--yes"))
         self.answer("kept_copies", {4: "x", 5: "y"})
-        self.assertRegex(self.uring("abandon", "a"), "copies of vnodes 4-5.*save them")
+        self.assertRegex(self.uring("abandon", "a", "--yes"), "copies of vnodes 4-5.*save them")
 
     def stop_worker(self, vnodes: int, suspended: int) -> None:
         summary = summary_with(format=2, suspended=suspended)
@@ -246,12 +247,12 @@ class RecoveryTests(SynchronousTestCase):
         self.assertEqual((declined.exit_code, self.calls), (exit_codes.FAILED, []))
         CliRunner().invoke(main, words, input=Terminal(b"y\n"))
         CliRunner().invoke(main, [*words, "--yes"], input=Terminal(b""))
-        self.assertNotIn("recover", self.uring("abandon", "a"))
+        self.assertNotIn("recover", self.uring("abandon", "a", "--yes"))
         self.assertEqual(self.calls, [("abandon", "a")] * 3)
 
     def test_abandon_in_a_suspended_ring_names_an_unknown_loss_and_the_next_command(self) -> None:
         self.stop_worker(vnodes=0, suspended=4)
-        output = self.uring("abandon", "a")
+        output = self.uring("abandon", "a", "--yes")
         self.assertRegex(output, "data of an unknown number.*recover --ring users --force")
 
     def test_show_does_not_claim_to_know_who_holds_suspended_vnodes(self) -> None:
@@ -263,13 +264,13 @@ class RecoveryTests(SynchronousTestCase):
         self.answer("plan_recovery", [])
         self.answer("recover", True)
         self.assertIn("needs --force", self.uring("recover", "--prefer", "a", code=2))
-        self.uring("recover", "--force", "--prefer", "a")
+        self.uring("recover", "--force", "--prefer", "a", "--yes")
         self.assertEqual(self.calls, [("plan_recovery", "a"), ("recover", True, "a")])
 
     def test_accept_refuses_a_malformed_id(self) -> None:
         self.answer("accept", None)
         self.assertIn("copy the command", self.uring("accept", "a", "12", code=2))
-        self.uring("accept", "a", "ab" * ID_BYTES)
+        self.uring("accept", "a", "ab" * ID_BYTES, "--yes")
         self.assertEqual(self.calls, [("accept", "a", "ab" * ID_BYTES)])
 
     def test_discard_deletes_only_the_shown_copies_after_a_confirmation(self) -> None:

@@ -20,7 +20,7 @@ from uring.client.sync import Client, FolderStorage, Ring
 from uring.errors import PreconditionFailed, UringError
 from uring.testing import fresh_node
 
-QUESTION = "Force this recovery?"
+QUESTION = "Force a recovery, which can give up writes?"
 ROLLBACK = "a is serving vnodes 0-1, and the copies on b would replace its own"
 RESTORED = "the restored files of vnode 4 on a would lose to the copies on b"
 
@@ -38,9 +38,10 @@ class ForcingTestCase(SynchronousTestCase):
     endpoint = "127.0.0.1:1"
 
     def force(self, *words, typed=None, code=0):
-        """Run the command, on a terminal if something is ``typed``."""
+        """Run the command on a terminal if something is ``typed``, and otherwise with --yes."""
         words = ["ring", "recover", "--ring", "users", "--force", *words]
         words += [] if "--json" in words else ["--text"]
+        words += ["--yes"] if typed is None else []
         terminal = None if typed is None else Terminal(typed)
         result = CliRunner().invoke(main, ["-e", self.endpoint, *words], input=terminal)
         self.assertEqual(result.exit_code, code, result.output)
@@ -77,25 +78,25 @@ class QuestionTests(ForcingTestCase):
                 self.assertIn("nothing was changed", output)
         self.assertEqual(self.recoveries, 0)
 
-    def test_yes_and_scripts_get_the_warnings_but_no_question(self):
+    def test_yes_gives_the_warnings_but_no_question(self):
         self.plan = SERVED_LOSES + RESTORED_LOSES
         for output in (self.force("--yes", typed=b""), self.force()):
             self.assertRegex(output, f"(?s){ROLLBACK}.*{RESTORED}.*users --force --prefer a")
             self.assertNotIn(QUESTION, output)
         self.assertEqual(self.recoveries, 2)
 
-    def test_nothing_is_asked_if_the_served_and_restored_copies_win(self):
+    def test_there_is_no_warning_if_the_served_and_restored_copies_win(self):
         self.plan = [
             doubtful(0, "a", a="held", b="held"),
             doubtful(4, "a", a="found", b="held"),
             doubtful(5, "b", a="sent", b="held"),
         ]
-        self.assertEqual(self.force(typed=b""), "all vnodes of the ring 'users' are served\n")
+        self.assertEqual(self.force(), "all vnodes of the ring 'users' are served\n")
 
     def test_only_the_vnodes_that_have_started_empty_are_named(self):
         self.plan = [doubtful(vnode, None, "empty") for vnode in (1, 2, 7)]
         self.plan.append(doubtful(3, "a", a="found"))
-        self.assertIn("vnodes 1-2 started empty", self.force())
+        self.assertRegex(self.force(), "(?s)vnodes 1-2,7 would start empty.*vnodes 1-2 started")
         self.assertEqual(json.loads(self.force("--json"))["empty"], [1, 2])
 
     def test_the_copy_of_a_worker_that_returns_meanwhile_is_asked_about(self):
@@ -105,7 +106,7 @@ class QuestionTests(ForcingTestCase):
 
     def test_a_worker_that_stays_down_delays_the_recovery_only_for_a_while(self):
         self.plan = [doubtful(4, None, "unknown", a="found")]
-        self.force(typed=b"")
+        self.force()
         self.assertEqual((self.clock.seconds(), self.recoveries), (RETURN_SECONDS, 1))
 
     def test_nodes_that_cannot_plan_still_recover(self):
@@ -113,7 +114,7 @@ class QuestionTests(ForcingTestCase):
             raise PreconditionFailed("upgrade the nodes")
 
         self.patch(Ring, "plan_recovery", refuse)
-        self.force(typed=b"")
+        self.force()
         self.assertEqual(self.recoveries, 1)
 
 

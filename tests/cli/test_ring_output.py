@@ -168,7 +168,7 @@ class RecoveryTests(Commands):
 
     def test_accept_warns_if_the_worker_is_running(self):
         self.answer(Ring, "accept")
-        self.assertIn("a is running", self.named("accept", "a", "0" * 16))
+        self.assertIn("a is running", self.named("accept", "a", "0" * 16, "--yes"))
 
     def test_discard_advises_an_upgrade_if_the_ring_lists_no_copies(self):
         self.summary["format"] = 1

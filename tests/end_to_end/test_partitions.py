@@ -135,8 +135,9 @@ class WorkerTests(WorkerTestCase):
         await self.until(has_ended)
         self.assertIn("uring ring abandon one", await self.uring("ring"))
         self.assertIn("uring ring abandon one", await self.uring("doctor", code=8))
-        await self.uring("ring", "abandon", "two", code=3)
-        self.assertEqual(await self.uring("ring", "abandon", "one"), "8 vnodes have a new owner\n")
+        await self.uring("ring", "abandon", "two", "--yes", code=3)
+        output = await self.uring("ring", "abandon", "one", "--yes")
+        self.assertEqual(output, "8 vnodes have a new owner\n")
         self.assertNotIn("abandon", await self.uring("ring"))
 
     @slow

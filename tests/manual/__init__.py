@@ -20,6 +20,7 @@ A page shows only what a person types and sees.  In a block of commands:
   its own terminal.  Any part of that command, such as ``WORKER=a``, is the new terminal's name.
 - a shown line ``^C`` presses Ctrl-C once the lines above it have appeared, and awaits the exit.
 - a command that ends with ``...`` is pasted from the last output that has a line with this text.
+  ``--yes`` can follow.
 
 A comment in the line before a block can have these options, separated by semicolons:
 

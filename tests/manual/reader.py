@@ -147,12 +147,13 @@ class Reader:
     def _complete(self, line: str) -> str:
         """Return what the reader types for a line of the page."""
         line = re.sub(_PROCESS, lambda it: self._processes[it[0]], self.with_ports(line))
-        if not line.endswith(" ..."):
+        pasted = re.fullmatch(r"(.* )\.\.\.( --yes)?", line, re.DOTALL)
+        if pasted is None:
             return line
-        printed = re.findall(re.escape(line.removesuffix("...")) + ".*", self.output)
+        printed = re.findall(re.escape(pasted[1]) + ".*", self.output)
         if not printed:
             raise WrongPage(f"no program has printed {line}:\n{self.output[-5000:]}")
-        return printed[-1]
+        return printed[-1] + (pasted[2] or "")
 
     def _type(self, block: Block) -> None:
         commands = block.commands

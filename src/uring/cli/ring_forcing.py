@@ -1,8 +1,7 @@
-"""Says what ``uring ring recover --force`` gives up, and asks first on a terminal."""
+"""Says what ``uring ring recover --force`` gives up, and asks first."""
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -32,12 +31,11 @@ class _Replacement(NamedTuple):
 def review_forcing(client: Client, name: str, prefer: str | None, yes: bool) -> list[DoubtfulVnode]:
     """Return the plan of a forced recovery.  Exit if the user declines what it gives up."""
     plan = _read_plan(client, name, prefer)
-    losses = list(_describe_losses(plan, read_summary(client, name))) if plan else []
-    for line in losses:
+    for line in _describe_losses(plan, read_summary(client, name)) if plan else ():
         warn(line)
-    # Scripts for earlier releases do not pass --yes.
-    if losses and sys.stdin.isatty() and not yes:
-        confirm("force this recovery", "nothing was changed")
+    # Even an empty plan is asked about, because a worker can return before the recovery.
+    if not yes:
+        confirm("force a recovery, which can give up writes", "nothing was changed")
     return plan
 
 
@@ -90,6 +88,8 @@ def _describe_losses(plan: Sequence[DoubtfulVnode], summary: Summary) -> Iterato
             f"the restored files of {describe_vnodes(vnodes)} on {loser} would lose to the copies "
             f"on {winner}, which may be older.  To serve the restored files, run: {command}"
         )
+    if empty := [each["vnode"] for each in plan if each["outcome"] == "empty"]:
+        yield f"{describe_vnodes(empty)} would start empty, because no worker has a copy"
 
 
 def started_empty(plan: Sequence[DoubtfulVnode], summary: Summary) -> list[int]:

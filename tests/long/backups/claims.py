@@ -37,7 +37,7 @@ def _begin(site, *names):
 
 def _recover(site, *options):
     def has_recovered():
-        return not site.uring("ring", "recover", "--ring", RING, *options).returncode
+        return not site.uring("ring", "recover", "--ring", RING, "--yes", *options).returncode
 
     wait_until(has_recovered, "the recovery", interval=INTERVAL_SECONDS)
     send_all(site, "write")

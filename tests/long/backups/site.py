@@ -209,7 +209,7 @@ class Site(Deployment):
 
     def run_printed(self, name, text):
         (command,) = re.findall(f"uring (ring {name} .*)", text)
-        done = self.uring(*shlex.split(command))
+        done = self.uring(*shlex.split(command), "--yes")
         assert not done.returncode, f"{command} has failed: {done.stdout}{done.stderr}"
 
     def check_end(self):

@@ -42,6 +42,7 @@ ATTEMPTS = 3
 CHECKS_BESIDE_A_CLONE = 6
 """A clone and its original would take turns at overwriting the backup."""
 MAX_AGE_INTERVALS = 8
+_ASKS = re.compile(r"uring ring (recover|rollback|discard|abandon|accept)\b")
 _PROMISE = re.compile(r"about to .*?vnodes? (?P<vnodes>[\d, -]+).*write from before (?P<time>\S+)")
 
 
@@ -69,7 +70,7 @@ class Operator:
         command = re.sub(r"(?<=--from )BACKUP\b", shlex.quote(str(site.ring_backup)), command)
         if site.shape == ONE and command.startswith("uring ring") and not site.nodes[0].is_running:
             command = f"uring up -- {command}"
-        command = re.sub(r"(uring ring (recover|rollback|discard|abandon)\b)", r"\1 --yes", command)
+        command = _ASKS.sub(r"\g<0> --yes", command)
         done = site.run(command, machine, as_text=True)
         site.tell(f"$ {command}  -> {done.code}: {alarms.summary(done.text, 300)}")
         if done.code:

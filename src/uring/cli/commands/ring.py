@@ -8,6 +8,7 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.commands import ring_plans, ring_recovery, ring_restore, ring_rollback
+from uring.cli.confirmation import confirm, yes_option
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.parameter_types import Duration
@@ -108,14 +109,18 @@ def wait(settings: Settings, name: str, seconds: float | None) -> None:
     "--hold/--no-hold",
     default=None,
     help="Reserve a dead worker's vnodes until you abandon the worker (the default).  With "
-    "--no-hold, its vnodes are reassigned without their data.",
+    "--no-hold, its vnodes are reassigned without their data.  If a worker is dead already, the "
+    "command asks first.",
 )
+@yes_option
 @with_ring
 def size(
-    client: Client, settings: Settings, name: str, vnodes: int | None, hold: bool | None
+    client: Client, settings: Settings, name: str, vnodes: int | None, hold: bool | None, yes: bool
 ) -> None:
     """Print the number of vnodes, or create the ring with VNODES.  The size can never change."""
     found = vnodes or _read_size(client, name)
+    if hold is False and not yes and (dead := _dead_owners(client, name)):
+        confirm(f"give up the data of the vnodes of {', '.join(dead)}", "nothing was changed")
     if vnodes is not None or hold is not None:
         _configure(client, name, found, hold)
     show(settings, {"size": found}, found)
@@ -126,6 +131,14 @@ def _read_size(client: Client, name: str) -> int:
     if found is None:
         raise NotFound("the ring has no size yet; for example: uring ring size 64")
     return found
+
+
+def _dead_owners(client: Client, name: str) -> list[str]:
+    """Return the workers whose data ``--no-hold`` gives up.  A named ring's hold cannot change."""
+    if name != RESERVED_NAME or client.ring_size() is None:
+        return []
+    workers = client.ring_handoffs(count=1)["nodes"]
+    return [each["node"] for each in workers if each["vnodes"] and not each["alive"]]
 
 
 def _configure(client: Client, name: str, vnodes: int, hold: bool | None) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
@@ -105,8 +104,8 @@ def recover(
     If some vnodes are still not served, it says why, and the exit code is 3.  It is safe to run it
     again, unless a new worker has taken a name that --lost gives.
 
-    On a terminal, --force asks before it replaces a copy that is being served, or lets a restored
-    copy lose.
+    --force names the served or restored copies that would lose, and the vnodes that would start
+    empty, and then asks.
     """
     if start_empty and any((lost, everything, skip_damaged, force, prefer, dry_run)):
         raise click.UsageError("--start-empty applies to the vnodes that wait; pass it alone")
@@ -183,19 +182,26 @@ def _parse_id(text: str) -> str:
 @click.command()
 @click.argument("worker")
 @click.argument("directory_id", type=Parsed("id", _parse_id), metavar="ID")
+@yes_option
 @with_named_ring
-def accept(client: Client, settings: Settings, name: str, worker: str, directory_id: str) -> None:
+def accept(
+    client: Client, settings: Settings, name: str, worker: str, directory_id: str, yes: bool
+) -> None:
     """Let WORKER join once with a restored backup, and an outdated or new directory.
 
-    This gives up the writes that the disk lacks.  Take the ID from the error with which the worker
-    was refused.  With a new directory, its vnodes then wait for `uring ring recover --force`.
+    This gives up the writes that the disk lacks, so the command asks first.  Take the ID from the
+    error with which the worker was refused.  With a new directory, its vnodes then wait for
+    `uring ring recover --force`.
     """
-    client.ring(name).accept(worker, directory_id)
     if any(it["alive"] and it["name"] == worker for it in read_summary(client, name)["workers"]):
         warn(
-            f"{worker} is running, and the accepted directory lacks its writes.  To cancel the "
+            f"{worker} is running, and this directory lacks its writes.  To cancel an "
             "acceptance, restart the running worker"
         )
+    if not yes:
+        action = f"let {worker} join with this directory, and give up the writes that it lacks"
+        confirm(action, "nothing was changed")
+    client.ring(name).accept(worker, directory_id)
     text = f"{worker} can now join once with the directory that has this ID; start it again"
     show(settings, {"ring": name, "worker": worker, "id": directory_id}, text)
 
@@ -310,11 +316,10 @@ def delete(client: Client, settings: Settings, name: str, yes: bool) -> None:
 def abandon(client: Client, settings: Settings, node: str, name: str, yes: bool) -> None:
     """Remove a dead node and reassign its vnodes without their data.
 
-    If the data has a backup, use `uring ring recover --from` instead.  On a terminal, the command
-    asks before it abandons the worker of a named ring.
+    If the data has a backup, use `uring ring recover --from` instead.  The command asks first.
     """
     if name == RESERVED_NAME:
-        taken = _abandon_in_default_ring(client, node)
+        taken = _abandon_in_default_ring(client, node, yes)
         show(settings, {"node": node, "vnodes": taken}, f"{taken} vnodes have a new owner")
     else:
         _abandon_in_named_ring(client, settings, name, node, yes)
@@ -335,12 +340,11 @@ def _abandon_in_named_ring(
             f"{worker} has also kept copies of {describe_vnodes(kept)}, which may have writes that "
             "no other copy has; save them before you delete its data"
         )
-    dead = {each["name"]: each["vnodes"] for each in before["workers"] if not each["alive"]}
-    # Scripts for earlier releases do not pass --yes.
-    if worker in dead and sys.stdin.isatty() and not yes:
+    if not yes:
+        owned = sum(each["vnodes"] for each in before["workers"] if each["name"] == worker)
         command = load_command(name, worker)
         warn(f"if {worker} has a backup, restore that instead.  With backup=, run: {command}")
-        action = f"abandon {worker} for good, and give up {_loss(before, dead[worker])}"
+        action = f"abandon {worker} for good, and give up {_loss(before, owned)}"
         confirm(action, "nothing was changed")
     taken = ring.abandon(worker)
     if taken and any(each.get("backup") for each in before["workers"]):
@@ -367,10 +371,12 @@ def _loss(ring: Mapping[str, Any], owned: int) -> str:
     return f"the data of its {owned} vnodes and of {others}" if owned else f"the data of {others}"
 
 
-def _abandon_in_default_ring(client: Client, node: str) -> int:
+def _abandon_in_default_ring(client: Client, node: str, yes: bool) -> int:
     if client.ring_size() is None and (rings := client.all_rings()):
         names = ", ".join(each["name"] for each in rings)
         raise click.UsageError(f"name the ring with --ring; the cluster has: {names}")
+    if not yes:
+        confirm(f"abandon {node}, and give up the data of its vnodes", "nothing was changed")
     # Abandon the node before removing it.  If the node is still running, abandon_ring_node() fails,
     # and the ring is left unchanged.  The removal is for a node that never had a process, and for
     # servers up to 0.8.0, which do not remove an abandoned worker themselves.

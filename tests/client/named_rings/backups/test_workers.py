@@ -344,7 +344,9 @@ class RecoveryTests(WorkerTestCase):
 
     def test_an_abandon_is_named_although_the_tenant_has_returned(self):
         self.lose_b()
-        self.assertIn("keeps the files of b for 30 days", self.uring("abandon", "b").stderr)
+        self.assertIn(
+            "keeps the files of b for 30 days", self.uring("abandon", "b", "--yes").stderr
+        )
         self.write(self.a, 3, "fresh")
         text = "vnode 3 began again without 1"
         wait_until(lambda: text in self.uring("restore", self.backup, "--check").stderr, text)

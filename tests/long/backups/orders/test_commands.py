@@ -157,7 +157,7 @@ class CommandTests(SynchronousTestCase):
 
     def test_replaced_files_of_a_removed_worker_are_reported_until_it_is_abandoned(self):
         _, report = self.remove_after_a_rollback()
-        self.assertIn("save them", self.run_printed("abandon", report).stderr)
+        self.assertIn("save them", self.run_printed("abandon", report, "--yes").stderr)
         self.check_recovered()
 
     def write_after_a_copy(self):
