@@ -216,6 +216,9 @@ class Context:
         transport.on_wait = self.configuration.on_wait
         return self._states.setdefault(loop, LoopState(transport, self.runtime))
 
+    def check_exclusive_lock(self, lock: Any) -> None:
+        """Let an integration refuse ``lock``.  It is called in the thread that wants the lock."""
+
     def _open_nodes(self) -> Transport:
         runtime = self.runtime
         given = self.configuration.located()

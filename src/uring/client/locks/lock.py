@@ -177,6 +177,9 @@ class Lock(FencedKey):
             )
             error.holders = tuple(each.value for each in own)
             raise error
+        # Semaphores and read locks have several holders, so they cannot protect an update.
+        if is_blocking and type(self) is Lock and self.limit == 1:
+            self._context.check_exclusive_lock(self)
         if is_block and self._block is None:
             self._block = begin_block(self, is_blocking)
 

@@ -30,8 +30,6 @@ _INHERITED: dict[str, Any] = {
 
 These methods do nothing in the child, because it must not release what its parent holds.
 """
-release_checks: set[Callable[[Facade], None]] = set()
-"""Called before an object is released, in the caller's thread, which has its transactions."""
 
 
 class Facade:
@@ -125,7 +123,6 @@ class Facade:
                 # A finalizer is running inside the client's own code.  Waiting here would deadlock,
                 # so run the method in the background.
                 return process_loop().call_from_thread(lambda: start(method(*args, **options)))
-            self._check_release(name)
             work = method(*args, **options)
             result = run(work, undo, protected=name in _ACQUIRING or name in _RELEASING)
             has_succeeded = True
@@ -143,11 +140,6 @@ class Facade:
         finally:
             if name[:3] == "run":
                 sigterm.restore()  # only the main thread can restore a signal handler
-
-    def _check_release(self, name: str) -> None:
-        if name in _RELEASING:
-            for check in tuple(release_checks):
-                check(self)
 
     def _undo(self) -> Any:
         return self._core.__aexit__(KeyboardInterrupt, None, None)

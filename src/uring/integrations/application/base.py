@@ -97,7 +97,7 @@ class Application(ABC, Generic[B]):
     ) -> Any:
         """Write ``rows`` to an outbox, or else return the result of ``directly()``.
 
-        :param target: Selects the transaction: a session, or the alias of a database.
+        :param target: Selects the transaction: a session, or the options of a Django set.
         :param directly: Makes the same changes in the cluster.
         """
 

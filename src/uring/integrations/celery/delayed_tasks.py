@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from functools import cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 from weakref import WeakKeyDictionary
 
@@ -24,7 +23,7 @@ from uring.integrations.celery.configuration import (
     configure,
     read_prefix,
 )
-from uring.integrations.celery.django_project import django_settings
+from uring.integrations.celery.django_project import django_settings, refuse_own_client
 from uring.integrations.celery.signatures import encode
 from uring.integrations.private_parts import CELERY_APPLICATION
 
@@ -33,7 +32,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-log = logging.getLogger("uring.celery")
 _configurations = WeakKeyDictionary[Any, Configuration]()
 """The cached configuration for each Celery app, so that the app's calls share one client."""
 
@@ -46,6 +44,7 @@ def send_later(
     at: datetime | None = None,
     replace: Replace = True,
     using: str | None = None,
+    outbox: bool = True,
 ) -> str | None:
     """Schedule a Celery task to be sent later by beat, and return the task's ID.
 
@@ -70,6 +69,8 @@ def send_later(
         a transaction, the ID is not known yet in either case, so the result is None.
     :param using: The alias of the Django database in which to record the delayed task.  Defaults to
         whichever database has an open transaction.
+    :param outbox: If False, a task is stored after the Django transaction commits, and is lost if
+        the process dies or the cluster is down just then.  MySQL needs this.
     """
     if not isinstance(signature, Signature):
         raise InvalidType(f"send_later needs a signature, such as remind.s(17), not {signature!r}")
@@ -88,16 +89,18 @@ def send_later(
     def store(timers: Timers | TimerSet) -> Any:
         return timers.set(name, after=after, at=at, data=data, replace=replace)
 
-    timer = _change(app, name, using, store, **arguments)
+    timer = _change(app, name, using, outbox, store, **arguments)
     stored = data if check_replace(replace) is True else timer and timer.data
     return stored.get("id") if isinstance(stored, dict) else None
 
 
-def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bool | None:
+def cancel_later(
+    app: Celery[Any], name: str, *, using: str | None = None, outbox: bool = True
+) -> bool | None:
     """Cancel the task that :func:`send_later` scheduled as ``name``, and return whether it existed.
 
     ``app`` is your Celery application.  Inside a Django transaction, the cancellation takes effect
-    on commit, and this function returns None.  ``using`` selects the database, as in
+    on commit, and this function returns None.  ``using`` and ``outbox`` are as in
     :func:`send_later`.
 
     A task cannot be cancelled once a beat has begun to send it, so the task should check that it is
@@ -109,7 +112,7 @@ def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bo
     if _runs_immediately(app):
         _own_timers(app).check(name, after=0)
         return False
-    return _change(app, name, using, lambda timers: timers.cancel(name), after=0)
+    return _change(app, name, using, outbox, lambda timers: timers.cancel(name), after=0)
 
 
 def _unwrapped(app: Any) -> Celery[Any]:
@@ -138,24 +141,26 @@ def _change(
     app: Celery[Any],
     name: str,
     using: str | None,
+    outbox: bool,
     change: Callable[[Timers | TimerSet], T],
     **arguments: Any,
 ) -> T | None:
     """Call ``change`` with the timer set for delayed tasks.
 
-    Inside a Django transaction, the change takes effect on commit.  If the outbox cannot be used,
+    Inside a Django transaction, the change takes effect on commit.  Without the outbox,
     the call itself is deferred until the commit.  In that case, ``arguments`` are validated
     immediately, so that invalid values still raise inside the transaction.
     """
     if can_use_django_client(app, _configuration(app).client):
         from uring.integrations.django import timers
 
-        return change(timers(delayed_tasks(read_prefix(app)), using=using))
+        return change(timers(delayed_tasks(read_prefix(app)), using=using, outbox=outbox))
     own = _own_timers(app)
     if not _open_transactions():
         return change(own)
     own.check(name, **arguments)
-    _warn_of_own_client()
+    if outbox:
+        refuse_own_client()
     _after_commit(partial(change, own))
     return None
 
@@ -176,11 +181,3 @@ def _after_commit(function: Callable[[], object]) -> None:
         change_on_commit(transactions, function)
     else:
         function()
-
-
-@cache
-def _warn_of_own_client() -> None:
-    log.warning(
-        "changes to delayed tasks can be lost after they are committed: the outbox uses the "
-        "setting URING, so move Celery's uring_endpoints, uring_token and the like there"
-    )

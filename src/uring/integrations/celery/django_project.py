@@ -27,6 +27,20 @@ def close_old_connections() -> None:
         db.close_old_connections()
 
 
+def refuse_own_client() -> None:
+    """Raise inside a transaction, whose outbox cannot serve a client with Celery's settings."""
+    from django.core.exceptions import ImproperlyConfigured
+
+    from uring.integrations.django.commit_hooks import own_transactions
+
+    if own_transactions():
+        raise ImproperlyConfigured(
+            "a change to a delayed task cannot commit with this transaction: the outbox uses the "
+            "setting URING, so move Celery's uring_endpoints, uring_token and the like there.  "
+            "With outbox=False, it is sent after the commit instead, and can be lost"
+        )
+
+
 def as_handler(function: Callable[[Any], None], name: str, ttl: float) -> Callable[[Any], None]:
     """Return a job that calls ``function`` as ``uring_worker`` calls the handler of a timer set."""
     from uring.integrations.application.timer_sets import TimerHandler

@@ -13,12 +13,10 @@ from django.dispatch import receiver
 from django.utils.module_loading import autodiscover_modules
 
 from uring.client.jobs.time_travel import inline_workers
-from uring.client.sync.facade import release_checks
 from uring.integrations.django.checks import check_jobs, check_settings
 from uring.integrations.django.configuration import read_setting
 from uring.integrations.django.inline_worker import inline_worker
 from uring.integrations.django.lazy_client import client, prepare_client
-from uring.integrations.django.plain_locks import check_release
 
 
 class UringConfig(AppConfig):
@@ -30,7 +28,6 @@ class UringConfig(AppConfig):
     def ready(self) -> None:
         prepare_client()
         instrument_client()
-        release_checks.add(check_release)
         checks.register(check_settings, "uring")
         checks.register(check_jobs, "uring")
         autodiscover_modules("jobs")

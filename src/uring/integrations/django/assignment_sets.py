@@ -7,12 +7,14 @@ from contextlib import AbstractContextManager
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, overload
 
+from attrs import define, field
 from django.db import DEFAULT_DB_ALIAS
 
 from uring.client.calls.values import Data
 from uring.integrations.application.item_sets import BaseAssignmentSet
 from uring.integrations.application.options import AssignmentOptions, ItemHandlerOptions
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
+from uring.integrations.django.outbox import Target
 from uring.integrations.django.project import project
 from uring.integrations.sql.owned_items import BaseOwnedItem, fenced_transaction
 
@@ -51,12 +53,15 @@ class OwnedItem(BaseOwnedItem[Data]):
         return fenced_transaction(DjangoBackend(using), DjangoConnection(using), self._item)
 
 
+@define(eq=False, slots=False)
 class AssignmentSet(BaseAssignmentSet[Data]):
     """A named set of items whose changes commit with the current Django transaction.
 
     Create one with :func:`assignments`.  ``get``, ``list`` and ``owner`` do not reflect changes
     that are uncommitted or still in the outbox.
     """
+
+    _target: Target = field(repr=False)
 
     @property
     def name(self) -> str:
@@ -74,14 +79,14 @@ class AssignmentSet(BaseAssignmentSet[Data]):
 
         Inside a transaction, the change takes effect on commit, and otherwise immediately.
         """
-        self._add(self._using, name, data)
+        self._add(self._target, name, data)
 
     def remove(self, name: str) -> None:
         """Remove the item ``name`` if it exists, which stops its handler.
 
         Inside a transaction, the change takes effect on commit, and otherwise immediately.
         """
-        self._remove(self._using, name)
+        self._remove(self._target, name)
 
     @overload
     def handler(self, function: _Handler[Data], /) -> _Handler[Data]: ...
@@ -104,6 +109,7 @@ def assignments(
     *,
     data_type: type[Data] | None = None,
     using: str | None = None,
+    outbox: bool = True,
     **options: Unpack[AssignmentOptions],
 ) -> AssignmentSet[Data]:
     """Return the :class:`AssignmentSet` called ``name``, whose items workers divide up.
@@ -111,8 +117,9 @@ def assignments(
     :param data_type: The type of the items' data, such as a dataclass.
     :param using: The alias of the database in which to record changes.  Defaults to whichever
         database has an open transaction.
+    :param outbox: As for :func:`timers`.
     :param options: The options of :meth:`uring.client.sync.Client.assignments`, such as ``count``
         and ``ttl``, except ``value``.
     """
     project.registry.add_item_set(name, using)
-    return AssignmentSet(project, name, using, data_type, options)
+    return AssignmentSet(project, name, using, data_type, options, Target(using, outbox))

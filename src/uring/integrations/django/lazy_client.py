@@ -19,6 +19,7 @@ from uring.client.sync import Client
 from uring.client.sync.facade import present
 from uring.integrations.django.configuration import client_configuration
 from uring.integrations.django.job_connections import DjangoRuntime
+from uring.integrations.django.plain_locks import refuse_in_transaction
 from uring.integrations.private_parts import SAVED_DATA, TEST_STATE
 
 
@@ -49,6 +50,9 @@ class _Context(Context):
             )
         return super().new_state(loop)
 
+    def check_exclusive_lock(self, lock: Any) -> None:
+        refuse_in_transaction(lock)
+
     async def close(self, state: LoopState | None = None) -> None:
         if state is not None or self.runtime.current_loop() in self._states:
             await super().close(state)
@@ -64,7 +68,8 @@ context.reuses_threads = False
 client: Client = client_with(context, _Client)
 """The blocking client configured by ``settings.URING``.  It is thread-safe and fork-safe.
 
-In async views, wrap its calls in ``sync_to_async``.
+In async views, wrap its calls in ``sync_to_async``.  Inside a transaction, acquiring an exclusive
+lock raises TransactionManagementError; use :func:`atomic_lock` there.
 """
 
 

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 from django.db import DEFAULT_DB_ALIAS
 
 from uring.client.argument_checks import TTL_SECONDS
+from uring.client.wrappers import core_of
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
-from uring.integrations.django.plain_locks import check_release
+from uring.integrations.django.plain_locks import fenced_locks
 from uring.integrations.sql.atomic_lock import fenced_lock
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def atomic_lock(
 
     def make_lock(seconds: float | None) -> Lock:
         lock = client.lock(prefixed(name), ttl, wait=seconds, witness=witness)
-        check_release.exempt.add(lock)
+        fenced_locks.add(core_of(lock))
         return lock
 
     check_database(using)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import cache, partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from attrs import evolve
+from django.apps import apps
+from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import TransactionManagementError
@@ -17,10 +19,12 @@ from uring.integrations.django.commit_hooks import (
     change_on_commit,
     is_in_real_transaction,
     open_transactions,
+    own_transactions,
     relay_on_commit,
     uncommitted_digests,
 )
 from uring.integrations.django.databases import (
+    is_routed,
     is_supported,
     outbox_databases,
 )
@@ -58,40 +62,80 @@ def _outbox_of(set_name: str, alias: str) -> Outbox:
     return outbox_of(DjangoBackend(alias), set_name)
 
 
+class Target(NamedTuple):
+    """A set's arguments ``using`` and ``outbox``."""
+
+    using: str | None
+    uses_outbox: bool
+
+
 def change_set(
-    set_name: str, using: str | None, rows: Sequence[Row], change: Callable[[], T]
+    set_name: str, target: Target, rows: Sequence[Row], change: Callable[[], T]
 ) -> T | None:
     """Write ``rows`` to the outbox if a transaction is open, or else return ``change()``.
 
     ``change`` is a function that makes the same changes directly in the cluster.
     """
+    using = target.using
     if using is not None:
         check_alias(using)
     directly = partial(_change_directly, set_name, using, rows, change)
     waiting = open_transactions()
     if not waiting:
         return directly()
-    chosen = waiting[0] if using is None else connections[using]
-    outbox = _outbox_of(set_name, chosen.alias)
-    connection = DjangoConnection(chosen.alias)
     if not all(IN_ATOMIC_BLOCK.get(each) for each in waiting):
         raise TransactionManagementError("without autocommit, make changes in an atomic block")
-    if using is None and len(waiting) > 1:
-        reason = "several databases have open transactions; choose one with using="
-    elif not IN_ATOMIC_BLOCK.get(chosen):
-        reason = f"the database {using!r} has no open transaction, but another one has"
-    elif not is_supported(chosen):
-        reason = "the outbox needs PostgreSQL, or SQLite 3.35 or later"
-    elif _write(chosen, outbox, connection, rows):
-        return None
-    else:
-        reason = (
-            f"the database {chosen.alias!r} has no writable table {connection.outbox_table}; "
-            f"run manage.py migrate --database {chosen.alias}"
-        )
-    _warn_once(f"changes to {set_title(set_name)} can be lost after they are committed: {reason}")
+    if target.uses_outbox:
+        chosen = waiting[0] if using is None else connections[using]
+        _check_choice(set_name, using)
+        outbox = _outbox_of(set_name, chosen.alias)
+        connection = DjangoConnection(chosen.alias)
+        is_usable = IN_ATOMIC_BLOCK.get(chosen) and is_supported(chosen)
+        if is_usable and _write(chosen, outbox, connection, rows):
+            return None
+        # Inside only a TestCase's transaction, the same call needs no outbox in production.
+        if own_transactions():
+            raise ImproperlyConfigured(_refusal(set_name, _why_unusable(chosen)))
     change_on_commit(waiting, partial(directly, is_committed=True))
     return None
+
+
+def _check_choice(set_name: str, using: str | None) -> None:
+    """Refuse to guess a transaction, which could commit the change while another rolls back."""
+    aliases = [each.alias for each in own_transactions()]
+    if using is None and len(aliases) > 1:
+        choices = " or ".join(f"using={alias!r}" for alias in aliases)
+        reason = f"several databases have open transactions; choose one with {choices}"
+    elif using is not None and aliases and using not in aliases:
+        reason = (
+            f"the database {using!r} has no open transaction, but {aliases[0]!r} has; use "
+            f"transaction.atomic({using!r}), or pass using={aliases[0]!r}"
+        )
+    else:
+        return
+    raise TransactionManagementError(_refusal(set_name, reason))
+
+
+def _why_unusable(chosen: BaseDatabaseWrapper) -> str:
+    alias = chosen.alias
+    if not is_supported(chosen):
+        return "the outbox needs PostgreSQL, or SQLite 3.35 or later"
+    migrate = f"run manage.py migrate uring --database {alias}"
+    if not apps.is_installed(__package__):
+        return f'add "uring.integrations.django" to INSTALLED_APPS, and {migrate}'
+    if not is_routed(alias, "Outbox"):
+        return f"let your database routers migrate the app uring in {alias!r}, and {migrate}"
+    return (
+        f"the database {alias!r} has no writable outbox table; {migrate}.  A migration that makes "
+        'this change needs ("uring", "0003_item_outbox") in its dependencies'
+    )
+
+
+def _refusal(set_name: str, reason: str) -> str:
+    return (
+        f"a change to {set_title(set_name)} cannot commit with this transaction: {reason}.  With "
+        "outbox=False, it is sent after the commit instead, and can be lost"
+    )
 
 
 def _write(

@@ -6,12 +6,15 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast, overload
 
+from attrs import define, field
+
 from uring.client import TimerArguments
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.calls.values import Data
 from uring.client.jobs.timers.records import Replace
 from uring.integrations.application.options import HandlerOptions
 from uring.integrations.application.timer_sets import BaseTimerSet
+from uring.integrations.django.outbox import Target
 from uring.integrations.django.project import project
 
 if TYPE_CHECKING:
@@ -22,12 +25,15 @@ if TYPE_CHECKING:
 R = TypeVar("R", bound="JobResult")
 
 
+@define(unsafe_hash=True, slots=False)
 class TimerSet(BaseTimerSet[Data]):
     """A named set of timers whose changes commit with the current Django transaction.
 
     Create one with :func:`timers`, and register the function that runs its timers with
     :meth:`handler`.
     """
+
+    _target: Target = field(repr=False)
 
     @property
     def name(self) -> str:
@@ -63,7 +69,7 @@ class TimerSet(BaseTimerSet[Data]):
         always timezone-aware, but works in queries.  To compare it with naive datetimes, use
         ``make_naive``.
         """
-        return cast("Timer[Data] | None", self._set(self._using, name, options))
+        return cast("Timer[Data] | None", self._set(self._target, name, options))
 
     def set_many(
         self, timers: Mapping[str, TimerArguments[Data]], *, replace: Replace = True
@@ -73,7 +79,7 @@ class TimerSet(BaseTimerSet[Data]):
         Inside a transaction, the changes take effect on commit.  ``replace`` has the same meaning
         as in :meth:`set`.
         """
-        self._set_many(self._using, timers, replace)
+        self._set_many(self._target, timers, replace)
 
     def cancel(self, name: str) -> bool | None:
         """Delete the timer ``name``.
@@ -81,7 +87,7 @@ class TimerSet(BaseTimerSet[Data]):
         Inside a transaction, the change takes effect on commit, and this method returns None.
         Otherwise, it takes effect immediately, and this method returns whether the timer existed.
         """
-        return cast("bool | None", self._cancel(self._using, name))
+        return cast("bool | None", self._cancel(self._target, name))
 
     @overload
     def handler(self, function: Callable[[AnyTimerRun[Data]], R], /) -> Callable[..., R]: ...
@@ -127,11 +133,13 @@ def timers(
     using: str | None = None,
     keep: float | timedelta | None = None,
     data_type: type[Data] | None = None,
+    outbox: bool = True,
 ) -> TimerSet[Data]:
     """Return the :class:`TimerSet` called ``name``.
 
     If you set or cancel a timer inside a transaction, the change takes effect only if the
-    transaction commits.
+    transaction commits.  If the outbox cannot be used, the call raises ImproperlyConfigured or
+    TransactionManagementError.
 
     :param ttl: If a worker's machine fails, other workers retry its jobs after this many seconds.
     :param using: The alias of the database in which to record timer changes.  Defaults to whichever
@@ -139,6 +147,8 @@ def timers(
     :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
         timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
     :param data_type: The type of the timers' data, such as a dataclass or a pydantic model.
+    :param outbox: If False, a change in a transaction is sent after the commit, and is lost if the
+        process dies or the cluster is down just then.  MySQL needs this, because it has no outbox.
     """
     project.registry.add_timer_set(name, using)
-    return TimerSet(project, name, using, ttl, keep, data_type)
+    return TimerSet(project, name, using, ttl, keep, data_type, Target(using, outbox))

@@ -5,13 +5,14 @@ from contextlib import suppress
 from unittest import mock
 
 from celery import Celery
+from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, transaction
 from django.test import TestCase, override_settings
 
 from tests.integrations.celery.support import World
 from tests.integrations.django.project.support import ThreadsTestCase
 from tests.support.waiting import wait_until
-from uring.integrations.celery import Scheduler, cancel_later, delayed_tasks, send_later
+from uring.integrations.celery import Scheduler, cancel_later, send_later
 from uring.integrations.django import backlog, client
 from uring.integrations.django.testing import UringMixin
 
@@ -21,15 +22,15 @@ def waiting(timers="celery.shop.delayed-tasks"):
 
 
 class DelayedTests(ThreadsTestCase):
-    def change_in_transactions(self, app):
+    def change_in_transactions(self, app, **options):
         """Return the greatest size of the outbox."""
         send_later(app.signature("remind"), name="old", after=3600)
         with suppress(ZeroDivisionError), transaction.atomic():
-            send_later(app.signature("remind"), name="rolled back", after=3600)
+            send_later(app.signature("remind"), name="rolled back", after=3600, **options)
             raise ZeroDivisionError
         with transaction.atomic():
-            send_later(app.signature("remind"), name="new", after=3600)
-            cancel_later(app, "old")
+            send_later(app.signature("remind"), name="new", after=3600, **options)
+            cancel_later(app, "old", **options)
             self.assertEqual(waiting(), ["old"])
             with connection.cursor() as cursor:
                 cursor.execute("SELECT count(*) FROM uring_outbox")
@@ -55,11 +56,14 @@ class DelayedTests(ThreadsTestCase):
             app = World().app({}, uring_endpoints=endpoints)
             self.assertEqual(self.change_in_transactions(app), 2)
 
-    def test_changes_for_another_cluster_wait_for_the_commit_and_warn(self):
-        delayed_tasks._warn_of_own_client.cache_clear()
+    def test_changes_for_another_cluster_need_outbox_false(self):
         app = World().app({}, uring_endpoints=os.environ["URING_ENDPOINTS"])
-        with self.assertLogs("uring.celery"):
-            self.assertEqual(self.change_in_transactions(app), 0)
+        with transaction.atomic(), self.assertRaisesRegex(ImproperlyConfigured, "setting URING"):
+            send_later(app.signature("remind"), name="refused", after=3600)
+        self.assertEqual(self.change_in_transactions(app, outbox=False), 0)
+
+    def test_outbox_false_leaves_the_outbox_empty(self):
+        self.assertEqual(self.change_in_transactions(World().app({}), outbox=False), 0)
 
     def test_beat_relays_and_sends_a_task_whose_process_died_after_the_commit(self):
         world = World()

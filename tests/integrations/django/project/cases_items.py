@@ -6,6 +6,7 @@ from queue import SimpleQueue
 from unittest import mock
 from uuid import UUID
 
+from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 from django.db import IntegrityError, transaction
 from django.test import TestCase, override_settings
@@ -102,14 +103,14 @@ class ChangeTests(OutboxTestCase):
             commit(accounts.add, "a")
             self.assertIsNotNone(client.assignments("staging.accounts").get("a"))
 
-    def test_without_the_table_timers_work_and_items_warn(self):
+    def test_without_the_table_timers_work_and_items_need_outbox_false(self):
         call_command("migrate", "uring", "0002", verbosity=0)
         self.addCleanup(call_command, "migrate", "uring", verbosity=0)
         with self.assertNoLogs("uring.django"):
             commit(reminders.set, "a", after=60)
-        with self.assertLogs("uring.django") as logs:
-            commit(accounts.add, "a")
-        self.assertRegex(logs.output[0], "the items 'accounts'.*uring_item_outbox.*migrate")
+        with self.assertRaisesRegex(ImproperlyConfigured, "the items 'accounts'.*migrate"):
+            commit(accounts.add, "refused")
+        commit(assignments("accounts", outbox=False).add, "a")
         self.assertEqual((items(), stored(), backlog().size), ({"a": None}, {"a": None}, 0))
 
     def test_owner_that_missed_its_loss_cannot_commit_after_a_later_one(self):

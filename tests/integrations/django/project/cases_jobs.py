@@ -15,7 +15,7 @@ from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.project.support import DUE, ThreadsTestCase, age_rows, refuse, start
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Run
-from uring.integrations.django import client, schedule
+from uring.integrations.django import client, schedule, timers
 from uring.integrations.django.models import Fence
 from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import run_job
@@ -341,7 +341,7 @@ class CommitTests(ThreadsTestCase):
         for failing in ("default", "other", None):
             with transaction.atomic():
                 with transaction.atomic("other"):
-                    reminders.set(str(failing), after=60)
+                    timers("reminders", outbox=False).set(str(failing), after=60)
                     transaction.set_rollback(failing == "other", "other")
                 self.assertEqual(self.names(), [])
                 transaction.set_rollback(failing == "default")

@@ -5,6 +5,7 @@ from unittest import mock, skipUnless
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, connections, transaction
+from django.db.transaction import TransactionManagementError
 from django.test import Client, TestCase
 
 from tests.integrations.django.project.models import Effect, effects
@@ -15,7 +16,6 @@ from uring.client.sync import Lock, LockLost, LockTimeout
 from uring.integrations.django import atomic_lock, client
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection
 from uring.integrations.django.models import Fence
-from uring.integrations.django.plain_locks import check_release
 from uring.integrations.django.testing import UringMixin
 from uring.integrations.sql import fence_table
 from uring.testing.node import fresh_node
@@ -36,35 +36,39 @@ def open_after_block():
 
 
 class PlainLockTests(UringMixin, TestCase):
+    databases = {"default", "other"}
+
     def setUp(self):
-        check_release.has_warned = False
         self.addCleanup(client.close)
 
-    def test_any_release_inside_a_transaction_warns_once(self):
-        def by_hand():
-            lock = client.lock("a")
-            lock.acquire()
-            lock.release()
+    def test_an_exclusive_lock_is_refused_inside_a_transaction(self):
+        lock = client.lock("a")
+        for use in (lock.acquire, client.locked("a")(effects)):
+            for alias in self.databases:
+                with (
+                    self.assertRaisesRegex(TransactionManagementError, "lock 'a' .* atomic_lock"),
+                    transaction.atomic(alias),
+                ):
+                    use()
+                self.assertEqual(client.all_locks(), [])
+        with lock:
+            self.assertTrue(lock.is_held)
 
-        other = self.enterContext(sync.Client())
-        for use in (by_hand, client.locked("a")(effects), other.locked("a")(effects)):
-            check_release.has_warned = False
-            with self.assertLogs("uring", "WARNING") as logs, transaction.atomic():
-                use()
-                use()
-            (line,) = logs.output
-            self.assertRegex(line, "the lock 'a' .* atomic_lock")
-
-    def test_the_transaction_of_a_test_case_causes_no_warning(self):
+    def test_the_transaction_of_a_test_case_does_not_count(self):
         with client.lock("a"), transaction.atomic():
             Effect.objects.create(text="kept")
-        self.assertFalse(check_release.has_warned)
+        self.assertEqual(effects(), ["kept"])
 
-    def test_atomic_shared_and_unacquired_locks_cause_no_warning(self):
-        with transaction.atomic(), client.lock("b", limit=2), client.lock("c", shared=True):
+    def test_atomic_and_shared_locks_and_those_of_other_clients_are_allowed(self):
+        other = self.enterContext(sync.Client())
+        with (
+            transaction.atomic(),
+            client.lock("b", limit=2),
+            client.lock("c", shared=True),
+            other.lock("d"),
+        ):
             write("kept")
-            client.lock("d").release()
-        self.assertFalse(check_release.has_warned)
+        self.assertEqual(effects(), ["kept"])
 
 
 class BlockTests(ThreadsTestCase):

@@ -5,9 +5,12 @@ from datetime import UTC, datetime, timedelta
 from unittest import mock, skipUnless
 
 from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
-from django.db import transaction
+from django.db import connections, transaction
+from django.db.migrations.loader import MigrationLoader
 from django.db.models import F
+from django.db.transaction import TransactionManagementError
 from django.test import override_settings
 
 from tests.integrations.django.project.jobs import remind, reminders
@@ -263,27 +266,43 @@ class AtomicJobTests(OutboxTestCase):
         self.assertEqual((effects(), len(runs)), (["0 left"], 1))
 
 
-class FallbackTests(OutboxTestCase):
-    def test_before_migrate_timers_work_with_a_warning(self):
+class UnusableOutboxTests(OutboxTestCase):
+    def test_before_migrate_a_change_is_refused_only_in_a_transaction(self):
         call_command("migrate", "uring", "0001", verbosity=0)
         self.addCleanup(call_command, "migrate", "uring", verbosity=0)
         start(remind)
-        with self.assertLogs("uring.django", "WARNING") as logs, transaction.atomic():
-            reminders.set("a", after=0)
+        with transaction.atomic():
+            with self.assertRaisesRegex(ImproperlyConfigured, "migrate uring --database default"):
+                reminders.set("a", after=60)
             Effect.objects.create(text="still usable")
-        self.assertIn("manage.py migrate", logs.output[0])
-        wait_until(lambda: effects() == ["still usable", "a None"])
-        self.assertEqual(reminders.set("b", after=60).name, "b")
+        reminders.set("b", after=0)
+        wait_until(lambda: effects() == ["still usable", "b None"])
+        self.assertIsNone(reminders.get("a"))
 
-    def test_several_transactions_get_a_warning(self):
+    def test_the_dependency_that_a_refusal_names_is_the_last_migration(self):
+        (last,) = MigrationLoader(None).graph.leaf_nodes("uring")
         with (
-            self.assertLogs("uring.django", "WARNING") as logs,
+            mock.patch.object(outbox.Outbox, "add", return_value=False),
+            self.assertRaisesRegex(ImproperlyConfigured, last[1]),
+        ):
+            commit(reminders.cancel, "a")
+
+    def test_an_unsupported_database_needs_outbox_false(self):
+        direct = timers("reminders", outbox=False)
+        with mock.patch.object(connections["default"], "vendor", "mysql"):
+            with self.assertRaisesRegex(ImproperlyConfigured, "PostgreSQL.*outbox=False"):
+                commit(reminders.set, "refused", after=60)
+            commit(direct.set, "a", after=60)
+        self.assertEqual(stored(), {"a": None})
+
+    def test_several_transactions_are_refused_without_using(self):
+        with (
             transaction.atomic(),
             transaction.atomic("other"),
+            self.assertRaisesRegex(TransactionManagementError, "using='other'"),
         ):
             reminders.set("a", after=60)
-        self.assertIn("using=", logs.output[0])
-        self.assertEqual(stored(), {"a": None})
+        self.assertEqual(stored(), {})
 
     def test_using_chooses_one_of_several_transactions(self):
         with self.assertNoLogs("uring.django"), transaction.atomic():
@@ -293,8 +312,7 @@ class FallbackTests(OutboxTestCase):
             transaction.set_rollback(True)
         self.assertEqual(stored(), {"a": None})
 
-    def test_transaction_in_another_database_than_using_can_still_roll_back(self):
-        with self.assertLogs("uring.django", "WARNING"), transaction.atomic():
+    def test_transaction_in_another_database_than_using_is_refused(self):
+        with transaction.atomic(), self.assertRaisesRegex(TransactionManagementError, "'other'"):
             timers("reminders", using="other").set("a", after=60)
-            transaction.set_rollback(True)
         self.assertEqual(stored(), {})

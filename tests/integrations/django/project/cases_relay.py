@@ -83,7 +83,7 @@ class RelayTests(OutboxTestCase):
             self.assertLogs("uring.django", "WARNING"),
         ):
             self.in_thread(
-                commit, lambda: timers("reminders", using="other").set("a", after=60)
+                commit, lambda: timers("reminders", using="other", outbox=False).set("a", after=60)
             ).result()
         self.assertEqual(stored(), {"a": None})
 

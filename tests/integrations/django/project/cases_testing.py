@@ -5,7 +5,7 @@ import pickle
 from unittest import mock
 
 from django.core.exceptions import ImproperlyConfigured
-from django.db import transaction
+from django.db import connections, transaction
 from django.test import TestCase, override_settings
 
 from tests.integrations.django.project.jobs import flags, nightly, remind, reminders
@@ -13,7 +13,7 @@ from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.readme_example import README_TIMER
 from uring.client.sync import Client
 from uring.errors import NotFound
-from uring.integrations.django import atomic_lock, client
+from uring.integrations.django import atomic_lock, client, timers
 from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import UringMixin, run_job
 from uring.testing.node import fresh_node
@@ -99,13 +99,20 @@ class SeveralDatabasesTests(UringMixin, TestCase):
 
     def test_capture_sets_the_timer_of_two_transactions(self):
         with (
-            self.assertLogs("uring.django"),
             self.captureOnCommitCallbacks(execute=True),
             transaction.atomic(),
             transaction.atomic("other"),
         ):
-            reminders.set("a", after=60)
+            timers("reminders", outbox=False).set("a", after=60)
         self.assertIsNotNone(reminders.get("a"))
+
+    def test_only_the_transactions_of_the_tested_code_need_an_outbox(self):
+        with mock.patch.object(connections["default"], "vendor", "mysql"):
+            reminders.set("a", after=60)
+            with transaction.atomic(), self.assertRaises(ImproperlyConfigured):
+                reminders.set("b", after=60)
+        self.apply_timer_changes()
+        self.assertEqual([each.name for each in reminders.list()], ["a"])
 
     def test_changes_in_another_database_are_applied(self):
         with transaction.atomic("other"):
