@@ -12,15 +12,33 @@ from tests.client.jobs.fleet import CRASH, SLEEP
 from tests.client.jobs.timer_support import KEYS, ONCE, LoggingTestCase
 from tests.selection import slow
 from uring.client.configuration import TIMEOUT_SECONDS
+from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues import due_queue
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP
 from uring.core.recipes.schedules.keys import STATE, WORKER
 from uring.core.recipes.schedules.state import WorkerInfo as ScheduleWorker
-from uring.core.recipes.timers import ClaimInfo, Entry, Record, WorkerInfo
+from uring.core.recipes.timers import ClaimInfo, Entry, Record, TimerKeys, WorkerInfo
 from uring.errors import Unavailable
 
 YEAR = 366 * 86400
+
+
+class SetNameTests(LoggingTestCase):
+    def test_a_new_set_cannot_have_a_control_character_in_its_name(self):
+        timers = self.admin.client.timers("a\x1b[2J")
+        self.assertRaises(ValueError, self.done, timers.set("a", after=60))
+        self.assertRaises(ValueError, self.done, timers.set_many({"a": {"after": 60}}))
+        self.assertEqual(self.keys("timers/"), [])
+
+    def test_a_stored_set_with_a_control_character_keeps_working(self):
+        changes = TimerKeys("a\nb").changes("old", None, Record("id", 0, 0, ONCE))
+        self.done(self.admin.client.txn(then=as_operations(changes)))
+        self.done(self.admin.client.timers("a\nb").set("new", after=1))
+        process = self.process()
+        process.client.timers("a\nb", ttl=2).start(self.job(process, 0))
+        self.clock.run_for(2)
+        self.assertEqual(self.names(), ["old", "new"])
 
 
 class UnusableRecordTests(LoggingTestCase):

@@ -1,13 +1,13 @@
 """The due times of schedules, and which of them run."""
 
 from datetime import datetime
-from unittest import TestCase
 
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
 from uring.client.jobs.time_arguments import make_timetable
+from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.schedules.state import State, encode
 
 
@@ -83,17 +83,40 @@ class TimetableTests(SynchronousTestCase):
         zones = [make_timetable(None, 1, each, 0).zone for each in ("utc", "europe/berlin")]
         self.assertEqual(zones, ["UTC", "Europe/Berlin"])
 
-    def test_misleading_expressions_get_a_warning(self):
-        with TestCase().assertLogs("uring.client", "WARNING") as logs:
-            for cron in ("*/91 * * * *", "1 */49 * * *", "* */14 * * * *", "*/60 */24 * * *"):
-                make_timetable(cron, None, "UTC", 0)
-        expected = ("the minute field", "the hour field", "every second")
-        for text, line in zip(expected, logs.output, strict=True):
-            self.assertIn(text, line)
+    def test_misleading_expressions_are_refused(self):
+        for cron, reason in (
+            ("*/90 * * * *", "the minute field"),
+            ("1 0,1-5/49 * * *", "the hour field"),
+            ("*/61 * * * * *", "the second field"),
+            ("* */14 * * * *", "'*/14 * * * *' to run once"),
+        ):
+            error = self.assertRaises(ValueError, make_timetable, cron, None, "UTC", 0)
+            self.assertIn(reason, str(error))
+
+    def test_similar_expressions_are_accepted(self):
+        for cron in ("*/60 */24 * * */7", "* * * * * *", "0-59 */14 * * * *", "* 3 * * *"):
+            self.assertEqual(make_timetable(cron, None, "UTC", 0).cron, cron)
+
+    def test_stored_misleading_expressions_are_still_due(self):
+        self.assertEqual(Timetable("*/90 * * * *", None, "UTC").after(0), 3_600_000)
+        self.assertEqual(Timetable("* 0 * * * *", None, "UTC").after(0), 1000)
+
+    def test_a_wrapping_range_is_refused_with_a_valid_replacement(self):
+        for cron, given, replacement in (
+            ("0 9 * * {}", "fri-mon", "FRI-6,0-MON"),
+            ("0 {} * * *", "22-4", "22-23,0-4"),
+            ("0 0 1 {} *", "NOV-2", "NOV-12,1-2"),
+        ):
+            error = self.assertRaises(
+                ValueError, make_timetable, cron.format(given), None, "UTC", 0
+            )
+            self.assertRegex(str(error), f"cannot wrap.* {replacement}$")
+            make_timetable(cron.format(replacement), None, "UTC", 0)
 
     def test_invalid_timetables_are_refused_with_a_reason(self):
         for cron, seconds, zone, reason in (
             ("61 * * * *", None, "UTC", "bad minute"),
+            ("1," * 500 + "1 * * * *", None, "UTC", "at most 1000 characters"),
             ("* * *", None, "UTC", "number of fields"),
             ("0 0 31 2 *", None, "UTC", "day-of-month"),
             ("* * * * *", None, "Europe", "unknown"),

@@ -165,13 +165,17 @@ class ContextTests(BeatTestCase):
         self.assert_each_tenant_is_kept(self.task(base=ByKeyword))
 
     @slow
-    def test_context_in_the_arguments_causes_a_warning(self):
+    def test_context_in_the_arguments_is_refused_unless_the_caller_passes_it(self):
         class InArguments(Task):
             def apply_async(self, args, kwargs, headers=None, **options):
                 return super().apply_async([tenant.get()], kwargs, headers=headers, **options)
 
-        self.set_for("acme", self.task(base=InArguments).s())
-        self.assertEqual(self.warnings(), ["an extension changes its arguments"])
+        task = self.task(base=InArguments)
+        error = self.assertRaises(ValueError, self.set_for, "acme", task.s())
+        self.assertIn("changes the arguments", str(error))
+        self.assertEqual(self.timers.list(), [])
+        self.set_for("acme", task.s("acme"))
+        self.assertEqual(len(self.timers.list()), 1)
 
     @slow
     def test_eager_task_has_the_header(self):

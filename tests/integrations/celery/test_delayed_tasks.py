@@ -214,19 +214,22 @@ class DelayedTests(BeatTestCase):
         self.assertEqual(request("failed"), self.timers.get("failed").data["id"])
         self.assertNotEqual(self.timers.get("failed").data["id"], failed)
 
-    def test_arguments_that_json_changes_cause_a_warning_with_another_serializer(self):
-        def warns(signature):
-            with mock.patch.object(logging.getLogger("uring.celery"), "warning") as warning:
-                send_later(signature, name="a", after=60)
-            return warning.called
+    def test_arguments_that_json_changes_are_refused_with_another_serializer(self):
+        def assert_refused(signature):
+            error = self.assertRaises(TypeError, send_later, signature, name="refused", after=60)
+            self.assertIn("other types", str(error))
 
         changed = self.remind.s({1: (2, 3)})
-        self.assertFalse(warns(changed))
-        self.assertTrue(warns(changed.clone().set(serializer="pickle")))
+        send_later(changed, name="a", after=60)
+        assert_refused(changed.clone().set(serializer="pickle"))
         self.remind.serializer = "pickle"
-        self.assertTrue(warns(self.remind.s(17) | changed))
-        self.assertTrue(warns(self.remind.s(17, status=HTTPStatus.OK)))
-        self.assertFalse(warns(self.remind.s({"a": [2]}, sum=Decimal(1))))
+        assert_refused(self.remind.s(17) | changed)
+        assert_refused(self.remind.s(17).set(link=changed))
+        assert_refused(self.remind.s(17).on_error(changed))
+        assert_refused(self.remind.s(17, status=HTTPStatus.OK))
+        send_later(self.remind.s({"a": [2]}, sum=Decimal(1)), name="b", after=60)
+        send_later(changed.clone().set(serializer="json"), name="c", after=60)
+        self.assertEqual([each.name for each in self.timers.list()], ["a", "b", "c"])
 
     @slow
     def test_beat_without_access_to_timers_warns_and_sends_its_entries(self):

@@ -12,13 +12,14 @@ from uring.client.argument_checks import check_seconds, check_text
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.time_travel import job_time
 from uring.core.recipes.due_times import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
-from uring.utils.runtime.standard_log import StandardLog
 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
 EVERY_SECONDS_MIN = 0.01
 EVERY_SECONDS_MAX = 366 * 24 * 3600
+CRON_LENGTH_MAX = 1000
+"""Enough to list every value of all six fields."""
 _NICKNAMES = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
@@ -28,7 +29,18 @@ _NICKNAMES = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
-_FIELD_SIZES = {"second": 60, "minute": 60, "hour": 24, "day": 31, "month": 12, "weekday": 7}
+_FIELDS = {
+    "second": range(60),
+    "minute": range(60),
+    "hour": range(24),
+    "day": range(1, 32),
+    "month": range(1, 13),
+    "weekday": range(7),
+}
+_NAMES = {
+    "month": "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC",
+    "weekday": "SUN MON TUE WED THU FRI SAT",
+}
 _RANGE_TO_SUNDAY = re.compile(r"(?i)\b(MON|TUE|WED|THU|FRI|SAT|[1-7])-(?:SUN|0)\b")
 
 
@@ -73,9 +85,14 @@ def make_timetable(
     if cron is None:
         seconds = check_seconds("every", every, EVERY_SECONDS_MIN, EVERY_SECONDS_MAX)
         return Timetable(None, round(seconds * 1000), name)
-    timetable = Timetable(_normalize_cron(check_text("cron", cron)), None, name)
+    if len(check_text("cron", cron)) > CRON_LENGTH_MAX:
+        raise InvalidValue(
+            f"a cron expression can have at most {CRON_LENGTH_MAX} characters, not {len(cron)}"
+        )
+    expression = _normalize_cron(cron)
+    _refuse_pitfalls(expression)
+    timetable = Timetable(expression, None, name)
     timetable.after(now)
-    warn_of_pitfalls(timetable.cron)
     return timetable
 
 
@@ -86,22 +103,42 @@ def _normalize_cron(cron: str) -> str:
     return _NICKNAMES.get(expression.lower(), expression)
 
 
-@lru_cache(maxsize=256)  # warn once per expression, however many timers use it
-def warn_of_pitfalls(cron: str) -> None:
+@lru_cache(maxsize=256)  # many timers have the same expression
+def _refuse_pitfalls(cron: str) -> None:
+    """Refuse an expression that does not mean what it seems to.  Stored ones are not checked."""
     fields = cron.split()
-    log = StandardLog()
-    for (unit, size), field in zip(reversed(_FIELD_SIZES.items()), reversed(fields), strict=False):
-        if any(int(step) > size for step in re.findall(r"/(\d+)", field)):
-            log.warn(
-                "in the cron expression {cron!r}, the step in {field!r} is larger than the {unit} "
-                "field, so it matches only the first {unit}; use every= for a longer interval",
-                cron=cron,
-                field=field,
-                unit=unit,
-            )
-    if len(fields) == len(_FIELD_SIZES) and fields[0] == "*" and set(fields) != {"*"}:
-        log.warn(
-            "the cron expression {cron!r} is due every second of the minutes that it matches, "
-            "because the first of six fields is the seconds; use five fields to run once a minute",
-            cron=cron,
+    if len(fields) not in (len(_FIELDS) - 1, len(_FIELDS)):
+        return  # cronsim refuses it
+    for unit, field in zip(reversed(_FIELDS), reversed(fields), strict=False):
+        if problem := _large_step(unit, field) or _wrapping_range(unit, field):
+            raise InvalidValue(f"in the cron expression {cron!r}, {problem}")
+    if len(fields) == len(_FIELDS) and fields[0] == "*" and set(fields) != {"*"}:
+        others = " ".join(fields[1:])
+        raise InvalidValue(
+            f"the cron expression {cron!r} is due every second of the minutes that it matches, "
+            f"because the first of six fields is the seconds; write {others!r} to run once in each "
+            f"of them, or {'0-59 ' + others!r} for every second"
         )
+
+
+def _large_step(unit: str, field: str) -> str:
+    if all(int(step) <= len(_FIELDS[unit]) for step in re.findall(r"/(\d+)", field)):
+        return ""
+    return (
+        f"the step in {field!r} is larger than the {unit} field, so it would match only the first "
+        f"{unit}; name that {unit}, or use an interval instead of cron, such as every=5400 in "
+        "Python or 90m on the command line"
+    )
+
+
+def _wrapping_range(unit: str, field: str) -> str:
+    values = _FIELDS[unit]
+    numbers = dict(zip(_NAMES.get(unit, "").split(), values, strict=False))
+    for start, end in re.findall(r"(\w+)-(\w+)", field.upper()):
+        first, last = (int(it) if it.isdecimal() else numbers.get(it, -1) for it in (start, end))
+        if first in values and last in values and first > last:
+            return (
+                f"ranges cannot wrap around, as {start}-{end} does; write "
+                f"{start}-{values[-1]},{values[0]}-{end}"
+            )
+    return ""

@@ -2592,8 +2592,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         TypeError for an invalid argument.
 
         Cron expressions follow Debian's rules, as implemented by the library cronsim.  Weekday
-        ranges such as ``FRI-SUN`` are valid.  As in cron, ``*/90 * * * *`` runs hourly, because the
-        step exceeds the field's range.
+        ranges such as ``FRI-SUN`` are valid.  An expression can have up to 1,000 characters.  Two
+        misleading kinds are refused: a step that exceeds its field, as in ``*/90 * * * *``, and
+        ``*`` for the seconds of an expression that restricts another field.
 
         :param cron: A cron expression with five fields, such as ``"0 3 * * *"``, or a name such as
             ``"@daily"``.  With six fields, the first one specifies seconds.
@@ -2644,7 +2645,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Return the set of :class:`Timers` called ``name``.
 
         Any process can set, cancel or run the timers in the set.  This method sends no request.
-        ``name`` cannot contain a slash.
+        ``name`` cannot contain a slash, and a new set's name cannot contain a control character.
 
         With a ``data_type``, ``set`` raises ``TypeError`` if the job would not get the same data
         back, as with an instance of a subclass, or a date in a field of type ``Any``.  Some changes

@@ -13,6 +13,7 @@ from uring.client.calls.values import Data
 from uring.client.internal import add_give_up_callback
 from uring.client.jobs.timers.editing.filters import KeyFilter, prefix_to_cancel
 from uring.client.jobs.timers.records import Replace
+from uring.client.jobs.timers.set_names import CONTROL_CHARACTER, check_new_set
 from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.errors import NotFound
 from uring.integrations.application.base import Application
@@ -78,6 +79,7 @@ class BaseTimerSet(Generic[Data]):
         timers = self._timers()
         given = self._for_client(options)
         rows = rows_to_set(timers, name, given)
+        self._check_name(timers.name)
         directly = partial(timers.set, name, **given)
         return self._change(timers.name, target, rows, directly)
 
@@ -86,8 +88,14 @@ class BaseTimerSet(Generic[Data]):
         if isinstance(given, Mapping):
             given = {name: self._for_client(options) for name, options in given.items()}
         rows = rows_to_set_many(timers, given, replace)
+        self._check_name(timers.name)
         directly = partial(timers.set_many, given, replace=replace)
         self._change(timers.name, target, rows, directly)
+
+    def _check_name(self, name: str) -> None:
+        if CONTROL_CHARACTER.search(name):  # otherwise, a transaction does not touch the client
+            application = self._application
+            application.backend.wait(check_new_set(application.context.calls, name))
 
     def _cancel(self, target: Any, name: str) -> Any:
         timers = self._timers()

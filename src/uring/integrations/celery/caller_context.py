@@ -20,6 +20,7 @@ from celery import Celery, Task
 from celery.signals import before_task_publish
 from kombu.utils.json import dumps
 
+from uring.client import InvalidValue
 from uring.integrations.private_parts import LIVE_RECEIVERS
 
 Headers: TypeAlias = dict[str, Any]
@@ -30,6 +31,10 @@ _TRACERS = ("opentelemetry.", "ddtrace.", "elasticapm.")
 log = logging.getLogger("uring.celery")
 
 
+class _ArgumentsChanged(Exception):
+    """An extension has changed a task's arguments in the dry run."""
+
+
 def add_headers(app: Celery[Any], signature: dict[str, Any]) -> list[str]:
     """Add the caller's context to the headers in a serialized signature, and return their names."""
     names: set[str] = set()
@@ -38,6 +43,12 @@ def add_headers(app: Celery[Any], signature: dict[str, Any]) -> list[str]:
         try:
             added = _dry_run(app, task, {**own, **inherited})
             dumps(added)
+        except _ArgumentsChanged:
+            raise InvalidValue(
+                f"an extension changes the arguments of the task {task['task']}, and would do so "
+                "in beat, without the caller's context; pass the arguments that it would add "
+                "yourself, or make it use a header"
+            ) from None
         # The same code may work in beat, so its failure here must not keep the task from being set.
         except Exception as error:
             _warn(task["task"], f"collecting its headers raised {type(error).__name__}")
@@ -94,7 +105,7 @@ def _dry_run(app: Celery[Any], signature: dict[str, Any], given: Headers) -> Hea
     if not app.conf.task_always_eager:  # Celery sends no publish signals for an eager task
         headers.update(_call_receivers(app, name, call))
     if (list(call.args), call.kwargs) != (list(signature["args"]), signature["kwargs"]):
-        _warn(name, "an extension changes its arguments")
+        raise _ArgumentsChanged
     return _changes(given, headers)
 
 

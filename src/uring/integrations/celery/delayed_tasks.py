@@ -56,9 +56,9 @@ def send_later(
 
     You can pass a single task's signature, or a chain, group or chord.  The signature is stored
     with Celery's JSON serializer, and is limited to 64 KiB.  If the task uses another serializer,
-    such as pickle, ``send_later`` logs a warning when JSON changes an argument's type.  Beat calls
-    ``apply_async``, so routers and publish signals run in beat's process.  A relative ``expires``
-    or ``countdown`` is measured from when beat sends the task.
+    such as pickle, ``send_later`` raises TypeError if JSON would change an argument's type.  Beat
+    calls ``apply_async``, so routers and publish signals run in beat's process.  A relative
+    ``expires`` or ``countdown`` is measured from when beat sends the task.
 
     :param signature: The task to send, such as ``remind.s(17)``.
     :param name: Identifies the delayed task, so that you can replace or cancel it.

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterator
 from typing import Any
 
 from celery import Celery, Task
 from celery.canvas import Signature, maybe_signature
+from kombu.utils.functional import maybe_list
 from kombu.utils.json import dumps, loads
 
 from uring.client import InvalidType, InvalidValue
@@ -15,8 +15,6 @@ from uring.client.transport import json_text
 from uring.integrations.celery.caller_context import Headers, add_headers, stored_headers
 from uring.integrations.celery.results import AppWithoutResults
 from uring.integrations.private_parts import TASK_HEADER
-
-log = logging.getLogger("uring.celery")
 
 
 def encode(signature: Signature[Any]) -> dict[str, Any]:
@@ -31,7 +29,7 @@ def encode(signature: Signature[Any]) -> dict[str, Any]:
             f"the arguments and options of a delayed task must be valid for Celery's JSON: {error}"
         ) from None
     check_arguments(copy)
-    _warn_of_changed_arguments(signature)
+    _refuse_changed_arguments(signature)
     _check_complete(copy)
     stand_in: Any = AppWithoutResults(signature.app)
     frozen = Signature.from_dict(loads(dumps(copy)), app=stand_in)
@@ -100,19 +98,22 @@ def _tasks(signature: Any, only_first: bool = False) -> Iterator[Any]:
         yield from _tasks(maybe_signature(each, app=signature.app), only_first)
 
 
-def _warn_of_changed_arguments(signature: Signature[Any]) -> None:
+def _refuse_changed_arguments(signature: Signature[Any]) -> None:
     app = signature.app
     for each in _tasks(signature):
         default = getattr(app.tasks.get(each["task"]), "serializer", app.conf.task_serializer)
         serializer = each.options.get("serializer") or default or app.conf.task_serializer
         arguments = [list(each.args), dict(each.kwargs)]
         if serializer != "json" and not _is_same(arguments, loads(dumps(arguments))):
-            log.warning(
-                "send_later stores arguments as JSON, not with the serializer %r, so %s will get "
-                "other types than it was given, such as lists for tuples and strings for keys",
-                serializer,
-                each["task"],
+            raise InvalidType(
+                f"send_later stores arguments as JSON, not with the serializer {serializer!r}, so "
+                f"{each['task']} would get other types than it was given, such as lists for tuples "
+                'and strings for keys; pass JSON\'s types, or add .set(serializer="json") to '
+                "accept the conversion"
             )
+        for option in ("link", "link_error"):
+            for callback in maybe_list(each.options.get(option)) or ():
+                _refuse_changed_arguments(app.signature(callback))
 
 
 def _is_same(given: Any, decoded: Any) -> bool:

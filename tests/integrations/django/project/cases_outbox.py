@@ -54,6 +54,11 @@ class DeliveryTests(OutboxTestCase):
         commit(reminders.cancel, "a")
         self.assertEqual([each.outcome for each in reminders.history("a")], ["cancelled"])
 
+    def test_a_new_set_with_a_control_character_is_refused_in_the_transaction(self):
+        with self.assertRaisesRegex(ValueError, "control character"):
+            commit(timers("a\nb").set, "a", after=60)
+        self.assertFalse(Rows.objects.exists())
+
     def test_after_counts_from_the_commit(self):
         with transaction.atomic():
             reminders.set("a", after=60)

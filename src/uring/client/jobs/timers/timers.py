@@ -52,6 +52,7 @@ from uring.client.jobs.timers.records import (
     make_record,
 )
 from uring.client.jobs.timers.service import TimerService
+from uring.client.jobs.timers.set_names import check_new_set
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.workers.tracing import current_trace
@@ -138,7 +139,9 @@ class Timers(TimerService, Generic[Data]):
         record = make_record(now, after, at, cron, every, zone, missed, plain, concurrency_key)
         change = TimerChange(_check_name(name), record, check_replace(replace))
         change = change.with_trace(current_trace(self._context.tracers))
-        with job_space(self._context, calling_run(), self.name, [name]) as space:
+        run = calling_run()
+        await check_new_set(self._context.calls, self.name)
+        with job_space(self._context, run, self.name, [name]) as space:
             changed = await self._change(change, space)
         return as_timer(name, changed.stored or record, self._data_type)
 
@@ -162,6 +165,7 @@ class Timers(TimerService, Generic[Data]):
             if len(changes) % CHECKS_PER_TURN == 0:
                 await self._runtime.sleep(0)  # yield to the event loop, so leases get renewed
         try:
+            await check_new_set(self._context.calls, self.name)
             await store_keep(self._context, self._keys, self._keep)
         except UringError as error:
             name_unconfirmed(error, [each.name for each in changes])
