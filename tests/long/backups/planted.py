@@ -55,7 +55,7 @@ def mistaken_abandon(site):
     with TemporaryDirectory(dir=site.directory) as target:
         warning = site.uring("ring", "restore", site.backup, target, "--ring", RING).stderr
     # Without the printed options, a user can only restore the newest state.
-    printed = re.search(r"TARGET (--vnode \S+ --before \S+)", warning)
+    printed = re.search(r"TARGET (--vnode \S+ --state \S+)", warning)
     site.restores.restore(*shlex.split(printed[1]) if printed else ())
 
 

@@ -158,7 +158,10 @@ def damaged_database(site, offset):
         text = done.stdout + done.stderr
         is_named = victim.name in text and healthy.name not in text
         yield f"{command} fails, and names only the damaged file", done.returncode and is_named
-        options = re.search(r"TARGET (--vnode 0 --before [\w:.+-]+)", text)[1]
+        if command == "the doctor":
+            yield "the doctor refers to --check", "--check --vnode 0" in text
+            continue
+        options = re.search(r"TARGET (--vnode 0 --state \d+)", text)[1]
         target = site.directory / f"named by {command}"
         site.restore(target, *options.split()).check_returncode()
         fault = ledger.find_fault(connect_python, target / "0" / victim.name, good_commits)

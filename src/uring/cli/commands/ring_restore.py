@@ -43,6 +43,12 @@ def _parse_vnodes(text: str) -> list[int]:
     return vnodes
 
 
+def _parse_states(text: str) -> list[int]:
+    if not re.fullmatch(r"[0-9]{1,18}(,[0-9]{1,18})*", text):
+        raise ValueError(f"{text!r} is not a state's number, or a list such as 12,7")
+    return [int(each) for each in text.split(",")]
+
+
 def parse_before(text: str) -> float:
     if _UNIX_TIME.fullmatch(text):
         return float(text)
@@ -73,6 +79,14 @@ def parse_before(text: str) -> float:
     help="Use the last state that is kept from before this time, such as 2030-01-31T08:00+01:00, "
     "or a Unix time.  Without an offset, it is local time.",
 )
+@click.option(
+    "--state",
+    "states",
+    type=Parsed("states", _parse_states),
+    metavar="N",
+    help="Use the state of --vnode that has this number in --list.  For several vnodes, give one "
+    "number for each, from the lowest vnode on, such as 12,7.",
+)
 @click.option("--check", is_flag=True, help="Verify the backup, but write nothing.  Omit TARGET.")
 @click.option(
     "--max-age",
@@ -96,6 +110,7 @@ def restore(
     worker: str | None,
     vnodes: tuple[list[int], ...],
     before: float | None,
+    states: list[int] | None,
     check: bool,
     max_age: float | None,
     lists: bool,
@@ -120,10 +135,17 @@ def restore(
         raise click.UsageError("pass either --worker or --vnode")
     if [bool(target), check, lists].count(True) != 1:
         raise click.UsageError("pass either a TARGET to restore into, or --check, or --list")
-    if max_age is not None and (not check or before is not None):
-        raise click.UsageError("--max-age needs --check, and cannot be combined with --before")
-    numbers = sorted({number for each in vnodes for number in each})
-    selection = Selection(backup, name, worker, numbers, before)
+    if max_age is not None and (not check or before is not None or states):
+        raise click.UsageError(
+            "--max-age needs --check, and cannot be combined with --before or --state"
+        )
+    if states and (before is not None or lists):
+        raise click.UsageError("--state cannot be combined with --before or --list")
+    numbers = [number for each in vnodes for number in each]
+    if states and (len(states) != len(numbers) or numbers != sorted(set(numbers))):
+        raise click.UsageError("--state needs --vnode in ascending order, and one number for each")
+    by_vnode = dict(zip(numbers, states, strict=True)) if states else {}
+    selection = Selection(backup, name, worker, sorted(set(numbers)), before, by_vnode)
     if target:
         restore_backup(settings, selection, Path(os.path.realpath(target)), skip_damaged)
     elif lists:

@@ -24,8 +24,13 @@ from uring.client.sync import Client
 @click.option(
     "--before",
     type=Parsed("time", parse_before),
-    required=True,
     help="Use the last state from before this time, as in `uring ring restore`.",
+)
+@click.option(
+    "--state",
+    type=click.IntRange(1),
+    metavar="NUMBER",
+    help="Use the state that has this number in `uring ring restore --list`.",
 )
 @click.option("--key", help="A key of the vnode.  This does not limit the rollback to that key.")
 @click.option("--vnode", type=click.IntRange(0), metavar="NUMBER", help="The vnode's number.")
@@ -54,7 +59,8 @@ def rollback(
     settings: Settings,
     name: str,
     backup: str,
-    before: float,
+    before: float | None,
+    state: int | None,
     key: str | None,
     vnode: int | None,
     files: tuple[str, ...],
@@ -73,9 +79,11 @@ def rollback(
     from uring.cli.ring_orders.preview import Rollback
     from uring.cli.ring_orders.rolling_back import roll_back
 
+    if (before is None) == (state is None):
+        raise click.UsageError("pass either --before or --state")
     if key is not None and vnode is None:
         vnode = client.ring(name).number(key)
     elif key is not None or vnode is None:
         raise click.UsageError("pass either --key or --vnode")
-    chosen = Rollback(name, backup, before, vnode, files, force, allow_absent)
+    chosen = Rollback(name, backup, before, vnode, files, force, allow_absent, state)
     roll_back(client, settings, chosen, dry_run, yes)

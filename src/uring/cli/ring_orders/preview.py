@@ -34,11 +34,12 @@ class Rollback(NamedTuple):
 
     ring: str
     backup: str
-    before: float
+    before: float | None
     vnode: int
     files: tuple[str, ...]
     force: bool = False
     allows_absent: bool = False
+    state: int | None = None
 
 
 class Preview:
@@ -49,7 +50,8 @@ class Preview:
 
     def __init__(self, rollback: Rollback, groups: Patterns) -> None:
         self._rollback = rollback
-        self.reader = Reader(rollback.backup, rollback.ring, rollback.before)
+        states = {} if rollback.state is None else {rollback.vnode: rollback.state}
+        self.reader = Reader(rollback.backup, rollback.ring, rollback.before, states)
         self.manifest, self.choice = self.reader.choose(rollback.vnode)
         self.newest_choice: Choice | None = None
         self._newest: Manifest | None = None

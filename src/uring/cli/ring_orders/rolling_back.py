@@ -19,12 +19,12 @@ from uring.cli.ring_orders.preview import Preview, Rollback
 from uring.cli.ring_orders.undoing import explain_undo
 from uring.cli.ring_orders.waiting import show_outcome, wait_for
 from uring.cli.ring_restore.command import explained
-from uring.cli.ring_restore.output import describe_gaps, describe_time
+from uring.cli.ring_restore.output import describe_doubt, describe_gaps, describe_time
 from uring.cli.ring_status import read_summary
 from uring.cli.settings import Settings
 from uring.client.internal import change_ring
 from uring.client.named_rings.backups.shared.format import Header, path_of
-from uring.client.named_rings.backups.shared.restoring import Reader, before_argument
+from uring.client.named_rings.backups.shared.restoring import Reader
 from uring.client.named_rings.errors import BackupError
 from uring.client.sync import Client
 from uring.core.recipes.rings import ORDER_STEP, REPLACED_NAME, Order, RingState, ring_command
@@ -46,8 +46,9 @@ def roll_back(
     choice = command.preview.choice
     files = "these files" if rollback.files else "all tenants' files"
     action = (
-        f"return {files} in vnode {rollback.vnode} to their state of {local_time(choice.moment)}, "
-        f"and set the current ones aside; {describe_time(choice.complete_at)}"
+        f"return {files} in vnode {rollback.vnode} to state {choice.number} of "
+        f"{local_time(choice.moment)}, and set the current ones aside; "
+        f"{describe_time(choice.complete_at)}"
     )
     if dry_run:
         show(settings, {"ring": rollback.ring, **result}, f"this would {action}")
@@ -93,7 +94,8 @@ class _Command:
                 "newer than the last backup.  Make sure that --file matches any such log"
             )
         choice = self.preview.choice
-        for text in (*choice.damage, *describe_gaps(choice), *self.preview.gaps()):
+        doubt = describe_doubt(self._vnode, choice)
+        for text in (*choice.damage, *doubt, *describe_gaps(choice), *self.preview.gaps()):
             warn(text)
         self.preview.check()
         if self._owner.is_old:
@@ -102,7 +104,7 @@ class _Command:
 
     def verify(self) -> None:
         if damage := self.preview.reader.check_order(self._vnode, self._order, self._owner.groups):
-            raise BackupError(f"{damage[0]}; nothing was changed, so choose another time")
+            raise BackupError(f"{damage[0]}; nothing was changed, so choose another state")
 
     def show_preview(self) -> dict[str, Any]:
         choice = self.preview.choice
@@ -122,7 +124,12 @@ class _Command:
         self._say(f"{files} that are newer than the last backup{moment} will be set aside too")
         if self._owner.groups.exclude:
             self._say(f"excluded files stay in place: {', '.join(self._owner.groups.exclude)}")
-        return {"vnode": self._vnode, "complete_at": choice.complete_at, "changes": changes}
+        return {
+            "vnode": self._vnode,
+            "state": choice.number,
+            "complete_at": choice.complete_at,
+            "changes": changes,
+        }
 
     def _is_older_copy(self) -> bool:
         """The worker reports a number only once its own backup has it."""
@@ -203,7 +210,7 @@ class _Command:
         process = state.processes[self._owner.name]
         is_certain = not self._owner.is_old and after.has_lease(self._owner.name, process.lease)
         doubt = "" if is_certain else ", unless the worker had already begun to swap them"
-        options = "--vnode", str(vnode), "--before", before_argument(self.preview.choice.moment)
+        options = "--vnode", str(vnode), "--state", str(self._order.manifest)
         target = f"restored-vnode-{vnode}"
         restore = ring_command("restore", state.name, self._rollback.backup, target, *options)
         raise Stop(
@@ -226,7 +233,11 @@ class _Command:
             warn("to undo this rollback, run another one with the workers' own backup as --from")
         else:
             result["undo"] = explain_undo(
-                self._rollback, self._order, self._previous.token, self._owner.groups
+                self._rollback,
+                self._order,
+                self._previous.token,
+                self._owner.groups,
+                self.preview.wanted,
             )
         self._show_outcome(state, result)
 

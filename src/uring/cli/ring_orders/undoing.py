@@ -12,30 +12,31 @@ from uring.cli.ring_orders.preview import Rollback, escape
 from uring.cli.ring_restore.output import describe_time
 from uring.client.named_rings.backups.shared.format import Manifest
 from uring.client.named_rings.backups.shared.options import Patterns
-from uring.client.named_rings.backups.shared.restoring import Choice, Reader, before_argument
+from uring.client.named_rings.backups.shared.restoring import Choice, Reader, read_states
 from uring.client.named_rings.backups.shared.rollback_selection import Selection, Tree
-from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.errors import BackupError, DamagedBackup
 from uring.core.recipes.rings import REPLACED_NAME, Order, ring_command
 from uring.utils.inputs.escaping import printable
 
 
-def explain_undo(rollback: Rollback, order: Order, token: int, groups: Patterns) -> str | None:
+def explain_undo(
+    rollback: Rollback, order: Order, token: int, groups: Patterns, loaded: Tree
+) -> str | None:
     """Print and return the command, if there is one.  ``token`` is from before the order."""
     ring = rollback.ring
     try:
         manifest, choice = _last_state(rollback.backup, ring, rollback.vnode, order, token)
-        earlier, _ = Reader(rollback.backup, ring, rollback.before).choose(rollback.vnode)
     except (BackupError, OSError) as error:
         warn(f"the rollback has succeeded, but the state that undoes it cannot be read: {error}")
         return None
     if choice.number == order.manifest:
         _say(f"the backup has no later state, so only {REPLACED_NAME}/ has the undone writes")
         return None
-    state = "--vnode", str(rollback.vnode), "--before", before_argument(choice.moment)
+    state = "--vnode", str(rollback.vnode), "--state", str(choice.number)
     tree = Tree.of(manifest)
     selection = Selection.of(order, groups)
     # A stray log has left because its database has returned, and no pattern names it.
-    left = selection.outgoing(tree, selection.incoming(Tree.of(earlier))) & tree.files
+    left = selection.outgoing(tree, selection.incoming(loaded)) & tree.files
     strays = sorted(left - selection.incoming(tree).files)
     options = [f"--file={each}" for each in (*order.files, *map(escape, strays))]
     is_matched = all(Selection((it,), groups).incoming(tree).paths for it in order.files)
@@ -50,10 +51,14 @@ def _last_state(
     backup: str, ring: str, vnode: int, order: Order, token: int
 ) -> tuple[Manifest, Choice]:
     """Go by the token, because this machine's clock may differ from the worker's."""
-    manifest, choice = Reader(backup, ring, None).choose(vnode)
-    while manifest.owner.token > token and choice.number > order.manifest:
-        manifest, choice = Reader(backup, ring, manifest.owned_since).choose(vnode)
-    return manifest, choice
+    number = order.manifest
+    for found in read_states(Reader(backup, ring, None).backup.vnode(vnode)):
+        if isinstance(found, DamagedBackup):  # it may be that state
+            raise found
+        if found.owner.token <= token or found.number <= order.manifest:
+            number = max(found.number, order.manifest)
+            break
+    return Reader(backup, ring, None, {vnode: number}).choose(vnode)
 
 
 def _quote(word: str) -> str:

@@ -58,7 +58,7 @@ def restore_backup(
     settings: Settings, selection: Selection, target: Path, skips_damaged: bool
 ) -> None:
     with explained():
-        reader = Reader(selection.backup, selection.ring, selection.before)
+        reader = Reader(selection.backup, selection.ring, selection.before, selection.states)
         is_folder = not reader.backup.store.is_remote
         if is_folder and overlap(os.path.realpath(selection.backup), str(target)):
             raise BadTarget("the target and the backup must not contain each other")
@@ -85,7 +85,7 @@ def restore_backup(
 
 def check_backup(settings: Settings, selection: Selection, max_age: float | None) -> None:
     with explained():
-        reader = Reader(selection.backup, selection.ring, selection.before)
+        reader = Reader(selection.backup, selection.ring, selection.before, selection.states)
         choices, faults = choose_all(reader, _select(settings, selection, reader))
     # Measure the age first, because reading a large backup can take longer than the limit.
     began = time.time()

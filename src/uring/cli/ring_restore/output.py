@@ -6,7 +6,6 @@ import math
 import shlex
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import datetime
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple, NoReturn
@@ -38,6 +37,8 @@ class Selection(NamedTuple):
     worker: str | None
     vnodes: list[int]
     before: float | None
+    states: Mapping[int, int] = {}
+    """The number of each vnode's state, if the user has chosen them."""
 
 
 def stop_for_faults(
@@ -46,7 +47,7 @@ def stop_for_faults(
     lines = [f"  vnode {vnode}: {text}" for vnode in sorted(faults) for text in faults[vnode]]
     advice = (
         f"This affects {describe_vnodes(faults)}.  For a chunk or a manifest, see --vnode, "
-        f"--before and --skip-damaged, and {TROUBLESHOOTING}#if-the-backup-is-damaged.  For a "
+        f"--state and --skip-damaged, and {TROUBLESHOOTING}#if-the-backup-is-damaged.  For a "
         f"worker's own file, see {TROUBLESHOOTING}#when-the-doctor-fails"
     )
     raise Stop(exit_codes.FAILED, "\n".join([f"{headline}:", *_first_of(lines), advice]) + way_out)
@@ -88,6 +89,7 @@ def show_outcome(
         ),
         *(f"{path} is damaged, so the time may be too early" for path in damaged_progress),
         *_describe_other_writers(selection.worker, choices),
+        *_first_of([text for it, each in choices.items() for text in describe_doubt(it, each)]),
         *_describe_losses(selection, choices),
     ]
     if any(each.stale or each.missing for each in choices.values()):
@@ -157,6 +159,7 @@ def show_states(settings: Settings, states: Sequence[tuple[int, Choice]]) -> Non
         result.append(
             {
                 "vnode": vnode,
+                "state": state.number,
                 "before": before,
                 "worker": state.worker,
                 "files": state.files,
@@ -166,12 +169,34 @@ def show_states(settings: Settings, states: Sequence[tuple[int, Choice]]) -> Non
             }
         )
         notes = ", ".join(f"{len(names):,} {kind}" for kind, names in faults.items() if names)
-        rows.append((vnode, before, state.worker, state.files, f"{state.size / 10**6:.1f}", notes))
-    show_list(settings, result, rows, "vnode", "--before", "worker", "files", "MB", "faults")
+        size = f"{state.size / 10**6:.1f}"
+        rows.append((vnode, state.number, before, state.worker, state.files, size, notes))
+    show_list(settings, result, rows, "vnode", "state", "time", "worker", "files", "MB", "faults")
 
 
 def describe_damaged_databases(selection: Selection, vnode: int, choice: Choice) -> Iterator[str]:
-    return describe_damage(choice.damaged_databases, selection.ring, selection.backup, vnode)
+    for name, damage in choice.damaged_databases.items():
+        advice = "its last good state is no longer kept"
+        if name in choice.good_states:
+            command = _restore_command(selection, {vnode: choice.good_states[name]})
+            advice = f"for 30 days, this restores its last good state: {command}"
+        yield describe_damage(name, damage, advice)
+
+
+def _restore_command(selection: Selection, states: Mapping[int, int]) -> str:
+    vnodes = sorted(states)
+    numbers = ",".join(str(states[each]) for each in vnodes)
+    options = "--vnode", as_text(ranges(vnodes)), "--state", numbers
+    return ring_command("restore", selection.ring, selection.backup, "TARGET", *options)
+
+
+def describe_doubt(vnode: int, choice: Choice) -> Iterator[str]:
+    if choice.passed_over is not None:
+        yield (
+            f"--before has chosen state {choice.number} of vnode {vnode}, but the workers' clocks "
+            f"have differed, so the later state {choice.passed_over} may be from before that time "
+            "too.  To choose one yourself, pass --state"
+        )
 
 
 def describe_time(complete_at: float | None) -> str:
@@ -218,20 +243,17 @@ def _describe_other_writers(worker: str | None, choices: Mapping[int, Choice]) -
 
 
 def _describe_losses(selection: Selection, choices: Mapping[int, Choice]) -> Iterator[str]:
-    """Combine the vnodes whose lost files the same ``--before`` finds."""
+    """Combine the vnodes that have lost their files at the same time."""
     losses = [(loss, vnode) for vnode, choice in choices.items() for loss in choice.losses]
     while losses:
-        before = math.floor(min(loss.until for loss, _ in losses) * 1000 - 0.5) / 1000
         first = min(losses, key=lambda each: each[0].until)
-        group = [each for each in losses if each[0].after < before or each is first]
-        losses = [each for each in losses if each[0].after >= before and each is not first]
-        vnodes = sorted({vnode for _, vnode in group})
-        moment = datetime.fromtimestamp(before).astimezone().isoformat(timespec="milliseconds")
-        arguments = "--vnode", as_text(ranges(vnodes)), "--before", moment
-        command = ring_command("restore", selection.ring, selection.backup, "TARGET", *arguments)
+        until = first[0].until
+        group = {vnode: loss for loss, vnode in losses if loss.after < until} | {first[1]: first[0]}
+        losses = [(loss, vnode) for loss, vnode in losses if group.get(vnode) is not loss]
+        command = _restore_command(selection, {vnode: it.state for vnode, it in group.items()})
         yield (
-            f"{describe_vnodes(vnodes)} began again without "
-            f"{sum(loss.files for loss, _ in group):,} of the files at {local_time(before)}, as "
+            f"{describe_vnodes(group)} began again without "
+            f"{sum(it.files for it in group.values()):,} of the files at {local_time(until)}, as "
             "after a rollback or an abandon.  If that was intended, or they are back, there is "
             f"nothing to do.  Otherwise, run: {command}"
         )

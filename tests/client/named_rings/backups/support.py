@@ -19,6 +19,7 @@ from uring.client.named_rings.backups.child_process import capture, identity, pr
 from uring.client.named_rings.backups.child_process import main as main_module
 from uring.client.named_rings.backups.child_process import manifests as manifests_module
 from uring.client.named_rings.backups.child_process.main import Copier
+from uring.client.named_rings.backups.shared import restoring
 from uring.client.named_rings.backups.shared.format import Owner, Pass, seal
 from uring.client.named_rings.backups.shared.messages import (
     Failed,
@@ -204,6 +205,7 @@ class BackupTestCase(FolderTestCase):
             capture,
             capture,
             sqlite_copies,
+            restoring,
             manifests_module,
             identity,
         ):

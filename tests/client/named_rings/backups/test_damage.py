@@ -37,12 +37,12 @@ class DamageTests(BackupTestCase):
             staged = self.a.back_up({"x": bytes(length)})
             texts.add((staged.stale, staged.damage))
             self.assertEqual((self.restored() / "db").read_bytes(), self.path.read_bytes())
-            self.assertEqual(self.choice.losses, [])
+            self.assertEqual((self.choice.losses, self.choice.good_states), ([], {"db": 1}))
             self.assertEqual(notes(self.restored(self.before) / "db"), ["one"])
             self.clock.advance(14 * DAY)
         ((stale, damage),) = texts
         self.assertEqual(stale, "")
-        self.assertRegex(damage, "db is damaged .* --vnode 1 --before ")
+        self.assertRegex(damage, "db is damaged .* --check --vnode 1$")
         self.a.back_up()
         self.assertRaises(BackupError, self.restored, self.before)
 

@@ -324,6 +324,8 @@ class OwedCheckTests(MirrorTestCase):
         self.assertIn("db is damaged", staged.damage)
         damage = self.reader().choose(1)[0].entries["db"].damage
         self.assertEqual(damage.intact_at, self.checked_at)
+        checked = self.reader(self.checked_at + 0.001).choose(1)[0].number
+        self.assertEqual(list(self.reader().choose(1)[1].good_states.values()), [checked])
         self.assertEqual(changed_rows(self.restored(self.checked_at + 0.001) / "db"), [1])
 
     def test_an_idle_database_is_checked_after_ten_minutes(self):

@@ -175,6 +175,47 @@ class ListTests(CommandTestCase):
             self.assertEqual(len(self.states("--before", state["before"])), number + 1)
         self.assertEqual(found, [("a", "1"), ("a", "second"), ("b", "the third")])
 
+    def test_each_listed_number_restores_its_state(self):
+        self.a.back_up({"x": b"second"})
+        self.b.back_up({"x": b"the third"})
+        found = []
+        for state in self.states():
+            root = self.root / str(state["state"])
+            self.assert_succeeds(root, "--vnode=1", "--state", state["state"])
+            found.append((root / "1/x").read_text())
+        self.assertEqual(found, ["1", "second", "the third"])
+
+    def test_a_pruned_state_is_an_error_although_an_older_one_is_kept(self):
+        self.keep_no_recent_states()
+        self.b.back_up({"x": b"second"})
+        number = self.states()[-1]["state"]
+        self.b.back_up({"x": b"the third"})
+        self.b.back_up({"x": b"and the fourth"})
+        words = self.root, "--vnode=1", "--state", number
+        self.assert_refuses(exit_codes.FAILED, f"state {number} of vnode 1 has expired", *words)
+
+    def test_a_state_needs_its_vnode_and_no_time(self):
+        for words in (
+            ["--state=1"],
+            ["--state=1", "--vnode=0-1"],
+            ["--state=1,2", "--vnode=1,0"],
+            ["--state=1", "--vnode=1", "--before=2030-01-31"],
+            ["--state=last", "--vnode=1"],
+        ):
+            self.assert_refuses(exit_codes.BAD_USE, "--state", self.root, *words)
+
+    def test_a_clock_that_was_ahead_hides_no_later_state(self):
+        self.clock.rightNow += DAY
+        self.b.back_up({"x": b"ahead"})
+        self.clock.rightNow -= DAY
+        self.b.back_up({"x": b"corrected"})
+        before = self.clock.seconds() + 0.5
+        self.b.back_up({"x": b"the mistake"})
+        self.assert_restores({"x": b"corrected"}, before)
+        self.clock.advance(2 * DAY)  # now the clock could as well have been behind
+        warning = self.assert_succeeds(self.root, "--vnode=1", "--before", before)
+        self.assertIn("the later state 3 may be from before that time", warning)
+
     def test_faults_are_shown_and_a_damaged_manifest_hides_no_other(self):
         self.a.back_up({"x": b"second"}, mapped=["x"])
         (self.backup / "1/1.json").write_text("")

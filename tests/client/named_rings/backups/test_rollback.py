@@ -20,7 +20,7 @@ from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import content, fill
 from tests.support.programs import find
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.cli.exit_codes import CONFLICT, FAILED, INTERRUPTED, OK
+from uring.cli.exit_codes import BAD_USE, CONFLICT, FAILED, INTERRUPTED, OK
 from uring.cli.ring_orders import ordering, owner, rolling_back, waiting
 from uring.client.internal import change_ring, ring_state_of
 from uring.client.named_rings.backups.shared.format import seal
@@ -121,6 +121,15 @@ class SelectionTests(RollbackTestCase):
         self.assertNotIn("--force", undo)
         self.run_command(*shlex.split(undo)[3:])
         self.assert_served(MISTAKE)
+
+    def test_a_dry_runs_number_chooses_its_state_and_no_other(self):
+        self.make_mistake()
+        number = self.roll_back("--dry-run")["state"]
+        words = "--from", self.backup, "--vnode", 1
+        self.run_command(*words, code=BAD_USE)
+        self.run_command(*words, "--state", number + 1000, code=FAILED)
+        self.assertIn("--state", self.run_command(*words, "--state", number)["undo"])
+        self.assert_served(GOOD)
 
     def test_odd_names_are_listed_and_the_printed_undo_works_in_a_shell(self):
         names = "esc\x1b\n'", "7/\udcff"

@@ -65,7 +65,7 @@ class PreviewTests(BackupTestCase):
         self.back_up(["7"], ["8"])
         order = Order("id", "rollback", self.manifests()[-1])
         with redirect_stderr(io.StringIO()) as printed:
-            self.assertIsNone(explain_undo(self.rollback(), order, 0, Patterns()))
+            self.assertIsNone(explain_undo(self.rollback(), order, 0, Patterns(), Tree()))
         self.assertIn("no later state", printed.getvalue())
 
     def test_a_recovery_selects_even_excluded_files(self):

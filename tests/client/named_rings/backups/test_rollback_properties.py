@@ -9,7 +9,6 @@ import re
 import shlex
 from collections import Counter
 from contextlib import redirect_stderr
-from datetime import datetime
 from random import Random
 
 from tests.client.named_rings.backups.rollback_cases import (
@@ -29,7 +28,7 @@ from uring.cli.ring_orders.preview import Preview, Rollback
 from uring.cli.ring_orders.undoing import explain_undo
 from uring.client.named_rings.backups.shared.format import Owner, decode_name
 from uring.client.named_rings.backups.shared.options import Patterns
-from uring.client.named_rings.backups.shared.rollback_selection import Selection
+from uring.client.named_rings.backups.shared.rollback_selection import Selection, Tree
 from uring.client.named_rings.errors import BackupError, LoadRefused
 from uring.client.named_rings.folders.loading import remove_leftovers
 from uring.client.named_rings.folders.swapping import Swap, finish_swaps
@@ -129,7 +128,8 @@ class RollbackTestCase(BackupTestCase):
     def roll_back(self, rollback):
         """Return the order, or raise Refused.  Check either outcome against the rules."""
         groups = self.case.groups
-        wanted, last = self.state_before(rollback.before), self.state_before(None)
+        wanted = self.states.get(rollback.state) or self.state_before(rollback.before)
+        last = self.state_before(None)
         request = Request(rollback.files, {*wanted.nodes, *last.nodes}, groups)
         preview = Preview(rollback, groups)
         self.check_preview(preview, rollback, request, last, wanted)
@@ -250,8 +250,9 @@ class RollbackTestCase(BackupTestCase):
         if is_caught_up:
             self.back_up(case.groups)
             self.state_before(None)
+        loaded = Tree.of(self.reader(rollback.before).choose(1)[0])
         with redirect_stderr(io.StringIO()) as printed:
-            command = explain_undo(rollback, order, 1, case.groups)
+            command = explain_undo(rollback, order, 1, case.groups, loaded)
         if command is None:
             self.assertIs(self.state_before(rollback.before), last)
             self.seen["no undo"] += 1
@@ -259,14 +260,14 @@ class RollbackTestCase(BackupTestCase):
         self.assertIsNot(self.state_before(rollback.before), last)
         self.assertIn("to undo this rollback, run: ", printed.getvalue())
         words = shlex.split(command)
-        before = datetime.fromisoformat(words[words.index("--before") + 1]).timestamp()
-        self.assertIs(self.state_before(before), last)
+        state = int(words[words.index("--state") + 1])
+        self.assertIs(self.states[state], last)
         texts = values_of("--file=", words)
         if not is_caught_up:
             self.backed_up = {}
         try:
             options = {"force": "--force" in words, "allows_absent": "--allow-absent" in words}
-            self.roll_back(rollback._replace(before=before, files=texts, **options))
+            self.roll_back(rollback._replace(before=None, state=state, files=texts, **options))
         except Refused as refusal:
             # Only what is newer than the last backup may stand in its way.
             self.assertNotEqual(refusal.kind, "no match", refusal)

@@ -71,6 +71,7 @@ from uring.client.named_rings.backups.shared.restoring import describe_damage
 from uring.client.named_rings.errors import BackupError, BucketError, CopiedDisk, LoadRefused
 from uring.client.named_rings.folders.files import shown
 from uring.client.named_rings.folders.space import add_cache
+from uring.core.recipes.rings import ring_command
 from uring.utils.system.descriptors import close_inherited
 from uring.utils.system.file_locks import find_lock_holder
 
@@ -304,7 +305,10 @@ class Copier:
     def _describe(self, manifest: Manifest, is_new: bool) -> Staged:
         stale = (f"{name} cannot be copied: {reason}" for name, reason in manifest.stale.items())
         # The backup's real path could make the text too long for a report.
-        damage = describe_damage(manifest.damaged, self._opening.ring, "BACKUP", manifest.vnode)
+        options = "BACKUP", "--check", "--vnode", str(manifest.vnode)
+        command = ring_command("restore", self._opening.ring, *options)
+        advice = f"for 30 days, this names its last good state: {command}"
+        damage = (describe_damage(name, it, advice) for name, it in manifest.damaged.items())
         return Staged(manifest.number, is_new, next(stale, ""), next(damage, ""))
 
     def _publish(self, writer: ManifestWriter) -> Published:

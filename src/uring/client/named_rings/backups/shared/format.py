@@ -151,7 +151,7 @@ class Manifest(Struct, frozen=True, omit_defaults=True):
 
     @property
     def moment(self) -> float:
-        """Any later ``--before`` can choose this manifest."""
+        """The manifest's time, but after the previous tenure even if its clock is behind."""
         return max(self.time, self.owned_since)
 
     @property

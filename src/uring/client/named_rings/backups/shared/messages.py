@@ -75,7 +75,7 @@ class Staged(Message, frozen=True):
     stale: str
     """Why the pass is incomplete, if it is."""
     damage: str
-    """Names a damaged database and its last good state, if there is one."""
+    """Names a damaged database, if there is one."""
 
 
 class Publish(Message, frozen=True):

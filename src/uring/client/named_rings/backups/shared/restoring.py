@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import math
 import os
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, wait
 from contextlib import closing
@@ -67,15 +68,17 @@ LAST_INTACT = math.inf
 
 
 class Loss(NamedTuple):
-    """A tenure has begun without some files.  A ``--before`` in this span finds them."""
+    """A tenure has begun without some files.  ``state`` was the newest in this span, with them."""
 
     files: int
+    state: int
     after: float
     until: float
 
 
 class _Summary(NamedTuple):
-    time: float
+    number: int
+    moment: float
     owned_since: float
     lost_files: int
 
@@ -97,6 +100,10 @@ class Choice(NamedTuple):
     unchecked_databases: int
     pending_checks: int
     """How many databases have changes that their worker had not checked yet."""
+    good_states: Mapping[str, int] = {}
+    """For each damaged database, the last kept state in which a check has found it intact."""
+    passed_over: int | None = None
+    """A later state whose own time is before the chosen time, so that some clock was wrong."""
 
 
 def read_states(folder: VnodeFolder) -> Iterator[Manifest | DamagedBackup]:
@@ -153,22 +160,21 @@ def list_states(folder: VnodeFolder, passes: Sequence[Pass]) -> tuple[list[Choic
     return states[::-1], damage[::-1]
 
 
+def _moment_of(manifest: Manifest) -> float:
+    """A clock that was ahead once would otherwise hide all states of this and later tenures."""
+    return manifest.time if manifest.owned_since > time.time() else manifest.moment
+
+
 def before_argument(moment: float) -> str:
     """Return the ``--before`` that chooses the manifest with this moment."""
     later = datetime.fromtimestamp(moment + 0.75 * TENURE_GAP_SECONDS)
     return later.astimezone().isoformat(timespec="milliseconds")
 
 
-def describe_damage(
-    damaged: Mapping[str, Damage], ring: str, backup: str, vnode: int
-) -> Iterator[str]:
-    for name, damage in damaged.items():
+def describe_damage(name: str, damage: Damage, advice: str) -> str:
+    if damage.intact_at is None:
         advice = "it was already so when it was first backed up"
-        if damage.intact_at is not None:
-            options = "--vnode", str(vnode), "--before", before_argument(damage.intact_at)
-            command = ring_command("restore", ring, backup, "TARGET", *options)
-            advice = f"for 30 days, this restores its last good state: {command}"
-        yield f"{shown(name)} is damaged on the worker's disk ({damage.detail}); {advice}"
+    return f"{shown(name)} is damaged on the worker's disk ({damage.detail}); {advice}"
 
 
 def overtaken() -> BackupError:
@@ -190,36 +196,65 @@ def too_old(
 
 
 def choose(
-    folder: VnodeFolder, passes: Sequence[Pass], before: float | None
+    folder: VnodeFolder, passes: Sequence[Pass], before: float | None, number: int | None = None
 ) -> tuple[Manifest, Choice]:
-    """Return the newest manifest, or the last one from ``before``.
+    """Return the newest manifest, or the last one from ``before``, or the one with ``number``.
 
     ``passes`` must have been read first.  Raises BackupError.
     """
     limit = math.inf if before is None else before
+    wants_newest = before is None and number is None
     chosen = None
     earliest = None
+    passed_over = None
     earlier: list[_Summary] = []
+    damaged_databases: dict[str, Damage] = {}
+    good_states: dict[str, int] = {}
     damage = []
     for found in read_states(folder):
         if isinstance(found, DamagedBackup):
-            if before is None and chosen is None:
+            if wants_newest and chosen is None:
                 raise found
             damage.append(str(found))
             continue
-        earliest = found.moment
-        if chosen is None and earliest < limit:
+        earliest = _moment_of(found)
+        if chosen is None and earliest < limit and number in (None, found.number):
             chosen = found
+            damaged_databases = found.damaged
         if chosen is not None:
-            earlier.append(_Summary(found.time, found.owned_since, found.lost_files))
+            earlier.append(_Summary(found.number, earliest, found.owned_since, found.lost_files))
+            for name in _find_intact(found, damaged_databases):
+                good_states.setdefault(name, found.number)
+        elif number is None and found.time < limit:
+            passed_over = passed_over or found.number
     if earliest is None:
         raise DamagedBackup(damage[0]) if damage else _no_manifest(folder)
+    if chosen is None and number is not None:
+        raise _not_kept(folder, number)
     if chosen is None:
         moment = local_time(earliest + 1)
         raise BackupError(f"no state is kept from before that time; the earliest needs {moment}")
-    if before is None:
+    if wants_newest:
         _check_newest(folder, chosen, passes)
-    return chosen, _describe(chosen, passes, _find_losses(earlier[::-1]), damage)
+    choice = _describe(chosen, passes, _find_losses(earlier[::-1]), damage)
+    return chosen, choice._replace(good_states=good_states, passed_over=passed_over)
+
+
+def _find_intact(manifest: Manifest, databases: Iterable[str]) -> Iterator[str]:
+    for name in databases:
+        entry = manifest.entries.get(name)
+        if entry and entry.is_database and not entry.damage and entry.checked_at is None:
+            yield name
+
+
+def _not_kept(folder: VnodeFolder, number: int) -> BackupError:
+    backup = folder.backup
+    options = "--list", "--vnode", str(folder.vnode)
+    command = ring_command("restore", backup.header.ring, backup.path, *options)
+    return BackupError(
+        f"state {number} of vnode {folder.vnode} has expired, is damaged, or has never existed.  "
+        f"To see the kept states, run: {command}"
+    )
 
 
 def _no_manifest(folder: VnodeFolder) -> DamagedBackup:
@@ -236,7 +271,7 @@ def _check_newest(folder: VnodeFolder, manifest: Manifest, passes: Sequence[Pass
 
 def _find_losses(summaries: Sequence[_Summary]) -> list[Loss]:
     return [
-        Loss(later.lost_files, max(last.time, last.owned_since), later.owned_since)
+        Loss(later.lost_files, last.number, last.moment, later.owned_since)
         for last, later in pairwise(summaries)
         if later.lost_files and last.owned_since != later.owned_since
     ]
@@ -256,7 +291,7 @@ def _describe(
         {name: reason for name, reason in manifest.stale.items() if name not in entries},
         losses,
         damage,
-        manifest.moment,
+        _moment_of(manifest),
         manifest.damaged,
         sum(entry.is_unchecked for entry in entries.values()),
         sum(entry.checked_at is not None for entry in entries.values()),
@@ -269,9 +304,14 @@ T = TypeVar("T")
 
 
 class Reader:
-    """Reads a backup, which workers may be changing.  The methods raise BackupError."""
+    """Reads a backup, which workers may be changing.  The methods raise BackupError.
 
-    def __init__(self, backup: str | Store, ring: str, before: float | None) -> None:
+    :param states: For some vnodes, the number of the state to read, in place of the newest.
+    """
+
+    def __init__(
+        self, backup: str | Store, ring: str, before: float | None, states: Mapping[int, int] = {}
+    ) -> None:
         store = open_store(backup) if isinstance(backup, str) else backup
         header = read_header(store)
         if header is None:
@@ -285,6 +325,7 @@ class Reader:
         self._is_stopped = False
         self.on_progress: Callable[[int], None] = lambda size: None
         self._before = before
+        self._states = states
         self.damaged_states: set[str] = set()
         """The manifests of the earlier states in which :meth:`check` has found damaged chunks."""
         self._progress, self.damaged_progress = self.backup.read_progress()
@@ -325,7 +366,8 @@ class Reader:
         return {vnode: future.result() for vnode, future in futures.items()}
 
     def choose(self, vnode: int) -> tuple[Manifest, Choice]:
-        return choose(self.backup.vnode(vnode), passes_of(vnode, self._progress), self._before)
+        passes = passes_of(vnode, self._progress)
+        return choose(self.backup.vnode(vnode), passes, self._before, self._states.get(vnode))
 
     def list_states(self, vnode: int) -> tuple[list[Choice], list[str]]:
         return list_states(self.backup.vnode(vnode), passes_of(vnode, self._progress))
@@ -409,7 +451,7 @@ class Reader:
         raise too_old(self.backup, found, promised, bool(self.damaged_progress))
 
     def check(self, vnode: int) -> tuple[Choice, list[str]]:
-        """Verify what a restore would use.  Without ``before``, also verify the earlier states.
+        """Verify what a restore would use.  If that is the newest state, also verify the others.
 
         Return the choice, and all damage.
         """
@@ -422,7 +464,7 @@ class Reader:
                 break
         else:
             raise overtaken()
-        if self._before is None:
+        if self._before is None and vnode not in self._states:
             damage += (f"{each} (only in an earlier state)" for each in choice.damage)
             for number, text in self._find_earlier_damage(folder, manifest.number, faults):
                 if text not in damage:
