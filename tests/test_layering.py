@@ -391,12 +391,13 @@ class LayeringTests(SynchronousTestCase):
         self.assertEqual(wrong, [])
 
     def test_one_json_library(self) -> None:
-        """JSON is the job of msgspec, apart from three modules that say why they cannot use it."""
+        """JSON is the job of msgspec, apart from four modules that say why they cannot use it."""
         found = [module for module in self.modules if self.imported(module) & {"json", "orjson"}]
         allowed = [
             "uring.client.transport.json_text",
             "uring.client.witness.program",
             "uring.server.log_format",
+            "uring.utils.inputs.repeated_names",
         ]
         self.assertEqual(found, allowed)
 

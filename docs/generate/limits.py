@@ -123,8 +123,12 @@ _FIXED = {
         "a transaction or ring plan file (request limits also apply)": size(
             json_input.DOCUMENT_BYTES_MAX
         ),
+        "values and names in a JSON file other than an import": number(
+            json_input.DOCUMENT_VALUES_MAX
+        ),
         "imported keys sharing one lease": number(importer.GROUP_RECORDS_MAX),
         "one JSON object in an import file of any size": size(json_input.OBJECT_CHARACTERS_MAX),
+        "values and names in such an object": number(json_input.OBJECT_VALUES_MAX),
     },
 }
 

@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
 from tests.utils.inputs.forms import Endless, Trickle, saved_forms
+from uring.cli import json_input
 from uring.cli.import_export.file_format import KeyRecord, read_records
 from uring.cli.json_input import DOCUMENT_BYTES_MAX, OBJECT_CHARACTERS_MAX, read_document
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
@@ -122,6 +123,26 @@ class DocumentTests(SynchronousTestCase):
         }.items():
             error = self.assertRaises(InputError, read_document, io.BytesIO(data), "f")
             self.assertEqual(str(error), message)
+
+    def test_too_many_values_are_refused_before_they_are_decoded(self):
+        self.patch(json_input, "DOCUMENT_VALUES_MAX", 10)
+        self.patch(json_input, "require_unique_names", self.fail)
+        for value in (b"[]", b"{}", b"1", b'"a"'):
+            data = b"[%s]" % b",".join([value] * 10)
+            error = self.assertRaises(InputError, read_document, io.BytesIO(data), "f")
+            self.assertIn("more than 10 values", str(error))
+
+    def test_the_contents_of_strings_are_not_counted_as_values(self):
+        self.patch(json_input, "DOCUMENT_VALUES_MAX", 10)
+        document = ['[{"a": 1}, 2]\\' * 10] * 9
+        self.assertEqual(read_document(io.BytesIO(dumps(document).encode()), "f"), document)
+
+    def test_an_object_with_too_many_values_is_refused_without_reading_on(self):
+        for value in (b"[],", b'"\\n",'):
+            stream = io.BytesIO(b'{"key": [' + value * 1_000_000 + b"1]}")
+            error = self.assertRaises(InputError, list, read_records(stream, "f"))
+            self.assertIn("more than 1,000 values", str(error))
+            self.assertLess(stream.tell(), 1_000_000)
 
     def test_endless(self):
         """Reading stops at the limit."""

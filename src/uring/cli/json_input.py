@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from itertools import islice
 from typing import IO, Any
 
 import msgspec
@@ -26,6 +27,10 @@ OBJECT_CHARACTERS_MAX = 10 << 20
 This leaves room for the largest value that a key can hold, even if every byte of the value is
 written as a six-character escape.
 """
+DOCUMENT_VALUES_MAX = 1_000_000
+"""The maximum number of values and names in a document.  Each takes up to 100 bytes of memory."""
+OBJECT_VALUES_MAX = 1000
+"""The same for one object of a stream.  A valid one has fewer than 20."""
 _DEPTH_MAX = 32
 
 # Besides whitespace, match byte order marks, which occur in concatenated files, and the 0x1e
@@ -35,6 +40,7 @@ _SPACE = re.compile("[\\s\ufeff\x1e]*")
 # each repetition.
 _BETWEEN_BRACKETS = re.compile(r'(?:[^"{}\[\]]+|"[^"\\\n]*"){0,1000}')
 _WITHIN_STRING = re.compile(r'(?:[^"\\\n]+|\\.){0,1000}')
+_VALUE = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[{\[]|[^\s"{}\[\],:]++')
 _MALFORMED = re.compile(r"JSON is malformed: (.*) \(byte (\d+)\)")
 
 Place = tuple[int, int]
@@ -49,7 +55,7 @@ def read_document(stream: IO[bytes], name: str) -> Any:
     text = files.decode(files.read_limited(stream, name, DOCUMENT_BYTES_MAX), name)
     if not text.strip():
         raise InputError(name, "it is empty")
-    return _decode(text, name, (1, 1))
+    return _decode(text, name, (1, 1), DOCUMENT_VALUES_MAX)
 
 
 def read_objects(stream: IO[bytes], name: str) -> Iterator[tuple[Place, dict[str, Any]]]:
@@ -104,7 +110,8 @@ class _Scanner:
             raise self.unexpected("a JSON object in { }")
         place = self._place
         length = self._length_of_object()
-        return place, _decode(self._consume(self._start + length), self._name, place)
+        text = self._consume(self._start + length)
+        return place, _decode(text, self._name, place, OBJECT_VALUES_MAX)
 
     def _length_of_object(self) -> int:
         """Return the number of characters in the next object, including its closing bracket.
@@ -113,6 +120,7 @@ class _Scanner:
         """
         length = 1
         depth = 1
+        values = 1  # a lower bound, because the patterns skip some
         is_in_string = False
         while 0 < depth <= _DEPTH_MAX:
             pattern = _WITHIN_STRING if is_in_string else _BETWEEN_BRACKETS
@@ -120,19 +128,24 @@ class _Scanner:
             length = end - self._start
             following = self._text[end : end + 2]
             if length > OBJECT_CHARACTERS_MAX:
-                raise self._too_large()
+                limit = format_size(OBJECT_CHARACTERS_MAX)
+                raise self._too_large(f"the object is larger than {limit}")
+            if values > OBJECT_VALUES_MAX:
+                raise self._too_large(_too_many(OBJECT_VALUES_MAX))
             if following in ("", "\\"):
                 if not self._read_more():
                     break
             elif following[0] == '"':
                 length += 1
                 is_in_string = not is_in_string
+                values += is_in_string
             elif is_in_string:
                 if following[0] == "\n" or following == "\\\n":
                     return length + len(following)
             elif following[0] in "{[":
                 length += 1
                 depth += 1
+                values += 1
             elif following[0] in "}]":
                 length += 1
                 depth -= 1
@@ -140,15 +153,14 @@ class _Scanner:
             raise InputError(self._name, "the object is nested too deeply", *self._place)
         return length
 
-    def _too_large(self) -> InputError:
+    def _too_large(self, cause: str) -> InputError:
         # A missing bracket also makes an object look too large, so check for a syntax error first.
         try:
             msgspec.json.decode(self._text[self._start :], type=msgspec.Raw)
         except msgspec.DecodeError as problem:
             if _MALFORMED.match(str(problem)):
                 return _error(problem, self._text[self._start :], self._name, self._place)
-        limit = format_size(OBJECT_CHARACTERS_MAX)
-        return InputError(self._name, f"the object is larger than {limit}", *self._place)
+        return InputError(self._name, cause, *self._place)
 
     def _consume(self, end: int) -> str:
         text = self._text[self._start : end]
@@ -169,7 +181,13 @@ def _end(pattern: re.Pattern[str], text: str, start: int) -> int:
     return start if found is None else found.end()
 
 
-def _decode(text: str, name: str, place: Place) -> Any:
+def _too_many(values_max: int) -> str:
+    return f"the JSON has more than {values_max:,} values and names; split it"
+
+
+def _decode(text: str, name: str, place: Place, values_max: int) -> Any:
+    if len(text) > values_max and any(islice(_VALUE.finditer(text), values_max, None)):
+        raise InputError(name, _too_many(values_max), place[0])
     try:
         found = msgspec.json.decode(text)
         require_unique_names(text)

@@ -56,6 +56,13 @@ def requester_of(client: Any) -> Any:
     return core_of(client)._do
 
 
+def raise_revision(client: Any) -> None:
+    """Raise the revision of a blocking client's cluster above that of any earlier cluster."""
+    from uring.utils.runtime.threaded import run
+
+    run(core_of(client)._do("RaiseRevision", changes=False))
+
+
 def ring_state_of(ring: Any) -> RingState:
     """Read the state of a blocking client's named ring."""
     from uring.utils.runtime.threaded import run

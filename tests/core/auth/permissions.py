@@ -46,6 +46,7 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("DELETE", "/node/2", None, ADMIN, False),
     ("DELETE", "/uring/2", None, ADMIN, False),
     ("POST", "/leader/1", None, ADMIN, False),
+    ("POST", "/revision/raise", None, ADMIN, False),
     ("GET", "/backup", None, ADMIN, False),
     ("HEAD", "/backup", None, ADMIN, False),
     ("GET", "/tokens", None, ADMIN, False),

@@ -295,6 +295,7 @@ CASES: dict[tuple[str, str], list[Case]] = {
             ),
         )
     },
+    ("post", "/revision/raise"): [case(200, "/revision/raise")],
     ("post", "/leader/{id}"): [case(200, "/leader/1"), case(404, "/leader/9")],
     ("get", "/tokens"): [case(200, "/tokens")],
     ("post", "/tokens"): [

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from contextlib import suppress
+from itertools import chain, islice
 from typing import IO, cast
 
 import click
@@ -12,6 +13,7 @@ import click
 from uring.cli.commands.export import (
     HOW_TO_INCLUDE,
     LEFT_OUT,
+    PAGE_KEYS,
     AwaitableClient,
     complete,
     include_running_option,
@@ -24,12 +26,16 @@ from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
+from uring.client.calls.values import key_bytes
+from uring.client.internal import raise_revision
 from uring.client.sync import Client
+from uring.core.recipes.ephemeral_keys import is_running
+from uring.errors import Conflict, Forbidden, NotFound
 
 TOKENS = (
-    "If these keys come from another cluster, fencing tokens start over here: delete the tokens "
-    "in your databases before starting programs.  uring restore and uring copy keep tokens "
-    "increasing."
+    "The revision was not raised, because {reason}.  If these keys come from another cluster, "
+    "fencing tokens may be lower here: delete the tokens in your databases before starting "
+    "programs."
 )
 
 
@@ -50,7 +56,9 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
     A schedule that has run since the export keeps its state, so nothing runs twice.  Existing
     timers are never overwritten.
 
-    An import does not copy the cluster's revision, so fencing tokens start over in a new cluster.
+    An import into a cluster without keys first raises its revision, so that fencing tokens are
+    higher than in any earlier cluster.  That needs the admin role.  The command warns you if it
+    does not raise the revision.
 
     An import is not atomic.  If it fails, it reports the invalid line and the number of keys
     stored, and you can run it again.
@@ -64,13 +72,16 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
     is.
     """
     name = name_of(file)
+    records = read_records(file, name)
+    first = list(islice(records, 1))  # a file in another format must change nothing
+    why_not_raised = _raise_revision_if_new(client) if first else ""
     with progress_bar(
         "importing", _size(file), "keys", position=file.tell, hidden=file.isatty()
     ) as advance:
         importing = Import(
             cast(BaseClient, AwaitableClient(client)), include_running, name, advance
         )
-        complete(importing.run(read_records(file, name)))
+        complete(importing.run(chain(first, records)))
     stored = importing.stored
     left_out = importing.left_out
     result = {"stored": stored} | ({"left_out": left_out} if left_out else {})
@@ -81,7 +92,28 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
         click.echo(LEFT_OUT.format(count=left_out) + reason, err=True)
     if importing.kept_timers:
         click.echo(f"{importing.kept_timers} timers exist, and were not replaced", err=True)
-    click.echo(TOKENS, err=True)
+    if why_not_raised:
+        click.echo(TOKENS.format(reason=why_not_raised), err=True)
+
+
+def _raise_revision_if_new(client: Client) -> str:
+    """Return "" on success, and otherwise the reason.
+
+    Raising the revision discards the history, so leave a cluster that is in use alone.
+    """
+    try:
+        page = client.page("", None, PAGE_KEYS)
+        # Programs that have been started early do not make the cluster a used one.
+        if page.cursor or not all(is_running(key_bytes(it.key), it.lease) for it in page.items):
+            return "the cluster already had keys"
+        raise_revision(client)
+    except Forbidden:
+        return "that needs the admin role"
+    except Conflict as error:
+        return str(error)
+    except NotFound:
+        return "the node's release is too old"
+    return ""
 
 
 def _size(file: IO[bytes]) -> int | None:

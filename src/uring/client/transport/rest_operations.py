@@ -24,6 +24,7 @@ ROUTES = {
     "AddMember": "POST /node/:id",
     "RemoveMember": "DELETE /node/:id",
     "TransferLeader": "POST /leader/:id",
+    "RaiseRevision": "POST /revision/raise",
     "GetTokens": "GET /tokens",
     "AddToken": "POST /tokens",
     "RemoveToken": "DELETE /tokens/:id",

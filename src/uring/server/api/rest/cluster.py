@@ -18,6 +18,7 @@ from uring.errors import NotFound, UringError
 from uring.request_handlers.arguments import Arguments
 from uring.request_handlers.auth.tokens import AddToken, GetTokens, RemoveToken
 from uring.request_handlers.cluster import members
+from uring.request_handlers.cluster.revision import RaiseRevision
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.encoding.decode import decode
 from uring.server.api.authentication import certificate_name
@@ -124,6 +125,10 @@ class ClusterRoutes(Routes):
     async def transfer_leadership(self, request: Request, member: str) -> bytes:
         await self.outcome(request, members.TransferLeader(parse_id(member)))
         return as_json(request, 200, {"leader": int(member)})
+
+    @app.route("/revision/raise", methods=["POST"])
+    async def raise_revision(self, request: Request) -> bytes:
+        return await self.run(request, RaiseRevision())
 
     @app.route("/tokens", methods=["POST"])
     async def add_token(self, request: Request) -> bytes:
