@@ -21,12 +21,6 @@ _FINDINGS = {
         "The node cannot use its data directory.",
         "Check the directory's path, owner and permissions.",
     ),
-    Kind.STARTED_EMPTY: (
-        "`uring up -- COMMAND` has [created an empty cluster]"
-        "(../operations/one-node.md#when-the-node-has-no-data), although the service's data may be "
-        "elsewhere. Only `uring doctor` on that machine reports this.",
-        "Return to the earlier data, or keep the new cluster. The doctor prints both commands.",
-    ),
     Kind.PORT_TAKEN: (
         "Another process uses the node's port. Run `uring doctor` as root to identify the process.",
         "Choose another `--endpoint`. If the process is a proxy, check the node that it forwards "

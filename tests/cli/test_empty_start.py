@@ -1,6 +1,7 @@
 """The cases in which ``uring up -- COMMAND`` objects to an empty cluster, or accepts one."""
 
 import os
+import re
 import shutil
 import subprocess
 from contextlib import chdir
@@ -12,13 +13,6 @@ from uring.cli.one_machine import backup_folder, earlier_nodes, empty_start
 from uring.cli.one_machine.earlier_nodes import describe_creation, record_start
 from uring.cli.one_machine.empty_start import EmptyStart
 from uring.cli.one_machine.folder import NodeFolder
-from uring.cli.one_machine.objections import (
-    Objection,
-    assign_to_cluster,
-    file_of,
-    note_overruled,
-    read_overruled,
-)
 from uring.client.local_cluster import record_service
 from uring.raft_node.backup import hung_disk
 
@@ -42,11 +36,15 @@ class StartTestCase(ServiceTestCase):
 
     def objections(self, name):
         start = EmptyStart(self.folder(name), name and Path(name), ["--", "true"])
-        return "; ".join(each.fact for each in start.check())
+        try:
+            start.check()
+        except ValueError as refusal:
+            return str(refusal)
+        return ""
 
     def refusal(self, name):
         with patch.dict(os.environ, URING_NODE_DIR=str(name)):
-            return str(self.assertRaises(ValueError, self.objections, name))
+            return self.objections(name)
 
 
 class ReleaseTests(StartTestCase):
@@ -74,13 +72,13 @@ class ReleaseTests(StartTestCase):
             self.assertIn(f"URING_NODE_DIR={earlier} uring up -- true", self.refusal(name))
             self.assertEqual(self.objections("another-service"), "")
 
-    def test_the_default_folder_is_refused_only_if_pwd_has_the_link(self):
+    def test_the_default_folder_is_refused_whether_or_not_pwd_has_the_link(self):
         self.deploy("1", pwd=False)
         earlier = self.run_node(None)
         self.deploy("2", pwd=False)
         self.assertIn(str(earlier), self.objections(None))
         self.deploy("3")
-        self.assertRaisesRegex(ValueError, "an earlier release", self.objections, None)
+        self.assertIn("an earlier release", self.objections(None))
 
     def test_a_record_of_0_15_counts_only_for_the_same_place_in_another_release(self):
         self.deploy("1")
@@ -114,7 +112,7 @@ class ReleaseTests(StartTestCase):
         older = self.run_node("a")
         os.utime(older, (0, 0))
         self.run_node("b")
-        refusal = str(self.assertRaises(ValueError, self.objections, None))
+        refusal = self.objections(None)
         self.assertEqual(refusal.count("uring recover"), 1)
         for text in (refusal, "".join(describe_creation(self.folder("c")))):
             self.assertIn(f"uring recover --id 1 --data-dir {older}/node --yes", text)
@@ -146,7 +144,7 @@ class ReleaseTests(StartTestCase):
         self.patch(earlier_nodes, "is_unreadable", lambda folder: True)
         (earlier / "node").rename(earlier / "node.new")
         (earlier / "token").touch()
-        self.assertRaisesRegex(ValueError, "has its data in", self.objections, None)
+        self.assertIn("has its data in", self.objections(None))
 
     def test_a_new_project_hears_nothing_of_its_neighbours(self):
         self.run_node(None)
@@ -210,24 +208,10 @@ class BackupFolderTests(StartTestCase):
         backups = self.use(self.root / "my backups")
         for name in ("uring-aaaaaaaa-node1-1.backup", "it's mine.backup"):
             (backups / name).touch()
-        (objection,) = EmptyStart(NodeFolder(self.node), self.node, ["--", "true"]).check()
+        preparation = re.search("empty node:\n(.*) && URING_NODE_DIR", self.objections(self.node))[
+            1
+        ]
         (current := backups / "uring-bbbbbbbb-node1-1.backup").touch()
-        subprocess.run(objection.preparation, shell=True, check=True)
+        subprocess.run(preparation, shell=True, check=True)
         self.assertEqual(list(backups.glob("*.backup")), [current])
         self.assertEqual(len(list(backups.glob("*/*.backup"))), 2)
-
-    def test_objections_to_a_cluster_that_was_never_created_are_forgotten(self):
-        note_overruled(self.shop, [Objection("fact", [])])
-        note_overruled(self.shop, [])
-        assign_to_cluster(self.shop, "a")
-        self.assertFalse(file_of(self.shop, "a").exists())
-
-    def test_objections_can_have_any_path_and_a_damaged_file_has_none(self):
-        ways = [("purpose", "a\nb")]
-        objections = [Objection(os.fsdecode(b"/caf\xe9"), [], "mkdir", ways_back=ways)]
-        note_overruled(self.shop, objections)
-        assign_to_cluster(self.shop, "a")
-        file = file_of(self.shop, "a")
-        self.assertEqual(read_overruled(file), objections)
-        file.write_text("[1")
-        self.assertEqual(read_overruled(file), [])

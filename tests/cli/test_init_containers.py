@@ -114,14 +114,6 @@ class ComposeTests(FolderTestCase):
         self.assertTrue(self.settings(1).initial_from_clock)
 
     @slow
-    def test_node_added_to_an_older_project_gets_no_newer_option(self):
-        self.init("--compose", "--nodes=1")
-        file = self.folder / "node-1/uring.toml"
-        file.write_text(file.read_text().replace("initial-check-backups = true", ""))
-        self.init("--add", "uring-2")
-        self.assertFalse(self.settings(2).initial_check_backups)
-
-    @slow
     def test_added_node_keeps_changes(self):
         self.init("--compose", "--nodes=1", "--port=7000")
         file = self.folder / "compose.yaml"

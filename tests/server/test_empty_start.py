@@ -28,7 +28,7 @@ from uring.server import empty_start, process, service, startup_checks
 from uring.server.embedded import EmbeddedNode, StartFailed
 from uring.server.options import Options
 
-GENERATED = ("--initial-from-clock", "--initial-check-backups")
+GENERATED = ("--initial-from-clock",)
 
 
 class Killed(Exception):
@@ -118,15 +118,11 @@ class EmptyStartTests(TestCase):
         self.assert_refused("not responding")
         self.assertRegex(sys.stderr.getvalue(), "waiting .*backups-1")
 
-    def test_uring_up_starts_empty_beside_a_hung_share_only_without_its_variable(self):
+    def test_uring_up_does_not_start_empty_beside_a_hung_share(self):
         self.hang(contents, "list_backups")
         folder = self.path.absolute() / "uring-node"
         start = EmptyStart(NodeFolder(folder), folder, ["--", "true"])
         with mock.patch.dict(os.environ, URING_BACKUP_DIR=f"{self.path}/backups-1"):
-            self.assertEqual(start.check(), [])
-            self.assertIn("not responding", sys.stderr.getvalue())
-            self.assertNotIn("waiting", sys.stderr.getvalue())
-            os.environ["URING_NODE_DIR"] = str(folder)
             self.assertRaisesRegex(ValueError, "not responding", start.check)
 
     async def test_a_node_with_peers_objects_only_until_its_share_responds(self):
@@ -147,9 +143,20 @@ class EmptyStartTests(TestCase):
         self.assert_refused("clock")
 
     @slow
-    async def test_files_of_earlier_releases_start_at_the_first_revision_beside_backups(self):
+    async def test_a_node_starts_empty_beside_backups_once_the_check_is_off(self):
         self.add_backup(1)
-        self.assertEqual(await self.next_revision(self.start(options=())), 2)
+        node = self.start(options=["--no-initial-check-backups"])
+        self.assertEqual(await self.next_revision(node), 2)
+
+    def test_the_printed_variable_turns_the_check_off_for_one_start_unless_it_is_empty(self):
+        self.patch(sys, "orig_argv", ["twist", "uring"])
+        for value, is_on in (("false", False), ("0", False), ("true", True), ("", True)):
+            for words in ([], ["--initial-check-backups"]):
+                options = Options()
+                with mock.patch.dict(os.environ, URING_INITIAL_CHECK_BACKUPS=value):
+                    options.parseOptions(words)
+                self.assertIs(options.settings.initial_check_backups, is_on)
+                self.assertNotIn("--no-", options.settings.command)
 
     @slow
     async def test_a_founder_that_is_killed_after_its_first_write_gives_no_low_token(self):

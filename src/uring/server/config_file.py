@@ -27,6 +27,8 @@ _BOOLEANS = {
 class Kind(Enum):
     VALUE = auto()
     FLAG = auto()
+    FLAG_ON_BY_DEFAULT = auto()
+    """A flag that ``--no-NAME`` turns off."""
     LIST = auto()
 
 
@@ -61,7 +63,7 @@ def arguments(
     """
     found = {} if file is None else _from_file(known, TomlFile(file))
     found |= _from_environment(known, environ)
-    return [each for name, values in found.items() if name not in given for each in values]
+    return [each for values in found.values() for each in values if each.name not in given]
 
 
 def variables(known: Known) -> dict[str, str]:
@@ -115,12 +117,15 @@ def _limits(options: Collection[str], file: TomlFile, table: str) -> Iterator[Ar
 
 
 def _arguments(kind: Kind, name: str, value: Any, source: str, line: int = 0) -> Iterator[Argument]:
-    if kind is Kind.FLAG:
-        is_on = _BOOLEANS.get(str(value).strip().lower())
+    if kind in (Kind.FLAG, Kind.FLAG_ON_BY_DEFAULT):
+        word = str(value).strip().lower()
+        is_on = _BOOLEANS.get(word)
         if is_on is None:
             raise InputError(source, f"{name}: write true or false", line)
         if is_on:
             yield Argument(name, None, source, line)
+        elif word and kind is Kind.FLAG_ON_BY_DEFAULT:
+            yield Argument(f"no-{name}", None, source, line)
     elif kind is Kind.LIST:
         texts = split_list(value) if isinstance(value, str) else value
         if not isinstance(texts, list) or not all(isinstance(each, str) for each in texts):

@@ -16,6 +16,7 @@ TOPICS = {
         "initial-wait-for-all",
         "initial-from-clock",
         "initial-check-backups",
+        "no-initial-check-backups",
         "initial-token",
     ),
     "Addresses": ("advertise", "http", "allow-host", "allow-origin"),

@@ -53,6 +53,8 @@ _FOR_NODES = (
     "peer-secret-file",
 )
 """The options that can't be combined with --engine."""
+_CHECK_BACKUPS = "initial-check-backups"
+_NO_CHECK_BACKUPS = f"no-{_CHECK_BACKUPS}"
 _PEER_FILES = ("peer-ca", "peer-cert", "peer-key")
 _PATHS = (*_PEER_FILES, "client-ca", "peer-secret-file", "data-dir", "backup-dir")
 
@@ -90,9 +92,8 @@ class Settings:
     initial_from_clock: bool = _option(
         False, "Start a new cluster's fencing tokens from the clock instead of 1"
     )
-    initial_check_backups: bool = _option(
-        False, "Create no cluster while --backup-dir has backups or is missing"
-    )
+    initial_check_backups: bool
+    """Whether to create no cluster while ``backup_dir`` has backups or is missing."""
     initial_token: str | None = _option(None, "First admin token of a new cluster, as ID:SHA256")
     ring_size: int | None = _number(
         None, 1, SIZE_MAX, "Number of ring vnodes; requires --bootstrap", short="r"
@@ -223,6 +224,12 @@ class Options(usage.Options):
             for name, short, default, text, _ in _OPTIONS.values()
             if default is False
         ),
+        [
+            _CHECK_BACKUPS,
+            None,
+            "Create no cluster while --backup-dir has backups or is missing (the default)",
+        ],
+        [_NO_CHECK_BACKUPS, None, "Create a new cluster whatever --backup-dir has"],
         ["no-json", "n", "Log plain text (the default on a terminal)"],
         ["json", None, "Log JSON lines (the default for pipes and files)"],
         ["check-config", None, "Show and validate the configuration, then exit"],
@@ -287,7 +294,8 @@ class Options(usage.Options):
         known = dict.fromkeys(("allow-host", "allow-origin", "limit", "peer"), Kind.LIST)
         known |= {str(each[0]): Kind.VALUE for each in self.optParameters}
         known |= {str(each[0]): Kind.FLAG for each in self.optFlags}
-        del known["config"], known["check-config"]
+        known[_CHECK_BACKUPS] = Kind.FLAG_ON_BY_DEFAULT
+        del known["config"], known["check-config"], known[_NO_CHECK_BACKUPS]
         return known
 
     def opt_allow_origin(self, origin: str) -> None:
@@ -361,12 +369,14 @@ class Options(usage.Options):
         }
         self.settings = Settings(
             **fields,
+            initial_check_backups=not self[_NO_CHECK_BACKUPS],
             json_logs=False if self["no-json"] else True if self["json"] else None,
             peers=tuple(self["peers"]),
             allow_hosts=tuple(self["allow-hosts"]),
             allow_origins=tuple(self["allow-origins"]),
             limits=limits,
-            command=start_command(self.words),
+            # An empty start was confirmed only for this once.
+            command=start_command([it for it in self.words if it != f"--{_NO_CHECK_BACKUPS}"]),
         )
 
     def _complete_cluster(self) -> None:

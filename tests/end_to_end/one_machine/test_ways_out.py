@@ -74,90 +74,30 @@ class WayOutTests(WayOutTestCase):
         report = self.doctor()
         self.assertEqual((report["findings"], report["notices"]), ([], []))
 
-    def test_without_the_variable_the_doctor_fails_until_a_backup_is_restored(self):
+    def test_without_the_variable_a_service_is_refused_until_its_backup_is_restored(self):
         self.enable_backups()
         self.store_key()
         shutil.rmtree(self.data)
-        up = self.start(*IDLE)
-        up.wait_for("started")
-        self.assertIn("has backups; starting empty", up.output)
-        wait_until(lambda: len({each.name[:14] for each in self.backups.glob("*.backup")}) == 2)
-        (finding,) = (it for it in self.doctor()["findings"] if it["name"] == "started-empty")
-        up.stop()
-        self.shell(next(each for each in finding["next"] if "uring restore" in each))
-        earlier = set(self.backups.glob("*.backup"))
-        self.start(*IDLE).wait_for("started")
-        self.assertIn("kept", self.shell("uring get key").stdout)
-        wait_until(lambda: set(self.backups.glob("*.backup")) - earlier)
-        self.assertEqual(self.doctor()["findings"], [])
+        self.shell(self.way(self.complete(*UP, "--", "true"), "If the data is lost"))
+        self.assertIn("kept", self.shell("uring up -- uring get key").stdout)
 
-    def test_the_doctor_fails_until_the_empty_node_of_a_new_release_is_accepted(self):
+    def test_a_new_release_is_refused_and_the_way_out_leads_to_the_earlier_data(self):
         current = self.folder / "current"
-        options = ["--data-dir", "current/state/"]
         for release in ("1", "2"):
             (self.folder / release).mkdir()
         current.symlink_to("1")
         self.shell("uring up -d current/state -- uring put key kept")
         current.unlink()
         current.symlink_to("2")
-        self.assertFails(self.complete(*UP, *options, "--", "true"), 0, "an earlier release")
-        self.start(*IDLE, options=options).wait_for("started")
-        (finding,) = self.doctor()["findings"]
-        self.assertIn("1/state", finding["evidence"][0])
-        self.shell(finding["next"][-1])
+        refused = self.complete(*UP, "-d", "current/state/", "--", "uring", "get", "key")
+        self.assertIn("kept", self.shell(self.way(refused, "To continue with that data")).stdout)
+        self.assertFalse((self.folder / "2/state").exists())
+
+    def test_the_doctor_has_a_notice_for_a_service_without_backups(self):
+        self.start(*IDLE).wait_for("started")
         report = self.doctor()
         self.assertTrue(report["healthy"])
         self.assertIn("makes no backups", report["notices"][0]["text"])
-
-    def revision(self, up):
-        with self.client(up) as client:
-            return client.put("other", "value")
-
-    def run_empty(self, purpose, **more):
-        """Return a revision of a cluster that has started empty, and the doctor's way back."""
-        earlier = set(self.backups.glob("*.backup"))
-        up = self.start(*IDLE, **more)
-        revision = self.revision(up)
-        wait_until(lambda: set(self.backups.glob("*.backup")) - earlier)
-        (finding,) = (it for it in self.doctor()["findings"] if it["name"] == "started-empty")
-        up.stop()
-        return revision, next(each for each in finding["next"] if purpose in each)
-
-    def assertReturned(self, up, revision):
-        earlier = {each.name[:14] for each in self.backups.rglob("*.backup")}
-        self.assertGreater(self.revision(up), revision)
-        with self.client(up) as client:
-            self.assertIsNotNone(client.get("key"))
-        wait_until(lambda: {each.name[:14] for each in self.backups.glob("*.backup")} - earlier)
-        self.assertEqual(self.doctor()["findings"], [])
-
-    def test_the_way_back_to_an_earlier_release_raises_the_fencing_tokens(self):
-        self.enable_backups()
-        options = ["--data-dir", "current/state"]
-        current = self.folder / "current"
-        for release in ("1", "2"):
-            (self.folder / release).mkdir()
-        current.symlink_to("1")
-        self.shell("uring up -d current/state -- uring put key kept")
-        current.unlink()
-        current.symlink_to("2")
-        self.data = self.folder / "2/state"
-        revision, way = self.run_empty("continue with that data", options=options)
-        self.data = self.folder / "1/state"
-        up = self.start(wrapper=("sh", "-c", way))
-        self.assertReturned(up, revision)
-        self.assertFalse((self.folder / "2/state/node").exists())
-
-    def test_the_way_back_to_an_unmounted_disk_raises_the_fencing_tokens(self):
-        self.enable_backups()
-        self.shell("uring up -- sh -c 'uring put key kept && uring backup backup\\ disk/a.backup'")
-        disk = self.data.rename(self.folder / "unmounted")
-        revision, way = self.run_empty("was not mounted")
-        self.assertNotEqual(self.complete("sh", "-c", way).returncode, 0)
-        self.data.rename(self.folder / "hidden")
-        disk.rename(self.data)
-        self.shell(way)
-        self.assertReturned(self.start(*IDLE), revision)
 
     def test_the_doctor_shows_that_a_stopped_service_is_behind_its_backups(self):
         self.enable_backups()

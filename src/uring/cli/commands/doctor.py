@@ -9,7 +9,7 @@ import click
 from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.report import show_diagnosis
-from uring.cli.doctor.service_node import check_services, refusals_of_service
+from uring.cli.doctor.service_node import refusals_of_service
 from uring.cli.exit_codes import Stop
 from uring.cli.node_probe import probe_again, probe_all, probe_jobs
 from uring.cli.parameter_types import UserPath
@@ -110,7 +110,7 @@ def examine(
     view = ClusterView(
         probe_jobs(settings, view.results), earlier=view.earlier, process=view.process
     )
-    found = [*diagnose(view), *check_services(view)]
+    found = diagnose(view)
     if local is not None:
         found = local.examine(view, found)
     return view, ordered(found)

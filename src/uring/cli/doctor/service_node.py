@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -12,7 +10,6 @@ from attrs import evolve
 
 from uring.cli.doctor.local_node import LocalNode, parse_command
 from uring.cli.one_machine.node import HOST, PORTS
-from uring.cli.one_machine.objections import CLUSTER, file_of, read_overruled
 from uring.client.local_cluster import (
     NODE_DATA,
     current_directory,
@@ -25,32 +22,6 @@ from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.diagnosis.procfs import Machine
 from uring.raft_node.store.directory import has_data
 from uring.server.data_replacement import backup_dir_on_record
-
-
-def check_services(view: ClusterView) -> Iterator[Finding]:
-    """Yield a finding for each node that has started empty despite an objection."""
-    for member, cluster, folder in _services(view):
-        file = file_of(folder, cluster)
-        if not os.path.exists(file):
-            continue
-        objections = read_overruled(file)
-        ways = dict.fromkeys(
-            f"{command.replace(CLUSTER, cluster[:8])}  # {purpose}" if command else purpose
-            for each in objections
-            for purpose, command in each.ways_back
-        )
-        keep = [*(each.preparation for each in objections), f"rm {shlex.quote(str(file))}"]
-        yield Finding(
-            Kind.STARTED_EMPTY,
-            member.name,
-            "it has created an empty cluster, although the service's data may be elsewhere",
-            [f"at that time, {each.fact}" for each in objections],
-            [
-                "to return to the earlier data, without the writes since, first stop the service",
-                *ways,
-                f"{'; '.join(filter(None, keep))}  # to keep this cluster instead",
-            ],
-        )
 
 
 def refusals_of_service() -> Iterator[Finding]:
@@ -68,7 +39,7 @@ def refusals_of_service() -> Iterator[Finding]:
 
 
 def service_notices(view: ClusterView) -> Iterator[Finding]:
-    for member, _, _ in _services(view):
+    for member in _services(view):
         if not member.latest.get("backup"):
             yield Finding(
                 Kind.NOTICE,
@@ -81,12 +52,11 @@ def service_notices(view: ClusterView) -> Iterator[Finding]:
             )
 
 
-def _services(view: ClusterView) -> Iterator[tuple[MemberView, str, Path]]:
-    """Yield each service's node, with its cluster's ID and its folder."""
+def _services(view: ClusterView) -> Iterator[MemberView]:
     for cluster in view.named:
         for member in cluster.members.values():
             status = member.answer.status if member.answer else {}
             folder = Path(status.get("data_dir") or "").parent
             # Every other node has a command that restarts it.
             if status.get("command") == "" and status["data_dir"] == str(folder / NODE_DATA):
-                yield member, cluster.id, folder
+                yield member

@@ -156,9 +156,6 @@ class ClusterFolder:
         _require_distinct([*others.values(), address])
         node_id = node_id or max(others) + 1
         joining = templates.joining(list(others.values()))
-        # Older projects may run a release that rejects this option.
-        if any(self._options(each).get("initial-check-backups") for each in others):
-            joining += templates.CHECK_BACKUPS
         if self.requires_certificates:
             joining += f'client-ca = "{_CLIENT_CA["client-ca"]}"\n'
         names = [*self.shared_names(), *names]

@@ -14,10 +14,6 @@ peer-ca = "${config_dir}/ca.pem"
 peer-cert = "${config_dir}/node.pem"
 peer-key = "${config_dir}/node.key"\
 """
-CHECK_BACKUPS = """\
-# Backups in backup-dir show that there was data, so no empty cluster is created then.
-initial-check-backups = true
-"""
 
 
 def node_configuration(node_id: int, address: Address, membership: str) -> str:
@@ -72,7 +68,7 @@ initial-wait-for-all = true
 initial-token = "{token_digest}"
 # Fencing tokens start above those of any earlier cluster.
 initial-from-clock = true
-{CHECK_BACKUPS}"""
+"""
 
 
 def joining(peers: Sequence[Address]) -> str:

@@ -1,14 +1,9 @@
 """The check that keeps a service from creating an empty cluster while its data is elsewhere.
 
-It collects *objections*.  With URING_NODE_DIR, each one is a refusal.  Services without that
-variable may come from a release in which they started empty on purpose, so the objections that
-those releases did not have are only reported: in the log, and through a file for the doctor.
-
-These always refuse: a folder with a token but no data, a link that leads nowhere, and the default
-folder if a service of this directory has used another one.  These are only reported without the
-variable: a backup folder that has backups, is unreadable, does not respond, or was in use and is
-gone; and a path that has led through a link to a node which is running or has keys, jobs or rings.
-The latter refuses anyway if it is the default folder and $PWD has the link.
+It refuses for any of these *objections*: a folder with a token but no data, a link that leads
+nowhere, the default folder if a service of this directory has used another one, a path that has led
+through a link to a node which is running or has keys, jobs or rings, and a backup folder that has
+backups, is unreadable, does not respond, or was in use and is gone.
 """
 
 from __future__ import annotations
@@ -31,7 +26,6 @@ from uring.cli.one_machine.earlier_nodes import (
     start_directories,
 )
 from uring.cli.one_machine.folder import NodeFolder
-from uring.cli.one_machine.objections import CLUSTER, Objection, file_of
 from uring.cli.progress import warn
 from uring.client.local_cluster import (
     FOLDER_VARIABLE,
@@ -39,12 +33,19 @@ from uring.client.local_cluster import (
     assignment,
     cluster_in,
     has_lost_data,
-    is_backup_folder_on_record,
-    named_folder,
 )
 from uring.raft_node.backup import hung_disk
 
 ALLOW_EMPTY = "--allow-empty"
+
+
+@frozen
+class Objection:
+    fact: str
+    ways: Sequence[tuple[str, str]]
+    """The ways to the data.  Each has a purpose, and a command that may be empty."""
+    preparation: str = ""
+    """The command without which an empty cluster would have no healthy backups."""
 
 
 @frozen
@@ -57,12 +58,10 @@ class EmptyStart:
     arguments: Sequence[str]
     """The arguments of ``uring up``, without --data-dir."""
 
-    def check(self) -> list[Objection]:
-        """Return the objections that the start may overrule.  Raises ValueError or OSError."""
-        found = [*self._to_folder(), *self._to_earlier_nodes(), *self._to_backups()]
-        if found and (_is_strict() or any(each.always_refuses for each in found)):
+    def check(self) -> None:
+        """Raise ValueError if there is an objection.  Can also raise OSError."""
+        if found := [*self._to_folder(), *self._to_earlier_nodes(), *self._to_backups()]:
             raise ValueError(self._refusal(found))
-        return found
 
     def _refusal(self, found: list[Objection]) -> str:
         lines = [
@@ -89,7 +88,7 @@ class EmptyStart:
         spelled = (self.spelled or Path(SERVICE_FOLDER)).absolute()
         if spelled.is_symlink() and not os.path.exists(spelled):
             fact = f"{spelled} leads to {path}, which does not exist"
-            yield Objection(fact, [("to keep the data, mount its disk", "")], always_refuses=True)
+            yield Objection(fact, [("to keep the data, mount its disk", "")])
         if self.folder.exists and has_lost_data(path):
             # The data may have moved to another node, and an empty one would grant its locks again.
             moved = (
@@ -98,7 +97,7 @@ class EmptyStart:
             )
             ways = [(moved, "" if backup_folder.configured() else self.folder.restore_command())]
             fact = f"{self.folder.data} is missing, although a node has run here"
-            yield Objection(fact, ways, always_refuses=True)
+            yield Objection(fact, ways)
 
     def _to_earlier_nodes(self) -> Iterator[Objection]:
         known = []
@@ -106,7 +105,7 @@ class EmptyStart:
             directory, *links = start_directories()
             if others := other_nodes(self.folder, [directory]):
                 fact = f"a service of this directory has its data in {others[0]}"
-                yield Objection(fact, self._ways_to(others), always_refuses=True)
+                yield Objection(fact, self._ways_to(others))
                 return
             known = other_nodes(self.folder, links)
         spelled = self.spelled or Path(SERVICE_FOLDER)
@@ -121,12 +120,7 @@ class EmptyStart:
             # A later release has run on a node of its own, even if that has no user's data.
             if other != next(iter(candidates)) and not cluster_in(other):
                 ways = [("to continue with that data", self._return_to(other))]
-            yield Objection(
-                fact,
-                [*ways, (move, "")],
-                always_refuses=other in known,
-                ways_back=[self._way_back_to(other), (move, "")],
-            )
+            yield Objection(fact, [*ways, (move, "")])
 
     def _ways_to(self, others: list[Path]) -> list[tuple[str, str]]:
         other, *older = others
@@ -144,34 +138,6 @@ class EmptyStart:
         """Return the command that starts a node after another one has issued fencing tokens."""
         return f"{NodeFolder(other).recover_command} && {self._command(other)}"
 
-    def _way_back_to(self, other: Path) -> tuple[str, str]:
-        # Left in place, the empty cluster would serve a start without the variable, and by then its
-        # fencing tokens would be the lower ones.
-        data = str(self.folder.data)
-        retire = shlex.join(["mv", data, f"{data}.empty-{CLUSTER}"])
-        steps = f"{NodeFolder(other).recover_command} && {retire} && {self._command(other)}"
-        return (
-            "to continue with that data under higher fencing tokens.  Stop its node too, if it is "
-            f"running, and keep {FOLDER_VARIABLE} from now on",
-            _without_empty_backups(steps),
-        )
-
-    def _ways_back_to_disk(self) -> list[tuple[str, str]]:
-        # Recovering the empty cluster itself would only silence the doctor.
-        is_hidden = shlex.join(["test", "!", "-e", str(file_of(self.folder.path, CLUSTER))])
-        return [
-            (
-                "if the data's disk was not mounted: mount it, run this to raise its fencing "
-                "tokens, and start the service",
-                _without_empty_backups(f"{is_hidden} && {self.folder.recover_command}"),
-            ),
-            (
-                "if the data is in another FOLDER: run this to raise its fencing tokens, and start "
-                f"the service with {FOLDER_VARIABLE}=FOLDER",
-                _without_empty_backups(NodeFolder(Path("FOLDER")).recover_command),
-            ),
-        ]
-
     def _to_backups(self) -> Iterator[Objection]:
         if (path := backup_folder.configured()) is None:
             return
@@ -185,25 +151,10 @@ class EmptyStart:
             return self._judge(path, backups)
 
         try:
-            if _is_strict():
-                found = hung_disk.search_patiently(path, search, warn)
-            else:
-                found = hung_disk.briefly(search)
+            found = hung_disk.search_patiently(path, search, warn)
         except OSError as error:
             fact = f"{path}, which may have backups, cannot be read ({error.strerror})"
-            repair = "repair that folder, disk or share"
-            restore = _without_empty_backups(self.folder.restore_command(path))
-            found = Objection(
-                fact,
-                [(f"{repair}, and start again", "")],
-                ways_back=[
-                    *self._ways_back_to_disk(),
-                    (f"if the data is lost, first {repair}", restore),
-                ],
-            )
-            if not (_is_strict() or is_backup_folder_on_record(path)):
-                warn(fact)  # a disk that spins up slowly must not spoil a first start
-                return
+            found = Objection(fact, [("repair that folder, disk or share, and start again", "")])
         if found:
             yield found
 
@@ -214,18 +165,14 @@ class EmptyStart:
         no_data = f"{self.folder.path} has no data"
         check = ("check the node folder's name, and that all disks are mounted", "")
         if backups:
-            # Once an empty cluster has added its own backups, the folder's name is ambiguous.
-            source = path if _is_strict() else max(backups, key=_taken)
-            restore = ("if the data is lost, restore it", self.folder.restore_command(source))
+            restore = ("if the data is lost, restore it", self.folder.restore_command(path))
             aside = time.strftime("earlier-%Y%m%dT%H%M%SZ", time.gmtime())
             return Objection(
                 f"{no_data}, but {path} has backups",
                 [check, restore],
                 set_aside_command(str(path), shell_patterns(backups), aside),
-                ways_back=[*self._ways_back_to_disk(), restore],
             )
         if backup_folder.is_missing(path, self.folder.path):
-            command = _without_empty_backups(self.folder.restore_command(path))
             return Objection(
                 f"{no_data}, and its backup folder {path} is missing or not mounted",
                 [
@@ -236,36 +183,5 @@ class EmptyStart:
                     ),
                 ],
                 f"mkdir -p {shlex.quote(str(path))}",
-                ways_back=[
-                    *self._ways_back_to_disk(),
-                    ("if the data is lost, first mount the backups", command),
-                ],
             )
         return None
-
-
-def _is_strict() -> bool:
-    return named_folder() is not None
-
-
-def _without_empty_backups(command: str) -> str:
-    """Return ``command``, preceded by one that moves the empty cluster's backups to a subfolder.
-
-    No cluster replaces that one, so the doctor and "uring restore" would take it for a stranger.
-    """
-    if (folder := backup_folder.configured()) is None:
-        return command
-    aside = shlex.quote(f"{folder}/empty-{CLUSTER}")
-    # Unlike mv, this neither fails without backups, nor creates a folder that is not mounted.
-    return (
-        f"find {shlex.quote(f'{folder}/')} -maxdepth 1 -name 'uring-{CLUSTER}-node*' "
-        f"-exec mkdir -p {aside} ';' -exec mv {{}} {aside} ';'; {command}"
-    )
-
-
-def _taken(backup: Path) -> float:
-    from uring.raft_node.backup.backup_file import BackupDamaged, read_manifest
-
-    with suppress(BackupDamaged, OSError):
-        return read_manifest(backup).taken
-    return 0

@@ -27,7 +27,6 @@ from twisted.python.usage import UsageError
 
 from uring.cli.one_machine import backup_folder
 from uring.cli.one_machine.folder import REFUSED, NodeFolder
-from uring.cli.one_machine.objections import assign_to_cluster
 from uring.core.auth.tokens import digest, is_id
 from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.schedule import PeriodicBackups
@@ -101,7 +100,6 @@ class SoleNode(NodeProcess):
         if self.node.raft.conf_state.voters != (self.settings.node_id,):
             self.fail_stop(f"{self._folder.data} belongs to a cluster of several nodes")
         elif is_current and access.find(self._token) and not self._is_storing_token():
-            assign_to_cluster(self._folder.path, self.node.engine.status()["cluster"])
             _answer_parent()
         elif is_current and not is_adding_token:
             self.fail_stop(_unknown_token(self._folder))
@@ -207,8 +205,7 @@ def main(folder: NodeFolder, listener: socket.socket, mode: str, alias: NodeFold
 
 
 if __name__ == "__main__":
-    # A supervisor of 0.15.1 passes no alias, and may restart its node after an upgrade.
-    path, descriptor, mode, alias = [*sys.argv[1:], sys.argv[1]][:4]
+    path, descriptor, mode, alias = sys.argv[1:]
     main(
         NodeFolder(Path(path)),
         socket.socket(fileno=int(descriptor)),

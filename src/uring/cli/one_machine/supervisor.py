@@ -27,7 +27,6 @@ from uring.cli.one_machine.earlier_nodes import (
 from uring.cli.one_machine.empty_start import EmptyStart
 from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.one_machine.node import SupervisedNode, listen
-from uring.cli.one_machine.objections import Objection, note_overruled
 from uring.cli.one_machine.placement import placement_warnings
 from uring.cli.progress import warn
 from uring.client.configuration import ONE_MACHINE_VARIABLE
@@ -98,11 +97,12 @@ class Supervisor:
     def _start_node(self, words: Sequence[str], port: int | None) -> SupervisedNode:
         keep = self._resources.enter_context
         try:
-            objections = self._check_choice(words, port)
+            self._check_choice(words, port)
             lock = keep(self._folder.opened())
             listener = keep(listen(port))
             if self._folder.is_new:
-                self._announce_creation(objections)
+                for line in describe_creation(self._folder):
+                    _say(line)
         except ValueError as error:
             raise Stop(FAILED, str(error)) from None
         except OSError as error:
@@ -120,26 +120,19 @@ class Supervisor:
         self._announce(node.address)
         return node
 
-    def _check_choice(self, words: Sequence[str], port: int | None) -> list[Objection]:
-        """Return the objections to a new cluster that do not prevent it."""
+    def _check_choice(self, words: Sequence[str], port: int | None) -> None:
         folder = self._folder
         if folder.is_new:
             arguments = [*([] if port is None else [f"--port={port}"]), "--", *words]
-            return [] if self._allow_empty else EmptyStart(folder, self._named, arguments).check()
+            if not self._allow_empty:
+                EmptyStart(folder, self._named, arguments).check()
+            return
         directories = [self._directory] if self._named is None and self._directory else []
         for other in other_nodes(folder, directories)[:1]:
             warn(
                 f"a service of this directory has its data in {other}, but this one uses "
                 f"{folder.path}; to use the other one, {switch_advice(other)}"
             )
-        return []
-
-    def _announce_creation(self, objections: Sequence[Objection]) -> None:
-        note_overruled(self._folder.path, objections)
-        for line in describe_creation(self._folder):
-            _say(line)
-        for each in objections:
-            warn(f'{each.fact}; starting empty all the same.  "uring doctor" shows the ways out')
 
     def _record(self) -> None:
         try:

@@ -27,7 +27,6 @@ class Kind(StrEnum):
     PORT_TAKEN = "port taken"
     WRONG_CLUSTER = "wrong cluster"
     WRONG_DISK = "wrong disk"
-    STARTED_EMPTY = "started empty"
     NO_QUORUM = "no quorum"
     NO_LEADER = "no leader"
     WIPED = "wiped member"
