@@ -19,7 +19,7 @@ from uring.utils.system.windows import refuse_windows
 refuse_windows("uring: a node", SystemExit)
 
 from uring.server import options as of_a_node  # noqa: E402
-from uring.server.twistd.pidfile import choose_pidfile, has_default_pidfile  # noqa: E402
+from uring.server.twistd.names import name_pidfile  # noqa: E402
 
 __all__ = ["Options", "makeService"]
 
@@ -28,7 +28,6 @@ class Options(of_a_node.Options):
     """The command line of ``twist uring`` and ``twistd -n uring``."""
 
     parent: Any
-    chooses_pidfile = False
 
     def parseOptions(self, options: Any = None) -> None:
         """Parse the options, and report a usage error in a single line.
@@ -48,10 +47,7 @@ class Options(of_a_node.Options):
     def postOptions(self) -> None:
         """Print any warnings.  With --check-config, run the startup checks and exit."""
         super().postOptions()
-        if has_default_pidfile(self.parent):
-            # twistd would exit if another node has it, before it calls makeService.
-            self.parent["pidfile"] = ""
-            self.chooses_pidfile = True
+        name_pidfile(self.parent, self.settings.node_id)
         for text in self.warnings:
             print(f"uring: warning: {one_line(text)}", file=sys.stderr)
         if self["check-config"]:
@@ -88,15 +84,4 @@ def makeService(options: Options) -> IService:
     finally:
         gc.freeze()
         gc.enable()
-    service: Any = process.makeService(options)
-    if options.chooses_pidfile:
-        try:
-            pidfile = choose_pidfile(options.settings.node_id)
-        except OSError as error:
-            raise SystemExit(
-                f"uring: cannot write the pidfile {error.filename}: {error.strerror}; name another "
-                "file with twistd --pidfile, or none with --pidfile="
-            ) from None
-        options.parent["pidfile"] = str(pidfile)
-        service.launch.log_stem = pidfile.stem
-    return service
+    return process.makeService(options)

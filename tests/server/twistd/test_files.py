@@ -1,13 +1,10 @@
 """Each node in a directory has its own pidfile and log."""
 
-import fcntl
 import os
-import shutil
 import signal
-import subprocess
 
 from tests.selection import slow
-from tests.server.twistd.support import TwistdTestCase, is_alive, kill_daemons_in, pidfiles_in
+from tests.server.twistd.support import TwistdTestCase, is_alive
 from tests.support.programs import python
 from tests.support.waiting import wait_until
 from uring.errors import UringError
@@ -24,8 +21,9 @@ class ClusterTests(TwistdTestCase):
             wait_until(add, "a new member", ignoring=UringError)
         self.assert_three_live_pidfiles()
         for node_id in 3, 1, 2:
-            pids = self.pidfiles()
-            self.end(pids.get(f"twistd-{node_id}.pid") or pids["twistd.pid"], signal.SIGKILL)
+            name = "twistd.pid" if node_id == 1 else f"twistd-{node_id}.pid"
+            self.end(self.pidfiles()[name], signal.SIGKILL)
+            (self.folder / name).unlink()  # twistd takes a zombie for a running server
             self.in_background(*options, *self.node(node_id))
             self.wait_until_served(node_id)
             self.assert_three_live_pidfiles()
@@ -35,7 +33,7 @@ class ClusterTests(TwistdTestCase):
 
     def assert_three_live_pidfiles(self):
         pids = self.pidfiles()
-        self.assertIn("twistd.pid", pids)
+        self.assertEqual(sorted(pids), ["twistd-2.pid", "twistd-3.pid", "twistd.pid"])
         self.assertEqual((len(pids), len(set(filter(is_alive, pids.values())))), (3, 3), pids)
 
     def test_three_nodes_share_a_directory_in_the_foreground(self):
@@ -50,12 +48,13 @@ class ClusterTests(TwistdTestCase):
 
 @slow
 class NameTests(TwistdTestCase):
-    def test_another_programs_files_are_left_alone(self):
-        (self.folder / "twistd.pid").write_text(str(os.getpid()))
-        self.daemon(*self.node())
-        self.assertEqual(self.pidfiles()["twistd.pid"], os.getpid())
-        self.assertIn("twistd-1.pid", (self.folder / "twistd-1.log").read_text())
-        self.assertFalse((self.folder / "twistd.log").exists())
+    def test_a_pidfile_that_names_another_live_program_prevents_the_start(self):
+        for node_id, name in (1, "twistd.pid"), (2, "twistd-2.pid"):
+            (self.folder / name).write_text(str(os.getpid()))
+            done = self.twistd(*self.node(node_id))
+            self.assertIn("Another twistd server is running", done.stderr)
+            self.assertEqual(self.pidfiles(), {name: os.getpid()})
+            (self.folder / name).unlink()
 
     def test_an_explicit_pidfile_never_changes(self):
         self.daemon(*self.node())
@@ -70,30 +69,10 @@ class NameTests(TwistdTestCase):
         self.assertEqual(sorted(self.pidfiles()), ["1.pid", "2.pid"])
         self.assertIn("node 2 of cluster", (self.folder / "twistd-2.log").read_text())
 
-    def test_a_node_that_takes_the_default_name_deletes_its_stale_pidfile(self):
-        self.daemon(*self.node(1))
+    def test_a_node_keeps_its_names_while_the_default_ones_are_free(self):
         self.daemon(*self.node(2))
-        for pid in self.pidfiles().values():
-            self.end(pid, signal.SIGKILL)
-        self.daemon(*self.node(2))
-        self.assertEqual(list(self.pidfiles()), ["twistd.pid"])
-
-    def test_a_zombies_pidfile_is_replaced(self):
-        zombie = self.enterContext(subprocess.Popen(["true"]))
-        wait_until(lambda: not is_alive(zombie.pid), "the exit")
-        (self.folder / "twistd.pid").write_text(str(zombie.pid))
-        self.daemon(*self.node())
-        self.assertEqual(list(self.pidfiles()), ["twistd.pid"])
-
-    def test_a_pidfile_that_another_node_is_about_to_write_is_left_alone(self):
-        fcntl.flock(self.enterContext((self.folder / "twistd.pid").open("w")), fcntl.LOCK_EX)
-        self.daemon(*self.node())
-        self.assertEqual(list(self.pidfiles()), ["twistd-1.pid"])
-
-    def test_a_pidfile_that_cannot_be_opened_is_left_alone(self):
-        (self.folder / "twistd.pid").symlink_to("absent/pid")
-        self.daemon(*self.node())
-        self.assertEqual(list(self.pidfiles()), ["twistd-1.pid"])
+        names = sorted(each.name for each in self.folder.glob("twistd*"))
+        self.assertEqual(names, ["twistd-2.log", "twistd-2.pid"])
 
     def test_a_pidfile_that_a_program_passes_to_twistd_never_changes(self):
         words = ["--pidfile=own.pid", *map(str, self.node())]
@@ -101,16 +80,6 @@ class NameTests(TwistdTestCase):
         code += f"options.parseOptions({words}); twistd.runApp(options)"
         self.run_to_end(python("-c", code))
         self.assertEqual(list(self.pidfiles()), ["own.pid"])
-
-    def test_a_copied_pidfile_is_replaced(self):
-        self.daemon(*self.node(1))
-        (copy := self.folder / "copy").mkdir()
-        self.addCleanup(kill_daemons_in, copy)
-        shutil.copy(self.folder / "twistd.pid", copy)
-        self.options["cwd"] = copy
-        self.daemon(*self.node(2))
-        self.assertEqual(list(pidfiles_in(copy)), ["twistd.pid"])
-        self.assertNotEqual(pidfiles_in(copy), self.pidfiles())
 
     def test_a_second_start_of_a_node_fails_and_keeps_the_firsts_pidfile(self):
         self.daemon(*self.node(1))
@@ -149,9 +118,7 @@ class RotationTests(TwistdTestCase):
         wait_until(lambda: not is_alive(self.pid), "the exit")
         self.assertTrue(self.log.read_text().startswith("{"))
 
-    def test_sigusr1_rotates_the_log_and_the_node_keeps_its_name(self):
+    def test_sigusr1_rotates_the_log(self):
         os.kill(self.pid, signal.SIGUSR1)
         wait_until((self.folder / "twistd.log.1").exists, "the rotation")
         self.hang_up(self.log)
-        self.daemon("--pidfile=2.pid", *self.node(2))
-        self.assertNotIn("node 2 of cluster", self.log.read_text())

@@ -10,14 +10,13 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from itertools import dropwhile
 from typing import Any
 
 from attrs import define, field
 from twisted.logger import Logger
 
 from uring.server.twistd.logfile import NodeLog
-from uring.server.twistd.names import DEFAULT, stems
+from uring.server.twistd.names import file_name
 from uring.utils.inputs.escaping import one_line
 from uring.utils.reactor.twistd_hooks import Start, hook_log_file, hook_start, is_twistd
 
@@ -39,8 +38,6 @@ class Launch:
     _node_id: int
     _is_settled: Callable[[], bool]
     """Returns whether the node knows that its peers let it run."""
-    log_stem: str = field(default=DEFAULT, init=False)
-    """The first name to try for the log.  It is the pidfile's, if the node has chosen that."""
     _config: dict[str, Any] = field(factory=dict, init=False)
     """twistd's options, once it has begun to start the application."""
     _log_file: NodeLog | None = field(default=None, init=False)
@@ -68,9 +65,8 @@ class Launch:
     # -- the log -----------------------------------------------------------------------------------
 
     def _open_log(self, named: str | None) -> NodeLog:
-        names = dropwhile(lambda stem: stem != self.log_stem, stems(self._node_id))
         try:
-            self._log_file = NodeLog.at(named) if named else NodeLog.first_free(names)
+            self._log_file = NodeLog.at(named or file_name(self._node_id, "log"))
         except OSError as error:
             raise SystemExit(
                 f"uring: cannot write the log {error.filename}: {error.strerror}; name another "
@@ -154,7 +150,7 @@ class Launch:
         return 1
 
     def _remove_pidfile(self) -> None:
-        """twistd does that only if the reactor returns.  Another node may then take the name."""
+        """twistd does that only if the reactor returns."""
         if pidfile := self._config.get("pidfile"):
             self._config["pidfile"] = ""
             with suppress(OSError):

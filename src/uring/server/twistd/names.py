@@ -1,30 +1,26 @@
-"""Shares twistd's default file names among the nodes of one directory."""
+"""Names twistd's files after the node's ID, so that a cluster's nodes can share a directory."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from itertools import count
-from typing import IO, Any
+import getopt
+import sys
+from contextlib import suppress
+from pathlib import Path
 
-from uring.utils.system.file_locks import try_lock
-
-DEFAULT = "twistd"
-
-
-def stems(node_id: int) -> Iterator[str]:
-    """Yield a node's names in order of preference.  Nodes of two clusters can have the same ID."""
-    yield DEFAULT
-    yield f"{DEFAULT}-{node_id}"
-    for number in count(2):
-        yield f"{DEFAULT}-{node_id}-{number}"
+from twisted.python.usage import Options
 
 
-def claim(file: IO[Any]) -> bool:
-    """Return False if another node uses the file.  The claim lasts until the file is closed.
+def file_name(node_id: int, suffix: str) -> str:
+    return f"twistd.{suffix}" if node_id == 1 else f"twistd-{node_id}.{suffix}"
 
-    It survives a daemon's forks, and decides between nodes that start at the same moment.
-    """
-    try:
-        return try_lock(file.fileno())
-    except OSError:  # the file system has no locks
-        return True
+
+def name_pidfile(config: Options | None, node_id: int) -> None:
+    """Do nothing unless ``config`` is twistd's, and has no ``--pidfile``."""
+    if config is None or config.get("pidfile") != "twistd.pid":
+        return
+    with suppress(getopt.GetoptError):  # another program has called twistd's code
+        given, _ = getopt.getopt(sys.argv[1:], config.shortOpt, config.longOpt)
+        if "--pidfile" in dict(given):
+            return
+    # twistd checks the file before it changes to --rundir, and writes it afterwards.
+    config["pidfile"] = str(Path(file_name(node_id, "pid")).absolute())

@@ -59,18 +59,13 @@ class AppendingLogFile(LogFile):
     def file(self) -> BinaryIO:
         return self._file
 
-    def on_open(self) -> None:
-        """Called whenever :attr:`file` has changed."""
-
     def _openFile(self) -> None:
         super()._openFile()
         # Otherwise, logrotate's copytruncate would leave a hole before the next line.
         fcntl.fcntl(self._file, fcntl.F_SETFL, os.O_APPEND)
-        self.on_open()
 
     def reopen(self) -> None:
         """Raise OSError if that is impossible, and then keep writing to the previous file."""
         previous = self._file
         self._openFile()
         previous.close()
-        self.on_open()
