@@ -156,6 +156,8 @@ class PlanTests(RingTestCase):
             (BadRequest, RingChange(weights={"n1": WEIGHT_MAX + 1})),
             (BadRequest, RingChange(add=(NewNode("x", -1),))),
             (BadRequest, RingChange(add=(NewNode(""),))),
+            (BadRequest, RingChange(add=(NewNode("x\r"),))),
+            (BadRequest, RingChange(zones={"n1": "east\r"})),
             (BadRequest, RingChange(add=(NewNode("\ud800"),))),
             (BadRequest, RingChange(remove=("x" * (NAME_BYTES_MAX + 1),))),
         ]

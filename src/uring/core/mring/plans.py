@@ -7,6 +7,7 @@ ring's revision, so an outdated plan has no effect.
 from __future__ import annotations
 
 import hashlib
+import re
 from array import array
 from itertools import count
 
@@ -36,6 +37,7 @@ WEIGHT_MAX = 65_535
 NAME_BYTES_MAX = 255
 PLAN = "plan"
 """The label of transactions that commit a plan that the client has previewed."""
+_CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 
 
 class NewNode(Struct, frozen=True):
@@ -250,15 +252,16 @@ def _check_values(change: RingChange) -> None:
     weights = [*(new.weight for new in change.add), *change.weights.values()]
     if any(not 1 <= weight <= WEIGHT_MAX for weight in weights):
         raise BadRequest(f"a weight must be an integer from 1 to {WEIGHT_MAX}")
-    for zone in (*(new.zone for new in change.add), *change.zones.values()):
+    zones = (*(new.zone for new in change.add), *change.zones.values())
+    for zone in zones:
         if zone:
             check_name(zone, "the name of a zone")
     for name in (*(new.name for new in change.add), *change.remove, *change.weights, *change.zones):
         check_name(name)
     # A ring may already have such a name, which must still be possible to remove.
-    if not all(new.name.isprintable() for new in change.add):
+    if any(map(_CONTROL.search, (*(new.name for new in change.add), *zones))):
         raise BadRequest(
-            "the name of a node cannot have control characters, such as a Windows line end"
+            "the name of a node or zone cannot have control characters, such as a Windows line end"
         )
 
 
