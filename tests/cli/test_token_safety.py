@@ -7,7 +7,7 @@ from unittest.mock import patch
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.client.test_token_safety import (
+from tests.client.default_address import (
     TOKEN,
     has_received_token,
     response,

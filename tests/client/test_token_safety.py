@@ -9,15 +9,19 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from contrib.certificates import Authority
 from contrib.rest_client import RestClient
-from tests.client.transport.threaded_server import Server
-from uring.client import asyncio, configuration, local_cluster, sync, twisted
+from tests.client.default_address import (
+    SECRET,
+    TOKEN,
+    has_received_token,
+    like_uring,
+    response,
+    serve_at_default_address,
+)
+from uring.client import asyncio, sync, twisted
 from uring.client.errors import InvalidValue, Unreachable
 from uring.client.internal import context_of
 from uring.client.workers.port_options import Terms, check_port_options
 from uring.errors import TlsRequired, Unauthorized
-
-SECRET = "s" * 43
-TOKEN = f"0123456789abcdef.{SECRET}"
 
 
 def configuration_of(client):
@@ -76,31 +80,6 @@ class DisplayTests(SynchronousTestCase):
             message = str(self.assertRaises(ValueError, sync.Client, text))
             self.assertIn("is not an endpoint", message)
             self.assertNotRegex(message, f"hunter2|{SECRET}")
-
-
-def response(status, body):
-    head = b"HTTP/1.1 %d Status\r\nConnection: close\r\nContent-Length: %d\r\n\r\n"
-    return head % (status, len(body)) + body
-
-
-def like_uring(request):
-    if request.startswith(b"GET / "):
-        return response(200, b'{"name":"uring"}')
-    return response(401, b'{"code":"unauthorized"}')
-
-
-def serve_at_default_address(test, answer):
-    """Return a server at the address that clients guess."""
-    server = Server(answer)
-    test.addCleanup(server.close)
-    test.patch(local_cluster, "clusters", list)
-    for module in (local_cluster, configuration):
-        test.patch(module, "DEFAULT_ENDPOINT", server.address)
-    return server
-
-
-def has_received_token(server):
-    return any(SECRET.encode() in each for each in server.requests)
 
 
 class DefaultAddressTests(TestCase):

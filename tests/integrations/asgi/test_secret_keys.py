@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.integrations.asgi.reporting import Reporting
 from tests.integrations.asgi.ring_support import SIZE, RingRouterTestCase
 from tests.integrations.asgi.support import NAME, RouterTestCase, Server, eventually
-from tests.integrations.asgi.test_counting import Reporting
 from uring.client.internal import context_of
 from uring.client.routers.calls import RouterCalls
 from uring.client.routers.membership import host_id
