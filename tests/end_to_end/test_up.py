@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -137,6 +138,26 @@ class UpTests(TestCase):
         self.assertNotIn("pose as another node", report)
         secret = self.folder / "uring-data" / "peer-secret"
         self.assertEqual(secret.stat().st_mode & 0o777, 0o600)
+
+    @slow
+    def test_a_copy_is_refused_while_the_original_runs_but_moves_beside_another_cluster(self):
+        port = free_ports(3)[0]
+        uring = f"{sys.executable} -m uring"
+        original, _ = self.up(port)
+        self.shell(f"{uring} put greeting hello")
+        token = self.shell(f"{uring} token add a --role admin --text").strip()
+        original.terminate()
+        original.wait(WAIT_SECONDS)
+        shutil.copytree(self.folder / "uring-data", self.folder / "copy")
+        self.environment["URING_TOKEN"] = token
+        original, _ = self.up(port)
+        refusal = self.shell(f"{uring} up -d copy --port {free_ports(3)[0]}", code=6)
+        self.assertIn(f"already running at 127.0.0.1:{port}", refusal)
+        original.terminate()
+        original.wait(WAIT_SECONDS)
+        self.up(port, "-d", "unrelated")
+        self.up(free_ports(3)[0], "-d", "copy")
+        self.assertIn("hello", self.shell(f"{uring} get greeting"))
 
     def test_secure_cluster_starts_and_stops(self) -> None:
         port = free_ports(3)[0]

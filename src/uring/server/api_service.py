@@ -19,7 +19,7 @@ import uring
 from uring.core.engine.interface import Engine
 from uring.core.mring.rings import Rings
 from uring.errors import UringError
-from uring.raft_node.peers.address import advertised, canonical
+from uring.raft_node.peers.address import advertised
 from uring.server.api.etcd.server import EtcdFactory
 from uring.server.api.site import ProbesFactory, UringSite, make_site
 from uring.server.certificate_checks import objections
@@ -30,6 +30,7 @@ from uring.server.options import Settings
 from uring.server.security import check_inherited_socket, secure
 from uring.server.shared_port import HttpsFactory, PeerOrHttpFactory
 from uring.server.startup_checks import listen
+from uring.utils.inputs.addresses import canonical
 from uring.utils.reactor.fair_share import FairShare
 
 RELOAD_SECONDS = 24 * 3600.0

@@ -10,11 +10,12 @@ from attrs import frozen
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from uring.raft_node.peers.address import advertised, canonical, parse
+from uring.raft_node.peers.address import advertised, parse
 from uring.raft_node.peers.certificate_names import alternative_names, host_names, node_name
 from uring.raft_node.peers.tls import Files
 from uring.server.options import Settings
 from uring.server.security import Security
+from uring.utils.inputs.addresses import canonical
 
 _SERVER = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
 _PEER = {**_SERVER, "clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}

@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 import shlex
 
-from uring.raft_node.peers.address import advertised, canonical, format_address, listening, parse
+from uring.raft_node.peers.address import advertised, format_address, listening, parse
 from uring.server.api.protected_mode import ProtectedMode
 from uring.server.certificate_checks import is_for
 from uring.server.options import Settings
 from uring.server.security import Security
+from uring.utils.inputs.addresses import canonical
 from uring.utils.inputs.files import expand
 
 _ADD = ("token", "add", "admin", "--role", "admin")

@@ -19,7 +19,7 @@ TOPICS = {
         "no-initial-check-backups",
         "initial-token",
     ),
-    "Addresses": ("advertise", "http", "allow-host", "allow-origin"),
+    "Addresses": ("advertise", "moved-from", "http", "allow-host", "allow-origin"),
     "Security": ("peer-secret-file", "peer-ca", "peer-cert", "peer-key", "client-ca", "insecure"),
     "Storage": (
         "data-dir",

@@ -17,7 +17,6 @@ from twisted.python import usage
 
 from uring.core.mring.model import SIZE_MAX
 from uring.raft_node.backup import hung_disk
-from uring.raft_node.peers.address import canonical
 from uring.raft_node.settings import HISTORY_CAP_BYTES
 from uring.request_handlers.client_limits import Limits
 from uring.server import option_values as values
@@ -26,7 +25,7 @@ from uring.server.config_file import Argument, Kind, arguments
 from uring.server.limit_options import AllLimits
 from uring.server.option_help import help_text
 from uring.server.start_command import start_command
-from uring.utils.inputs.addresses import split_list
+from uring.utils.inputs.addresses import canonical, split_list
 from uring.utils.inputs.environment import getenv, unquote
 from uring.utils.inputs.files import InputError
 from uring.utils.inputs.misspellings import quoted, unknown_variables
@@ -49,6 +48,7 @@ _FOR_NODES = (
     "initial-cluster",
     "initial-token",
     "backup-dir",
+    "moved-from",
     "peer-ca",
     "peer-secret-file",
 )
@@ -105,6 +105,9 @@ class Settings:
     )
     data_dir: str = _option(None, "The data directory [default: ./raft-leveldb-<id>]", short="d")
     advertise: str | None = _option(None, "The HOST:PORT that other nodes use to reach this node")
+    moved_from: str | None = _option(
+        None, "This member's previous HOST:PORT, to confirm that it has moved and is not a copy"
+    )
     insecure: bool = _option(
         False, "Accept other machines without TLS, and without a token until one exists"
     )
@@ -350,9 +353,10 @@ class Options(usage.Options):
         for name, port in (("endpoint", 8080), ("http", 9080), ("etcd", 2379)):
             if self[name] is not None:
                 self[name] = values.listening_address(name, self[name], f"127.0.0.1:{port}")
-        if self["advertise"] is not None:
-            example = "HOST:PORT, such as 192.0.2.7:8080"
-            self["advertise"] = values.reachable_address("advertise", self["advertise"], example)
+        for name in ("advertise", "moved-from"):
+            if self[name] is not None:
+                example = "HOST:PORT, such as 192.0.2.7:8080"
+                self[name] = values.reachable_address(name, self[name], example)
         if self["engine"] is not None:
             self._check_engine(self["engine"])
         self._check_numbers()

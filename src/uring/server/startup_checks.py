@@ -37,6 +37,7 @@ from uring.server.certificate_checks import objections
 from uring.server.data_replacement import require_no_restore
 from uring.server.empty_start import check_empty_start
 from uring.server.later_backups import require_no_later_backup
+from uring.server.moved_member import require_recorded_address
 from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
 from uring.server.repair_commands import add_again, restore_command
@@ -80,6 +81,7 @@ def open_data(settings: Settings) -> DataDirectory:
             require_no_restore(path)
         require_support(directory.state.cluster_version, VERSION)
         require_no_later_backup(settings, directory)
+        require_recorded_address(settings, directory)
     except BaseException:
         directory.close()
         raise

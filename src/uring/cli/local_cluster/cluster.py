@@ -33,6 +33,11 @@ class Node:
     port: int
     node_id: int
     bootstrap: bool
+    options: Sequence[str] = ()
+
+
+def data_of(directory: Path, node_id: int) -> Path:
+    return directory / f"raft-leveldb-{node_id}"
 
 
 def require_free(host: str, ports: Iterable[int]) -> None:
@@ -100,9 +105,9 @@ class Cluster:
                 peers=[f"{host}:{other.port}" for other in (*nodes[place + 1 :], *nodes[:place])],
                 bootstrap=node.bootstrap,
                 host=host,
-                data_dir=self.directory / f"raft-leveldb-{node.node_id}",
+                data_dir=data_of(self.directory, node.node_id),
                 log_file=self.directory / f"node-{node.node_id}.log",
-                options=options,
+                options=(*options, *node.options),
                 reactor=self._reactor,
             )
             for place, node in enumerate(nodes)

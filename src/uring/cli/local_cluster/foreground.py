@@ -25,7 +25,15 @@ from uring.cli.init.atomic_writes import keep_out_of_git
 from uring.cli.init.certificates import NODE_LIFETIME
 from uring.cli.init.folders import ClusterFolder
 from uring.cli.local_cluster import FIRST_PORT, NODES
-from uring.cli.local_cluster.cluster import Cluster, Node, PortTaken, SecureCluster, require_free
+from uring.cli.local_cluster.cluster import (
+    Cluster,
+    Node,
+    PortTaken,
+    SecureCluster,
+    data_of,
+    require_free,
+)
+from uring.cli.local_cluster.moves import move_options
 from uring.cli.local_cluster.server import NodeStopped, UringServer
 from uring.cli.one_machine.folder import NodeFolder
 from uring.cli.progress import warn
@@ -62,6 +70,7 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
     folder = ClusterFolder(data_dir)
     with ExitStack() as choosing:
         options: list[str] = []
+        nodes: list[Node] = []
         try:
             if folder.exists:
                 _continue_secure(folder, port)
@@ -77,6 +86,7 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
                 if secure:
                     _create_secure(folder, port)
                 else:
+                    nodes = [_node(data_dir, number + 1, port + number) for number in range(NODES)]
                     options = _prepare_plain(data_dir)
         except (PortTaken, ValueError) as error:
             raise Stop(exit_codes.FAILED, str(error)) from None
@@ -87,7 +97,6 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
         def make(reactor: Any) -> Cluster:
             if folder.exists:
                 return SecureCluster(folder, reactor)
-            nodes = [Node(port + number, number + 1, number == 0) for number in range(NODES)]
             return Cluster(nodes, data_dir, options=options, reactor=reactor)
 
         def formed(cluster: Cluster, seconds: float) -> None:
@@ -96,6 +105,11 @@ def run_three_nodes(settings: Settings, port: int | None, data_dir: Path, secure
 
         click.echo(f"Starting {NODES} nodes ...")
         run_cluster(make, formed=formed)
+
+
+def _node(data_dir: Path, node_id: int, port: int) -> Node:
+    options = move_options(data_of(data_dir, node_id), node_id, f"{HOST}:{port}")
+    return Node(port, node_id, node_id == 1, options)
 
 
 def _prepare_plain(data_dir: Path) -> list[str]:

@@ -38,6 +38,7 @@ from uring.raft_node.store.failures import DirectoryDamaged, DirectoryError, Dir
 from uring.server import admin_token, new_cluster
 from uring.server.data_replacement import require_no_restore
 from uring.server.log_format import text_line
+from uring.server.moved_member import AddressChanged
 from uring.server.options import Options, Settings
 from uring.server.process import STOP_SECONDS, NodeProcess, configure_process
 from uring.server.replaced_files import mark, require_original
@@ -75,7 +76,14 @@ class SoleNode(NodeProcess):
 
     def _open(self) -> None:
         with _final_refusals():
-            super()._open()
+            try:
+                super()._open()
+            except AddressChanged:
+                raise DirectoryError(self._several_nodes) from None
+
+    @property
+    def _several_nodes(self) -> str:
+        return f"{self._folder.data} belongs to a cluster of several nodes"
 
     def _listen_on(self, endpoint: str, factory: Factory) -> IListeningPort:
         with self._listener as listener:
@@ -98,7 +106,7 @@ class SoleNode(NodeProcess):
         is_adding_token = not access.revision or (self._folder.data / admin_token.FILE).exists()
         is_current = self.node.engine.is_current()
         if self.node.raft.conf_state.voters != (self.settings.node_id,):
-            self.fail_stop(f"{self._folder.data} belongs to a cluster of several nodes")
+            self.fail_stop(self._several_nodes)
         elif is_current and access.find(self._token) and not self._is_storing_token():
             _answer_parent()
         elif is_current and not is_adding_token:

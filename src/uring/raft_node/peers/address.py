@@ -10,6 +10,8 @@ from attrs import frozen
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.interfaces import IStreamClientEndpoint, IStreamServerEndpoint
 
+from uring.utils.inputs.addresses import canonical
+
 if TYPE_CHECKING:
     from uring.raft_node.peers.tls import Files
 
@@ -37,14 +39,6 @@ def parse(text: str) -> tuple[str, int]:
     if match is None or int(match[2]) > 65535:
         raise ValueError(f"{text!r} is not an address; use host:port, for example 127.0.0.1:8080")
     return match[1].strip("[]"), int(match[2])
-
-
-def canonical(host: str) -> str:
-    """Normalize a host name or IP address, for comparison with a certificate's names."""
-    try:
-        return str(ip_address(host.strip("[]")))
-    except ValueError:
-        return host.lower().removesuffix(".")
 
 
 def format_address(host: str, port: int) -> str:

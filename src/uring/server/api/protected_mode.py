@@ -9,9 +9,9 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from uring.raft_node.peers.address import canonical
 from uring.server.api.authentication import Authenticator, certificate_name
 from uring.server.api.http.request import host_name
+from uring.utils.inputs.addresses import canonical
 
 _PROXY_HEADERS = (b"forwarded", b"x-forwarded-for")
 

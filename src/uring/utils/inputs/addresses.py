@@ -15,6 +15,14 @@ def split_list(text: str) -> list[str]:
     return [part for each in text.split(",") if (part := each.strip())]
 
 
+def canonical(host: str) -> str:
+    """Normalize a host name or IP address, for comparison with a certificate's names."""
+    try:
+        return str(ip_address(host.strip("[]")))
+    except ValueError:
+        return host.lower().removesuffix(".")
+
+
 def without_scheme(text: str) -> str:
     """Strip ``http://`` or ``https://`` and a trailing slash from a URL; leave other text as is.
 
