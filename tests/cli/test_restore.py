@@ -166,7 +166,9 @@ class FolderTests(RestoreTestCase):
     @slow
     def test_backups_of_two_histories_are_listed_instead(self):
         self.backup("oldest.backup", 0)
-        files = [self.backup("original.backup", 2), self.backup("clone.backup", 1)]
+        files = [self.backup("original.backup", 2)]
+        with mock.patch.object(StateMachine, "revision", lambda *arguments: 1000):
+            files.append(self.backup("clone.backup", 1))
         files.append(self.backup("newest.backup", 3))
         message = self.refused(self.folder, *self.place())
         self.assertIn("two histories", message)
@@ -174,6 +176,12 @@ class FolderTests(RestoreTestCase):
             self.assertIn(f"{file}: ", message)
         files[1].write_bytes(files[1].read_bytes()[:-1])
         self.assertIn(str(files[2]), self.restore(self.folder).stdout)
+
+    @slow
+    def test_the_highest_entry_is_chosen_although_the_clock_was_set_back(self):
+        newest = self.backup("corrected.backup", 2)
+        self.backup("ahead.backup", 1)
+        self.assertIn(str(newest), self.restore(self.folder).stdout)
 
     @slow
     def test_members_that_differ_at_the_same_index_are_two_histories(self):

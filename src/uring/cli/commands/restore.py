@@ -144,10 +144,7 @@ def _choose(folder: Path) -> Contents:
         doubt = f"this folder has backups of {len(newest)} clusters"
     elif rivals := find_contradiction(folder, intact[0].manifest.cluster):
         intact = list({each.path: each for each in (*intact, *rivals)}.values())
-        doubt = (
-            "this folder has backups of two histories, as from a clone or a snapshot of a node "
-            "(unless its clock was set back)"
-        )
+        doubt = "this folder has backups of two histories, as from a clone or a snapshot of a node"
     else:
         return intact[0]
     for each in intact:

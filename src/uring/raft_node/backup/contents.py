@@ -93,15 +93,10 @@ def find_contradiction(folder: Path, cluster: str) -> list[Contents]:
     """Return two intact backups of ``cluster`` that no single history explains, or none."""
     found = [each for each in _manifests(folder, lambda *_: None) if each[1].cluster == cluster]
     found.sort(key=lambda each: (each[1].index, each[1].taken), reverse=True)
-    # Members lag and their clocks differ, so only the times of one data directory are compared.
-    by_writer = sorted(found, key=lambda each: (each[1].node, each[1].instance))
-    for (path, high), (other, low) in (*pairwise(found), *pairwise(by_writer)):
-        if high.index < low.index:  # the first backup of the next writer
-            continue
-        is_same_writer = (high.node, high.instance) == (low.node, low.instance)
-        went_back = is_same_writer and high.taken < low.taken
+    # Times prove nothing, because a clock may have been corrected.  The doctor reports clones.
+    for (path, high), (other, low) in pairwise(found):
         differs = high.index == low.index and (high.term, high.revision) != (low.term, low.revision)
-        if went_back or differs or high.term < low.term or high.revision < low.revision:
+        if differs or high.term < low.term or high.revision < low.revision:
             with suppress(BackupDamaged, OSError):
                 return [read_contents(path), read_contents(other)]
     return []
