@@ -212,7 +212,7 @@ class NumberTests(SynchronousTestCase):
         self.assertEqual(
             (found.backup_dir, found.backup_interval_s, found.backup_keep), ("b", 60, 1)
         )
-        self.assertEqual((parse().backup_dir, parse().backup_keep), (None, 24))
+        self.assertEqual((parse().backup_dir, parse().backup_keep), (None, None))
         for place in ("d", "d/../d/backups", "./d/x"):
             error = self.assertRaises(UsageError, parse, "-d", "d", "--backup-dir", place)
             self.assertIn("--data-dir", str(error))

@@ -154,7 +154,12 @@ class Settings:
     )
     backup_dir: str | None = _option(None, "Existing directory for periodic backups")
     backup_interval_s: int = _number(3600, 1, 366 * 86400, "Backup interval, in seconds")
-    backup_keep: int = _number(24, 1, 2**20, "Backups to keep in --backup-dir")
+    backup_keep: int | None = _number(
+        None,
+        1,
+        2**20,
+        "Backups to keep in --backup-dir [default: 24, and one for each of the last seven days]",
+    )
     cluster_name: str = _option("", "Name shown in the dashboard")
     disk_reserve_mb: int = _number(
         128, 0, 2**30, "Reject new data if less than this many MiB are free; 0 disables the check"

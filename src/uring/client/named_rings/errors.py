@@ -36,6 +36,13 @@ class StorageRefused(OSError):
 class BackupError(Exception):
     """A backup cannot be made or restored.  The message says what to do."""
 
+    is_full = False
+    """Whether the backup has no room for what was written."""
+
+
+class VolumeFull(BackupError):
+    is_full = True
+
 
 class DamagedBackup(BackupError):
     """A file of the backup is missing, or is not what was written."""
@@ -62,12 +69,18 @@ class BucketError(BackupError):
     """A request has failed, which says nothing about the backup's content."""
 
     def __init__(
-        self, message: str, status: int = 0, code: str = "", is_temporary: bool = False
+        self,
+        message: str,
+        status: int = 0,
+        code: str = "",
+        is_temporary: bool = False,
+        is_full: bool = False,
     ) -> None:
         super().__init__(message)
         self.status = status
         self.code = code
         self.is_temporary = is_temporary
+        self.is_full = is_full
 
 
 class DamagedCopy(StorageRefused, ValueError):

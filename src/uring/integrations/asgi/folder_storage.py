@@ -8,7 +8,7 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
-from uring.client.named_rings.backups.shared.options import KEEP_SECONDS, backup_of
+from uring.client.named_rings.backups.shared.options import backup_of
 from uring.client.named_rings.folders.storage import FolderStorage as BlockingFolderStorage
 from uring.client.named_rings.storage import binder_of
 from uring.utils.runtime.asyncio import AsyncioRuntime
@@ -23,7 +23,8 @@ class FolderStorage:
         ring's workers share, for their backup.
     :param backup_interval: How often the worker looks for changed files, in seconds.  The default
         is 10 for a folder, and 60 for a bucket.
-    :param backup_keep: How long the backup keeps earlier states, in seconds.
+    :param backup_keep: How long the backup keeps earlier states, in seconds.  By default, that is
+        one day, and seven days for the last state of each day while there is room.
     :param backup_exclude: Patterns for the files that are not backed up, such as ``["*.part"]``.
     :param backup_independent: Patterns for the files that are copied one by one, such as
         ``["*/uploads/*"]``.
@@ -35,7 +36,7 @@ class FolderStorage:
         *,
         backup: str | os.PathLike[str] | None = None,
         backup_interval: float | timedelta | None = None,
-        backup_keep: float | timedelta = KEEP_SECONDS,
+        backup_keep: float | timedelta | None = None,
         backup_exclude: Iterable[str] = (),
         backup_independent: Iterable[str] = (),
     ) -> None:

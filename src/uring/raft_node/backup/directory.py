@@ -11,8 +11,9 @@ import glob
 import os
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 from tempfile import mkstemp
 from typing import BinaryIO
@@ -30,10 +31,22 @@ _REMEDIES = {
 }
 ABANDONED_SECONDS = 3600.0
 """A temporary file that is unmodified for this many seconds is assumed to be left by a crash."""
+NEWEST_KEPT = 24
+DAYS_KEPT = 7
+_DAY_SECONDS = 86_400
 
 
 class ArchiveError(Exception):
     """A backup could not be stored.  The message is a single line."""
+
+
+class NoRoom(ArchiveError):
+    pass
+
+
+def is_lack_of_room(error: Exception) -> bool:
+    causes = (each.errno for each in (error, error.__cause__) if isinstance(each, OSError))
+    return isinstance(error, NoRoom) or not {errno.ENOSPC, errno.EDQUOT}.isdisjoint(causes)
 
 
 @frozen
@@ -44,8 +57,8 @@ class Archive:
     cluster: str
     """The cluster ID, in hexadecimal."""
     node: int
-    keep: int
-    """The number of backups to keep."""
+    keep: int | None
+    """The number of backups to keep.  None keeps the newest ones, and also some *daily* ones."""
     reserve: int
     """The number of bytes that must stay free on the file system."""
     note: BackupNote | None = None
@@ -112,7 +125,7 @@ class Archive:
         draft.file.write(piece)
 
     def finish(self, draft: Draft) -> tuple[Kept, list[str]]:
-        """Verify and rename the draft, and delete this node's oldest backups beyond ``keep``.
+        """Verify and rename the draft, and delete this node's expired backups.
 
         Return the new backup and the names of the deleted files.  Raise BackupDamaged if the draft
         is corrupt, and ArchiveError if an existing backup has newer data.
@@ -130,11 +143,31 @@ class Archive:
         size = draft.file.tell()
         name = self._claim_name(manifest)
         draft.keep_as(self.path / name)
-        others = [each.name for each in kept if each.name != name]
-        removed = others[: max(0, len(others) + 1 - self.keep)]
+        new = Kept(manifest.index, float(int(manifest.taken)), name, size)
+        removed = self._find_expired([*(each for each in kept if each.name != name), new])
         for other in removed:
             (self.path / other).unlink(missing_ok=True)
-        return Kept(manifest.index, float(int(manifest.taken)), name, size), removed
+        return new, removed
+
+    def _find_expired(self, backups: Sequence[Kept]) -> list[str]:
+        """Days are counted, not measured, so that no wrong clock or outage deletes them all."""
+        if self.keep is not None:
+            return [each.name for each in backups[: -self.keep]]
+        last_of_days = [
+            each
+            for each, later in pairwise(backups)
+            if each.taken // _DAY_SECONDS != later.taken // _DAY_SECONDS
+        ]
+        daily = last_of_days[-DAYS_KEPT:]
+        return [each.name for each in backups[:-NEWEST_KEPT] if each not in daily]
+
+    def delete_oldest_daily(self) -> str | None:
+        """Return the name of the deleted backup, or None if only the newest ones are left."""
+        daily = self.by_writer()[0][:-NEWEST_KEPT] if self.keep is None else []
+        if not daily:
+            return None
+        (self.path / daily[0].name).unlink(missing_ok=True)
+        return daily[0].name
 
     def _claim_name(self, manifest: Manifest) -> str:
         """Choose an unused name, and note it.
@@ -158,7 +191,7 @@ class Archive:
         """Raise ArchiveError if writing ``wanted`` bytes would leave less than ``reserve`` free."""
         free = shutil.disk_usage(self.path).free
         if free - wanted < self.reserve:
-            raise ArchiveError(
+            raise NoRoom(
                 f"{self.path}: {free >> 20} MiB are free, {wanted >> 20} are needed beside the "
                 f"reserve of {self.reserve >> 20}: make room, or keep fewer (--backup-keep)"
             )

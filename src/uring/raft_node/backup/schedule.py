@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 from uring.core.engine.metrics import BackupStatus, OtherCluster, OtherCopy
 from uring.errors import UringError
 from uring.raft_node.backup.backup_file import Manifest
-from uring.raft_node.backup.directory import Archive, ArchiveError
+from uring.raft_node.backup.directory import Archive, ArchiveError, is_lack_of_room
 from uring.raft_node.backup.names import Kept
 from uring.raft_node.backup.replacement import has_replaced
 from uring.raft_node.backup.streaming import PATIENCE_SECONDS, Backup
@@ -202,7 +202,7 @@ class PeriodicBackups:
             # Ignore backups that are dated in the future, since the clock must have been wrong.
             self.last = max((each for each in kept if each.taken <= self._wall()), default=None)
         if self._is_due():
-            await self._back_up(archive)
+            await self._back_up_making_room(archive)
             self._report_note(archive)
 
     def _report_note(self, archive: Archive) -> None:
@@ -247,6 +247,19 @@ class PeriodicBackups:
                     cluster=other.cluster,
                     verb="has" if other.replaced else "has not",
                     name=other.last,
+                )
+
+    async def _back_up_making_room(self, archive: Archive) -> None:
+        while True:
+            try:
+                return await self._back_up(archive)
+            except (ArchiveError, OSError) as error:
+                if not is_lack_of_room(error):
+                    raise
+                if (name := await self._in_thread(archive.delete_oldest_daily)) is None:
+                    raise
+                self.context.log.warn(
+                    "--backup-dir is full, so the daily backup {name} was deleted", name=name
                 )
 
     async def _back_up(self, archive: Archive) -> None:

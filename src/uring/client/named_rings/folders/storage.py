@@ -10,7 +10,6 @@ from pathlib import Path
 
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.named_rings.backups.shared.options import (
-    KEEP_SECONDS,
     MIRRORS_NAME,
     check_backup_options,
     check_patterns,
@@ -55,7 +54,8 @@ class FolderStorage:
         must not be behind a wrapper.
     :param backup_interval: How often the worker looks for changed files, in seconds.  The default
         is 10 for a folder, and 60 for a bucket.
-    :param backup_keep: How long the backup keeps earlier states, in seconds.
+    :param backup_keep: How long the backup keeps earlier states, in seconds.  By default, that is
+        one day, and seven days for the last state of each day while there is room.
     :param backup_exclude: Patterns for the files that are not backed up, such as ``["*.part"]``.
         They are ``fnmatch`` patterns for the path in the vnode's folder, so ``*`` also matches
         ``/``.  A pattern that matches a folder applies to everything in it.
@@ -69,7 +69,7 @@ class FolderStorage:
         *,
         backup: str | os.PathLike[str] | None = None,
         backup_interval: float | timedelta | None = None,
-        backup_keep: float | timedelta = KEEP_SECONDS,
+        backup_keep: float | timedelta | None = None,
         backup_exclude: Iterable[str] = (),
         backup_independent: Iterable[str] = (),
     ) -> None:

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
+from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -27,7 +28,11 @@ from uring.client.named_rings.backups.child_process.manifests import (
     ManifestWriter,
     OwnedVnode,
 )
-from uring.client.named_rings.backups.child_process.pruning import BackupClock, Pruner
+from uring.client.named_rings.backups.child_process.pruning import (
+    BackupClock,
+    Pruner,
+    give_up_oldest_day,
+)
 from uring.client.named_rings.backups.child_process.scratch import (
     HEARTBEAT_SECONDS,
     Heartbeat,
@@ -75,9 +80,12 @@ from uring.core.recipes.rings import ring_command
 from uring.utils.system.descriptors import close_inherited
 from uring.utils.system.file_locks import find_lock_holder
 
+T = TypeVar("T")
 SCRATCH_NAME = "backup-scratch"
 """The folder in the worker's directory where copies wait until they are stored."""
 PARENT_CHECK_SECONDS = 0.2
+ROOM_SECONDS = 600.0
+"""How long a full backup without daily states is not searched for them again."""
 _ABSENT_NAME = ".absent"
 
 
@@ -92,7 +100,7 @@ class Copier:
         root: str,
         directory: str,
         backup: str,
-        keep: float,
+        keep: float | None,
         heartbeat: Heartbeat,
         on_last_resort: Callable[[str], None],
     ) -> None:
@@ -119,6 +127,7 @@ class Copier:
         self._progress_read_at = -math.inf
         self._progress_due_at = math.inf
         self._stored_number = 0
+        self._seeks_room_at = -math.inf
         self._doubts_deleting = True
         self._warning = ""
         """A fault that has not failed a pass.  The worker gets it with the next progress."""
@@ -133,14 +142,14 @@ class Copier:
                 case Open():
                     return self._open(request)
                 case Stage():
-                    return self._stage(request)
+                    return self._making_room(partial(self._stage, request))
                 case Publish():
                     assert staged is not None
                     return self._publish(staged)
                 case Flush():
                     return self._collect(list(self._publishing))
                 case StoreProgress():
-                    return self._store_progress(request)
+                    return self._making_room(partial(self._store_progress, request))
                 case Identify():
                     return self._downloader.identify()
                 case Download():
@@ -178,10 +187,10 @@ class Copier:
             self._progress = self._backup.read_progress()[0]
             self._progress_read_at = time.monotonic()
         if is_new:
-            if self._store.is_remote:  # in a folder, pruning may have to make room first
-                self._store.check_publishing()
-            self._id = self._backup.header.id
             self._clock = BackupClock(self._progress)
+            if self._store.is_remote:  # in a folder, pruning may have to make room first
+                self._making_room(self._store.check_publishing)
+            self._id = self._backup.header.id
             self._vnodes = {}
         self._clock.catch_up(self._progress)
         if is_new:  # another copy of this disk must find out before the first pass
@@ -320,12 +329,36 @@ class Copier:
 
     def _collect(self, vnodes: list[int]) -> Published:
         outcomes = dict.fromkeys(vnodes, "")
+        is_full = False
         for vnode in vnodes:
             try:
                 self._store.tasks.result(self._publishing.pop(vnode))
             except (BackupError, OSError) as error:
                 outcomes[vnode] = str(error) or repr(error)
+                is_full |= isinstance(error, BackupError) and error.is_full
+        if is_full:  # for the next round
+            with suppress(BackupError, OSError):
+                self._make_room()
         return Published(outcomes)
+
+    def _making_room(self, write: Callable[[], T]) -> T:
+        while True:
+            try:
+                return write()
+            except BackupError as error:
+                if not (error.is_full and self._make_room()):
+                    raise
+
+    def _make_room(self) -> bool:
+        if time.monotonic() < self._seeks_room_at:
+            return False
+        self._identity.check(self._backup)
+        self._sequence.check()
+        if not give_up_oldest_day(self._backup, self._clock):
+            self._seeks_room_at = time.monotonic() + ROOM_SECONDS
+            return False
+        self._warn("the backup is full, so its oldest daily states were deleted; add space")
+        return True
 
     def _warn(self, text: str) -> None:
         self._warning = self._warning or text
@@ -358,7 +391,14 @@ class Copier:
         number = self._sequence.advance(previous)
         lag = self._clock.lag()
         progress = Progress(
-            self._id, opening.worker, passes, opening.interval, time.time(), lag, number
+            self._id,
+            opening.worker,
+            passes,
+            opening.interval,
+            time.time(),
+            lag,
+            number,
+            keeps_days=self._keep is None,
         )
         self._backup.add_progress(progress, previous)
         self._stored_number = number
@@ -411,7 +451,7 @@ def main(parent: str, root: str, directory: str, backup: str, keep: str) -> None
             root,
             directory,
             backup,
-            float(keep),
+            None if keep == "None" else float(keep),
             _Heartbeat(worker.sendall),
             lambda path: worker.sendall(Locking(path).encode()),
         )

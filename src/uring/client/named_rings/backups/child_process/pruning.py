@@ -13,23 +13,29 @@ from __future__ import annotations
 import math
 import time
 from bisect import bisect_left
-from collections.abc import Collection, Container, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from uring.client.named_rings.backups.shared.format import (
+    BackupFolder,
     Listed,
     Owner,
     Progress,
     VnodeFolder,
     manifest_name,
 )
+from uring.client.named_rings.backups.shared.restoring import last_writer
 from uring.client.named_rings.errors import DamagedBackup
 
 TENURE_KEEP_SECONDS = 30 * 86_400
 """How long a tenure's last manifest stays at least, because the next may have begun by mistake."""
 NEWEST_KEPT = 5
+DAYS_KEPT = 7
+"""Without ``backup_keep``, states stay for a day, but each day's last one for this many."""
 _HOUR_SECONDS = 3600
+_DAY_SECONDS = 86_400
 RECENT_PERIODS = {60: 600, 600: _HOUR_SECONDS}
 """For how many seconds the last manifest of a period stays, by the period's length."""
 
@@ -57,10 +63,11 @@ class Pruner:
     :meth:`prune` can run in another thread, so the other methods only set flags.
     """
 
-    def __init__(self, folder: VnodeFolder, keep: float, clock: BackupClock) -> None:
+    def __init__(self, folder: VnodeFolder, keep: float | None, clock: BackupClock) -> None:
         self.retired: frozenset[int] = frozenset()
         self._folder = folder
-        self._keep = keep
+        self._keep = _DAY_SECONDS if keep is None else keep
+        self._days = DAYS_KEPT if keep is None else 0
         self._clock = clock
         self._due_at = -math.inf
         self._has_new_manifest = False
@@ -83,8 +90,11 @@ class Pruner:
         if number <= max(self._summaries, default=0):  # somebody has deleted manifests
             self.forget()
 
-    def prune(self) -> None:
-        """Raises BackupError or OSError, and FileNotFoundError if another pruning was faster."""
+    def prune(self, days_max: int = DAYS_KEPT) -> bool:
+        """Return whether ``days_max`` has cost any daily state.
+
+        Raises BackupError or OSError, and FileNotFoundError if another pruning was faster.
+        """
         folder = self._folder
         self._due_at = -math.inf
         self._has_new_manifest = False
@@ -93,12 +103,15 @@ class Pruner:
             self._summaries = {}
             self._swept = set()
         if not (newest := folder.list().newest):
-            return
+            return False
         folder.sync()  # the last child may have died before syncing its manifest
         listed, named = self._read_history(newest)
-        left = self._keeping_checked(dict(self._seconds_left()))
-        unexpired = {number: seconds for number, seconds in left.items() if seconds > 0}
-        protected = named if folder.store.has_late_writes else ()
+        unexpired = self._find_unexpired(min(days_max, self._days))
+        given_up: set[int] = set()
+        if days_max < self._days:
+            given_up = self._find_unexpired(self._days).keys() - unexpired.keys()
+        # A full bucket takes no manifest that would retire them, and their PUTs are a day old.
+        protected = set(named) - given_up if folder.store.has_late_writes else ()
         kept = [number for number in self._summaries if number in unexpired or number in protected]
         self.retired = frozenset(kept).difference(unexpired)
         gaps = list(pairwise([0, *kept]))
@@ -112,8 +125,9 @@ class Pruner:
             folder.delete(unused)
         self._swept = set(gaps)
         self._due_at = self._clock.now() + min(unexpired.values())
+        return bool(given_up)
 
-    def _read_history(self, newest: int) -> tuple[Listed, Container[int]]:
+    def _read_history(self, newest: int) -> tuple[Listed, Collection[int]]:
         """Summarize the manifests up to ``newest``, without the strays.
 
         Return the listing, and the predecessors that its last manifest names.
@@ -124,7 +138,7 @@ class Pruner:
         listed = folder.list()
         earlier = [number for number in listed.manifests if number < newest]
         summaries = [*folder.store.transfers.map(self._summary_of, earlier), last]
-        named: Container[int] = ()
+        named: Collection[int] = ()
         if last.names_predecessors:
             latest = folder.read_manifest(listed.newest)
             named = latest.predecessors or ()
@@ -141,7 +155,11 @@ class Pruner:
         self.forget()
         return FileNotFoundError()
 
-    def _seconds_left(self) -> Iterator[tuple[int, float]]:
+    def _find_unexpired(self, days: int) -> dict[int, float]:
+        left = self._keeping_checked(dict(self._seconds_left(days)))
+        return {number: seconds for number, seconds in left.items() if seconds > 0}
+
+    def _seconds_left(self, days: int) -> Iterator[tuple[int, float]]:
         """A manifest's age counts from its replacement, so that an idle vnode's state stays."""
         summaries = list(self._summaries.values())
         keep = self._keep
@@ -158,6 +176,8 @@ class Pruner:
             if summary.owned_since != later.owned_since:
                 lifetime = max(keep, TENURE_KEEP_SECONDS)
                 replaced_at = later.owned_since
+            elif summary.time // _DAY_SECONDS != later.time // _DAY_SECONDS:
+                lifetime = max(keep, days * _DAY_SECONDS)
             elif is_recent or summary.period != later.period or summary in valuable:
                 lifetime = keep
             else:
@@ -220,6 +240,24 @@ class Pruner:
 def _lifetime_within_hour(summary: _Summary, later: _Summary) -> float:
     ended = (each for each in RECENT_PERIODS if summary.time // each != later.time // each)
     return max((RECENT_PERIODS[each] for each in ended), default=0)
+
+
+def give_up_oldest_day(backup: BackupFolder, clock: BackupClock) -> bool:
+    """Make room in a full backup, and return False if no daily state is left.
+
+    All workers share the room, but the states of one with a ``backup_keep`` must stay.
+    """
+    workers = {each.worker for each in backup.read_progress()[0] if each.keeps_days}
+    folders = map(backup.vnode, range(backup.header.size if workers else 0))
+    pruners = [Pruner(each, None, clock) for each in folders if last_writer(each) in workers]
+    for days in reversed(range(1, DAYS_KEPT)):
+        has_deleted = False
+        for pruner in pruners:
+            with suppress(FileNotFoundError):  # its owner is pruning it
+                has_deleted |= pruner.prune(days)
+        if has_deleted:
+            return True
+    return False
 
 
 # -- the backup's clock ----------------------------------------------------------------------------

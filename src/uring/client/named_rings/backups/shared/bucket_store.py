@@ -579,7 +579,7 @@ def explain(error: Exception, location: str, permission: str) -> BucketError:
     cause = cause.replace("AWS_ENDPOINT_URL", endpoint_variable())
     reply = f" ({f'{status} {code}'.strip()})" if status else ""
     message = f"{shown(location)} cannot be used{reply}: {cause}"
-    return BucketError(message, status, code, is_temporary)
+    return BucketError(message, status, code, is_temporary, is_full=cause == _FULL)
 
 
 def _explain_missing_keys(text: str) -> str:

@@ -186,6 +186,8 @@ class Progress(Struct, frozen=True):
     lag: float = 0.0
     sequence: _Count = 0
     """See ``child_process/identity.py``.  Releases before 0.16.0 have none."""
+    keeps_days: bool = False
+    """Whether the worker has no ``backup_keep``, so that its daily states can make room."""
 
     @property
     def is_of_0_13(self) -> bool:

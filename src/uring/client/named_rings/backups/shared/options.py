@@ -94,7 +94,6 @@ def _find_mistake(pattern: str) -> str:
 INTERVAL_SECONDS = 10
 BUCKET_INTERVAL_SECONDS = 60
 """A bucket charges for each request."""
-KEEP_SECONDS = 86_400
 INTERVAL_SECONDS_MIN = 0.1
 INTERVAL_SECONDS_MAX = 7 * 86_400
 KEEP_SECONDS_MAX = 100 * 365 * 86_400
@@ -112,7 +111,7 @@ class BackupOptions(NamedTuple):
     root: str
     location: str
     interval: float
-    keep: float
+    keep: float | None
     patterns: Patterns = Patterns()
 
 
@@ -124,7 +123,8 @@ def check_backup_options(
         interval = check_seconds(
             "backup_interval", interval, INTERVAL_SECONDS_MIN, INTERVAL_SECONDS_MAX
         )
-    keep = check_seconds("backup_keep", keep, 0, KEEP_SECONDS_MAX)
+    if keep is not None:
+        keep = check_seconds("backup_keep", keep, 0, KEEP_SECONDS_MAX)
     if backup is None:
         return None
     if not isinstance(backup, str | os.PathLike):

@@ -590,14 +590,18 @@ SILENT_INTERVALS = 3
 def activity_of(backup: BackupFolder, progress: Collection[Progress]) -> str:
     """Return a text that changes in each round of each worker.  No clocks need to agree."""
     header = backup.header
-    parts = [header.id.encode(), header.cluster.encode(), *sorted(map(_without_number, progress))]
+    parts = [
+        header.id.encode(),
+        header.cluster.encode(),
+        *sorted(map(_without_new_fields, progress)),
+    ]
     return hashlib.sha256(b"".join(parts)).hexdigest()
 
 
-def _without_number(progress: Progress) -> bytes:
-    """A restore stores the hash for a worker, and either one can be of 0.15.1."""
+def _without_new_fields(progress: Progress) -> bytes:
+    """A restore stores the hash for a worker, and either one can lack these fields."""
     fields = asdict(progress)
-    del fields["sequence"]
+    del fields["sequence"], fields["keeps_days"]
     return seal(fields)
 
 
@@ -614,13 +618,13 @@ def silence_needed(
     }
     if len(set(waits.values())) > 1:  # otherwise, reading every vnode would change nothing
         vnodes = map(backup.vnode, range(backup.header.size))
-        writers = set(backup.store.tasks.map(_last_writer, vnodes))
+        writers = set(backup.store.tasks.map(last_writer, vnodes))
         if None not in writers:
             waits = {worker: wait for worker, wait in waits.items() if worker in writers}
     return max(waits.values(), default=SILENT_SECONDS)
 
 
-def _last_writer(folder: VnodeFolder) -> str | None:
+def last_writer(folder: VnodeFolder) -> str | None:
     """Return None if it could be anybody.
 
     The progress files cannot tell, because they lack incomplete passes, and clocks can differ.

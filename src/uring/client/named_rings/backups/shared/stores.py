@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol, TypeVar
 
-from uring.client.named_rings.errors import BackupError, Overtaken
+from uring.client.named_rings.errors import BackupError, Overtaken, VolumeFull
 from uring.client.named_rings.folders.files import shown
 from uring.core.recipes.rings import SIZE_MAX
 from uring.utils.system.durable_files import STAGED_SUFFIX, sync, sync_directory
@@ -274,7 +274,8 @@ def _writing_to(backup: str) -> Iterator[None]:
     except OSError as error:
         advice = _ADVICE.get(error.errno or 0, "check its volume")
         reason = error.strerror or error
-        raise BackupError(f"{shown(backup)} cannot be written: {reason}; {advice}") from error
+        kind = VolumeFull if advice == _FREE_SPACE else BackupError
+        raise kind(f"{shown(backup)} cannot be written: {reason}; {advice}") from error
 
 
 def _write_staged(folder: str, prefix: str, data: bytes) -> str:
