@@ -258,6 +258,18 @@ class RefusalTests(DirectoryTestCase):
             self.assertNotIn("b'", self.refused(copy))
             self.assertEqual(list((copy / "db").glob(pattern)), [])
 
+    def test_a_table_that_went_to_a_swapped_folder_can_be_copied_back(self):
+        directory = self.open()
+        write(directory.log, run(1, 5))
+        commit(directory.state, 5, {b"k": b"v"})
+        directory.close()
+        copy = self.crash()
+        table = max((copy / "db").glob("*.ldb"))
+        elsewhere = table.rename(copy.parent / table.name)
+        self.assertRegex(self.refused(copy), f"{table.name}.*was swapped.*restore a backup")
+        elsewhere.rename(table)
+        open_directory(copy, 1).close()
+
 
 class DamageTests(DirectoryTestCase):
     """One flipped bit anywhere: refused, or noticed when read, or of no effect; never a loss."""

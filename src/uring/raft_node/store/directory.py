@@ -293,11 +293,18 @@ def _explain(directory: Path, error: BaseException) -> DirectoryError:
     elif isinstance(error, NotADirectoryError | FileExistsError):
         why = f"is not a directory ({text}); name another data directory"
     elif isinstance(error, plyvel.Error | StoreDamaged):
+        swapped = ""
+        if "missing files" in text or "non-existent file" in text:
+            # LevelDB creates its files by name, even if the name now leads to another folder.
+            swapped = (
+                "  If this folder was swapped while the node was running, the missing file is in "
+                "db/ of the other folder: copy it here, and start again."
+            )
         # The list of members is in the damaged files.
         return DirectoryDamaged(
-            f"{directory}: is damaged ({text}); keep it for inspection.  If the cluster has other "
-            'members, see "A member that lost its disk" in docs/operations/members.md.  If this is '
-            "its only member, restore a backup"
+            f"{directory}: is damaged ({text}); keep it for inspection.{swapped}  If the cluster "
+            'has other members, see "A member that lost its disk" in docs/operations/members.md.  '
+            "If this is its only member, restore a backup"
         )
     else:
         why = f"cannot be used ({text}); repair the disk and start again"
