@@ -1,10 +1,12 @@
 """Without ``backup_keep``, each day's last state stays for a week, while there is room."""
 
+import shutil
+
 from tests.client.named_rings.backups.bucket_support import BucketTestCase, refusal
-from tests.client.named_rings.backups.support import DAY, HOUR, NO_SPACE, BackupTestCase
+from tests.client.named_rings.backups.support import DAY, HOUR, NO_SPACE, BackupTestCase, Machine
 from uring.client.named_rings.backups.shared import stores
 from uring.client.named_rings.backups.shared.options import backup_of
-from uring.client.named_rings.errors import BackupError
+from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.sync import FolderStorage
 
 QUOTA_EXCEEDED = refusal(400, "QuotaExceeded")
@@ -50,6 +52,18 @@ class FolderTests(DailyStates, BackupTestCase):
         self.fill_up(until=lambda: False)
         self.assert_fails(BackupError, "No space left", self.a.back_up, {"x": b"new"})
         self.assertEqual(self.manifests(), [16, 17, 18])
+
+    def test_an_overtaken_copy_of_a_disk_makes_no_room(self):
+        self.live_nine_days()
+        copy = Machine(self, "copy", token=1)
+        shutil.copytree(self.a.root.parent, copy.root.parent, dirs_exist_ok=True)
+        copy.owner, copy.opening, copy.keep = self.a.owner, self.a.opening, None
+        copy.restart()
+        copy.open()
+        before = self.manifests()
+        self.fill_up(until=lambda: False)
+        self.assertRaises(CopiedDisk, self.a.back_up, {"x": b"new"})
+        self.assertEqual(self.manifests(), before)
 
     def test_the_states_of_an_explicit_time_never_make_room(self):
         self.live_nine_days(backup_keep=5 * DAY)
