@@ -35,6 +35,11 @@ _FINDINGS = {
         "[Compare the members](../operations/emergencies.md#when-a-disk-is-wrong) before "
         "deleting anything.",
     ),
+    Kind.FOREIGN_WORKER: (
+        "A ring has refused a worker whose directory last joined another cluster. The ring keeps "
+        "serving.",
+        "[Dismiss or accept the worker](../operations/copies.md#a-worker-of-another-cluster).",
+    ),
     Kind.NO_QUORUM: (
         "Writes fail because a majority of the voters cannot reach each other.",
         "Start the voters that are down. If their data is lost, [recover the "

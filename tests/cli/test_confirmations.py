@@ -52,8 +52,8 @@ NEED_NOT_ASK = {
         "lock, elect, cron, run, up, init, schedules pause, schedules resume, schedules run, "
         "timers pause, timers remove-keys, timers resume, timers retry, timers trigger, "
         "lease grant, lease keep-alive, partitions drain, partitions end-wait, partitions pause, "
-        "partitions resize, partitions resume, partitions undrain, ring upgrade, members add, "
-        "members promote, members transfer, token add"
+        "partitions resize, partitions resume, partitions undrain, ring dismiss, ring upgrade, "
+        "members add, members promote, members transfer, token add"
     ),
     "the workers hand their data over": "ring add, ring commit, ring remove",
     "it sets the previous data aside": "restore",

@@ -153,7 +153,7 @@ class RecoveryTests(Commands):
         doubtful = {"vnode": 0, "copies": copies, "outcome": "copy", "choice": "a"}
         self.answer(Ring, "plan_recovery", [doubtful])
         output = self.named("recover", "--dry-run")
-        self.assertIn("a: served, generation 7, from the original ring\n", output)
+        self.assertIn("a: served, generation 7, from another ring of this name\n", output)
         self.assertIn("b: data of unknown age, found in its storage\n", output)
 
     def test_the_dry_run_does_not_advise_a_force_that_would_decide_nothing(self):

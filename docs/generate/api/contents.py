@@ -220,7 +220,7 @@ MEMBERS = {
     f"{SYNC}.Partition": "number count is_held token add_load stop_within key",
     f"{SYNC}.Ring": (
         "create join owner number size read_size wait abandon recover plan_recovery accept "
-        "kept_copies discard upgrade delete name"
+        "dismiss kept_copies discard upgrade delete name"
     ),
     f"{SYNC}.RingWorker": "serving leave has_left vnodes name",
     f"{SYNC}.VnodeStorage": "dump load drop",

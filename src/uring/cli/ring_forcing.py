@@ -6,9 +6,11 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from uring.cli import exit_codes
 from uring.cli.confirmation import confirm
+from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
-from uring.cli.ring_output import describe_vnodes
+from uring.cli.ring_output import describe_choices, describe_vnodes
 from uring.cli.ring_status import read_summary
 from uring.client.named_rings.ring import RETURN_SECONDS
 from uring.client.sync import Client
@@ -31,6 +33,10 @@ class _Replacement(NamedTuple):
 def review_forcing(client: Client, name: str, prefer: str | None, yes: bool) -> list[DoubtfulVnode]:
     """Return the plan of a forced recovery.  Exit if the user declines what it gives up."""
     plan = _read_plan(client, name, prefer)
+    if choices := describe_choices(name, plan):
+        if prefer is None:
+            raise Stop(exit_codes.CONFLICT, f"nothing was changed, because {choices}")
+        warn(f"{prefer} does not decide all vnodes: {choices}")
     for line in _describe_losses(plan, read_summary(client, name)) if plan else ():
         warn(line)
     # Even an empty plan is asked about, because a worker can return before the recovery.

@@ -234,12 +234,28 @@ def show_recovery_plan(
             show_text(f"  {line}")
     if doubtful and all(each["outcome"] == "unknown" for each in doubtful):
         show_text("nothing has changed; start or abandon the missing workers, and run this again")
+    elif prefer is None and (choices := describe_choices(name, doubtful)):
+        show_text(f"nothing has changed; {choices}")
     elif doubtful:
         preference = () if prefer is None else ("--prefer", prefer)
         command = ring_command("recover", name, "--force", *preference)
         show_text(f"nothing has changed; to go ahead, run: {command}")
     else:
         show_text(f"no vnode of the ring {name!r} is doubtful, so --force is not needed")
+
+
+def describe_choices(name: str, doubtful: Sequence[DoubtfulVnode]) -> str:
+    """Return how to decide the contested vnodes, or "" if there are none."""
+    contested = [each for each in doubtful if each["outcome"] == "contested"]
+    if not contested:
+        return ""
+    workers = sorted({copy["worker"] for each in contested for copy in each["copies"]})
+    return (
+        f"two rings of this name have had {describe_vnodes(each['vnode'] for each in contested)}, "
+        "as after a cluster was rebuilt, or with another cluster's disk.  There are copies on "
+        f"{', '.join(workers)}.  Start a worker that has the right data, and run: "
+        f"{ring_command('recover', name, '--force', '--prefer', 'WORKER')}"
+    )
 
 
 def describe_vnodes(numbers: Iterable[int]) -> str:
@@ -252,6 +268,8 @@ def _outcome(vnode: DoubtfulVnode) -> str:
         return f"--force would choose the copy on {vnode['choice']}"
     if vnode["outcome"] == "backup":
         return "--force would load it from the backup, as was ordered earlier"
+    if vnode["outcome"] == "contested":
+        return "--force would not choose between two rings of this name, unless --prefer does"
     if vnode["outcome"] == "empty":
         return "no worker has a copy, so --force would resume without data"
     return "undecided until the workers report their copies; all of them should be running"
@@ -262,7 +280,7 @@ def _describe_copy(copy: ReportedCopy) -> str:
     if copy["generation"] is not None:
         facts.append(f"generation {copy['generation']}")
     if copy["is_from_original_ring"]:
-        facts.append("from the original ring")
+        facts.append("from another ring of this name")
     if copy["status"] is not None:
         facts.append(f"listed as {copy['status']}")
     return f"{copy['worker']}: {', '.join(facts)}"

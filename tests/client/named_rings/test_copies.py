@@ -97,20 +97,21 @@ class HandoffTests(CopyScenario):
 
 @slow
 class RivalTests(CopyScenario):
-    def test_a_recovery_needs_force_and_keeps_the_losing_copies(self):
+    def test_a_recovery_needs_a_preference_and_keeps_the_losing_copies(self):
         self.start_rivals()
         self.assertFalse(self.result(self.ring.recover()))
         self.assertIn("'a'", self.state().record.cause)
         plan = self.result(self.ring.plan_recovery())
-        self.assertEqual([(it["choice"], len(it["copies"])) for it in plan], [("a", 2)] * SIZE)
-        self.assertTrue(self.result(self.ring.recover(force=True)))
+        self.assertEqual({(it["outcome"], len(it["copies"])) for it in plan}, {("contested", 2)})
+        self.assertFalse(self.result(self.ring.recover(force=True)))
+        self.assertTrue(self.result(self.ring.recover(force=True, prefer="a")))
         self.run_for(2.0)
         self.assertEqual((self.a.vnodes, self.stored(self.b)), (ALL, dict.fromkeys(ALL, (2,))))
         self.assertEqual(self.result(self.ring.kept_copies("b")).keys(), ALL)
 
     def test_an_operator_can_prefer_the_copies_that_have_lost(self):
         self.start_rivals()
-        self.result(self.ring.recover(force=True))
+        self.result(self.ring.recover(force=True, prefer="a"))
         self.assert_fails(ValueError, "force", self.ring.recover(prefer="b"))
         self.assertTrue(self.result(self.ring.recover(force=True, prefer="b")))
         self.until(lambda: self.b.vnodes == ALL)
@@ -118,7 +119,7 @@ class RivalTests(CopyScenario):
 
     def test_a_preview_shows_the_served_copies_that_a_preference_would_replace(self):
         self.start_rivals()
-        self.result(self.ring.recover(force=True))
+        self.result(self.ring.recover(force=True, prefer="a"))
         plan = self.result(self.ring.plan_recovery("b"))
         self.assertEqual([(it["choice"], len(it["copies"])) for it in plan], [("b", 2)] * SIZE)
         state = self.state()
@@ -126,7 +127,7 @@ class RivalTests(CopyScenario):
 
     def test_no_transfer_is_attempted_while_the_target_keeps_a_copy(self):
         self.start_rivals()
-        self.result(self.ring.recover(force=True))
+        self.result(self.ring.recover(force=True, prefer="a"))
         self.run_for(2.0)
         self.assertEqual(self.logged("in the way"), [])
         (summary,) = self.result(self.operator.client.all_rings())
@@ -134,7 +135,7 @@ class RivalTests(CopyScenario):
 
     def test_a_returning_worker_keeps_a_discarded_copy_while_its_owner_is_down(self):
         self.start_rivals()
-        self.result(self.ring.recover(force=True))
+        self.result(self.ring.recover(force=True, prefer="a"))
         self.exit(self.b)
         self.result(self.ring.discard("b", self.result(self.ring.kept_copies("b"))))
         self.run_for(1.0)
@@ -148,7 +149,7 @@ class RivalTests(CopyScenario):
 
     def test_abandoning_the_winner_deletes_no_kept_copy(self):
         self.start_rivals()
-        self.result(self.ring.recover(force=True))
+        self.result(self.ring.recover(force=True, prefer="a"))
         self.exit(self.a)
         self.result(self.ring.abandon("a"))
         self.run_for(2 * TTL)
@@ -156,7 +157,7 @@ class RivalTests(CopyScenario):
 
     def test_discard_deletes_only_the_named_copies_of_served_vnodes(self):
         self.start_rivals()
-        self.result(self.ring.recover(force=True))
+        self.result(self.ring.recover(force=True, prefer="a"))
         kept = self.result(self.ring.kept_copies("b"))
         self.assertEqual(self.result(self.ring.discard("b", {0: kept[0], 1: "0" * 16})), [1])
         self.until(lambda: 0 not in self.stored(self.b))
@@ -495,23 +496,23 @@ class UnexpectedUpgradeTests(CopyScenario):
 
     def test_a_forced_recovery_keeps_them(self):
         self.enter(self.c)
-        self.assertTrue(self.result(self.ring.recover(force=True)))
+        self.assertTrue(self.result(self.ring.recover(force=True, prefer="a")))
         self.assert_kept()
 
     def test_their_worker_keeps_them_if_it_has_missed_the_recovery(self):
-        self.assertTrue(self.result(self.ring.recover(force=True)))
+        self.assertTrue(self.result(self.ring.recover(force=True, prefer="a")))
         self.enter(self.c)
         self.assert_kept()
 
     def test_an_operator_can_prefer_them(self):
         self.enter(self.c)
-        self.result(self.ring.recover(force=True))
+        self.result(self.ring.recover(force=True, prefer="a"))
         self.assertTrue(self.result(self.ring.recover(force=True, prefer="c")))
         self.assertEqual(self.result(self.ring.kept_copies("a")).keys(), self.last_copies.keys())
 
     def test_an_operator_can_discard_them(self):
         self.enter(self.c)
-        self.result(self.ring.recover(force=True))
+        self.result(self.ring.recover(force=True, prefer="a"))
         self.assert_kept()
         self.result(self.ring.discard("c", self.result(self.ring.kept_copies("c"))))
         self.until(lambda: (2,) not in self.stored(self.c).values())

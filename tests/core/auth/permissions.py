@@ -168,6 +168,7 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("POST", "/rings/users/abandon", {"worker": "w"}, ADMIN, False),
     ("POST", "/rings/users/recover", {}, ADMIN, False),
     ("POST", "/rings/users/accept", {"worker": "w", "id": "0" * 16}, ADMIN, False),
+    ("POST", "/rings/users/dismiss", {"worker": "w", "id": "0" * 16}, ADMIN, False),
     ("POST", "/rings/users/discard", {"worker": "w"}, ADMIN, False),
     ("POST", "/rings/users/load", RING_BACKUP, ADMIN, False),
     (

@@ -43,8 +43,8 @@ def certain_owner(copy_states, vnode=SUSPENDED, lists_copies=True):
     return winner and winner.name
 
 
-def likely_owner(copy_states, ring_id, vnode=SUSPENDED, prefer=None):
-    return recovery.likely_owner(vnode, by_member(copy_states), ring_id, prefer).name
+def likely_owner(copy_states, vnode=SUSPENDED, prefer=None):
+    return recovery.likely_owner(vnode, by_member(copy_states), recovery.Preference(prefer)).name
 
 
 class FoundChoiceTests(SynchronousTestCase):
@@ -55,13 +55,13 @@ class FoundChoiceTests(SynchronousTestCase):
             copy_states = {"a": self.FOUND, "b": CopyState(kind, FIRST)}
             loser = Copy(1, "kept", copy_states["b"].copy_id, has_lost=True)
             vnode = Vnode(FIRST, "suspended", copies=(loser,), last_owner=0)
-            self.assertEqual(likely_owner(copy_states, 1, vnode), "b")
-            self.assertEqual(likely_owner(copy_states, 1, vnode, prefer="a"), "a")
+            self.assertEqual(likely_owner(copy_states, vnode), "b")
+            self.assertEqual(likely_owner(copy_states, vnode, prefer="a"), "a")
 
     def test_a_worker_that_has_dropped_the_vnode_loses_unless_it_was_the_last_owner(self):
         copy_states = {"a": CopyState("dropped", FIRST, found="2"), "b": self.FOUND}
-        self.assertEqual(likely_owner(copy_states, 1), "b")
-        self.assertEqual(likely_owner(copy_states, 1, Vnode(FIRST, "suspended", last_owner=0)), "a")
+        self.assertEqual(likely_owner(copy_states), "b")
+        self.assertEqual(likely_owner(copy_states, Vnode(FIRST, "suspended", last_owner=0)), "a")
 
     def test_found_data_is_never_certain_and_casts_doubt_only_on_a_copy_sent_there(self):
         self.assertIsNone(certain_owner({"a": self.FOUND}))
@@ -104,7 +104,7 @@ class ChoiceTests(SynchronousTestCase):
             "c": NONE,
         }
         self.assertIsNone(certain_owner(copy_states, lists_copies=False))
-        self.assertEqual(likely_owner(copy_states, 1), "a")
+        self.assertEqual(likely_owner(copy_states), "a")
 
     def test_a_held_copy_of_an_earlier_generation_is_a_rival_even_before_the_upgrade(self):
         self.assertFalse(
@@ -130,22 +130,18 @@ class ChoiceTests(SynchronousTestCase):
         vnode = Vnode(FIRST, "suspended", copies=(Copy(0, "kept", copy_states["a"].copy_id, True),))
         self.assertIsNone(certain_owner({"a": copy_states["a"]}, vnode))
         self.assertEqual(
-            (certain_owner(copy_states, vnode), likely_owner(copy_states, 1, vnode)), ("b", "b")
+            (certain_owner(copy_states, vnode), likely_owner(copy_states, vnode)), ("b", "b")
         )
-        self.assertEqual(likely_owner(copy_states, 1, vnode, prefer="a"), "a")
+        self.assertEqual(likely_owner(copy_states, vnode, prefer="a"), "a")
 
     def test_force_chooses_the_newer_copy_of_an_accepted_disk(self):
         copy_states = {"a": CopyState("held", FIRST + 1), "b": CopyState("held", FIRST)}
         vnode = Vnode(FIRST, "suspended", copies=(Copy(0, "kept", copy_states["a"].copy_id),))
-        self.assertEqual(likely_owner(copy_states, 1, vnode), "a")
+        self.assertEqual(likely_owner(copy_states, vnode), "a")
 
     def test_two_held_copies_are_decided_only_by_force(self):
         copy_states = {"a": CopyState("held", FIRST), "b": CopyState("held", FIRST + 1)}
-        self.assertEqual((certain_owner(copy_states), likely_owner(copy_states, 1)), (None, "b"))
-
-    def test_force_prefers_the_copy_from_before_the_ring_was_created_again(self):
-        copy_states = {"a": CopyState("held", FIRST), "b": CopyState("held", OTHER_RING + 3)}
-        self.assertEqual(likely_owner(copy_states, 2), "a")
+        self.assertEqual((certain_owner(copy_states), likely_owner(copy_states)), (None, "b"))
 
     def test_a_sent_copy_wins_only_if_its_receiver_has_not_gone_further(self):
         for theirs, winner in (

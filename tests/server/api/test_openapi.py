@@ -186,6 +186,9 @@ CASES: dict[tuple[str, str], list[Case]] = {
         case(404, "/rings/none/cancel-rollback", {"vnode": 0, "token": 1})
     ],
     ("post", "/rings/{name}/start-empty"): [case(404, "/rings/none/start-empty", {"vnodes": [0]})],
+    ("post", "/rings/{name}/dismiss"): [
+        case(404, "/rings/none/dismiss", {"worker": "w", "id": "0" * 16})
+    ],
     ("post", "/rings/{name}/accept"): [
         case(404, "/rings/none/accept", {"worker": "w", "id": "0" * 16})
     ],

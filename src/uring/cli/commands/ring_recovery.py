@@ -70,7 +70,8 @@ from uring.errors import NotFound
 @click.option(
     "--prefer",
     metavar="WORKER",
-    help="With --force or --dry-run, choose this worker's copies, even if they have lost before.",
+    help="With --force or --dry-run, choose this worker's copies, even if they have lost before.  "
+    "--force needs it to choose between two rings of this name.",
 )
 @click.option(
     "--dry-run",
@@ -187,22 +188,39 @@ def _parse_id(text: str) -> str:
 def accept(
     client: Client, settings: Settings, name: str, worker: str, directory_id: str, yes: bool
 ) -> None:
-    """Let WORKER join once with a restored backup, and an outdated or new directory.
+    """Let WORKER join once with an outdated or new directory, or one from another cluster.
 
     This gives up the writes that the disk lacks, so the command asks first.  Take the ID from the
     error with which the worker was refused.  With a new directory, its vnodes then wait for
-    `uring ring recover --force`.
+    `uring ring recover --force`.  With one from another cluster, all vnodes do.
     """
-    if any(it["alive"] and it["name"] == worker for it in read_summary(client, name)["workers"]):
+    summary = read_summary(client, name)
+    if any(it["alive"] and it["name"] == worker for it in summary["workers"]):
         warn(
             f"{worker} is running, and this directory lacks its writes.  To cancel an "
             "acceptance, restart the running worker"
         )
     if not yes:
         action = f"let {worker} join with this directory, and give up the writes that it lacks"
+        if any(each["id"] == directory_id for each in summary.get("foreign", ())):
+            action = f"let {worker} join with another cluster's data, which suspends the ring"
         confirm(action, "nothing was changed")
     client.ring(name).accept(worker, directory_id)
     text = f"{worker} can now join once with the directory that has this ID; start it again"
+    show(settings, {"ring": name, "worker": worker, "id": directory_id}, text)
+
+
+@click.command()
+@click.argument("worker")
+@click.argument("directory_id", type=Parsed("id", _parse_id), metavar="ID")
+@with_named_ring
+def dismiss(client: Client, settings: Settings, name: str, worker: str, directory_id: str) -> None:
+    """End the report that WORKER has tried to join with a directory from another cluster.
+
+    The ring keeps refusing that directory, unless you accept it.  Take the ID from `uring doctor`.
+    """
+    client.ring(name).dismiss(worker, directory_id)
+    text = f"this directory of {worker} stays refused, and is no longer reported"
     show(settings, {"ring": name, "worker": worker, "id": directory_id}, text)
 
 
@@ -387,4 +405,4 @@ def _abandon_in_default_ring(client: Client, node: str, yes: bool) -> int:
     return taken
 
 
-COMMANDS = (abandon, recover, accept, discard, upgrade, delete)
+COMMANDS = (abandon, recover, accept, dismiss, discard, upgrade, delete)

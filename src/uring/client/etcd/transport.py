@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from copy import copy
 from functools import partial
 from typing import Any
@@ -62,6 +62,11 @@ class EtcdTransport(failover.Transport):
         self._own: set[Conversation] = set()
         """The dedicated engine sessions created by :meth:`open_websocket`."""
         self._is_closed = False
+        self._address = address
+
+    @property
+    def cluster_endpoints(self) -> Sequence[str]:
+        return self._address.endpoints
 
     def ask_once(
         self, request: Sendable, limits: failover.Limits, read_stamp: Sendable

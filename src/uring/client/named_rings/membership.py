@@ -11,6 +11,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
+from msgspec.structs import replace
+
 from uring.client.errors import field
 from uring.client.leases.renewal import HeldLease
 from uring.client.named_rings.copies import DataSearch, Reconciler
@@ -24,10 +26,12 @@ from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.locks import new_lease_id
 from uring.core.recipes.problems import STUCK_HANDOFF
 from uring.core.recipes.rings import (
+    ENDPOINT_MAX,
     FORMAT,
     FORMAT_NEEDED,
     ID_BYTES,
     CopyState,
+    JoinAttempt,
     RingState,
     compress,
     has_had_owner,
@@ -409,7 +413,7 @@ class Joining:
         if self._sends_ids(state):
             await self._draw_id(lease)
             copy_states = compress(first_copy_states or stored_state.copy_states)
-            fields = {"attempt": stored_state.joins.current, "marks": copy_states}
+            fields = {"attempt": self._attempt(), "marks": copy_states}
         reply = await resources.calls.change(
             "JoinRing",
             worker=resources.name,
@@ -430,6 +434,18 @@ class Joining:
         if "refusal" in reply:
             raise JoinRefused(field(reply, "refusal"))
         return bytes.fromhex(field(reply, "secret"))
+
+    def _endpoints(self) -> tuple[str, ...]:
+        """Return the client's endpoints in a form that turning TLS on does not change."""
+        endpoints = self._resources.context.transport.cluster_endpoints
+        return tuple(each.rpartition("/")[2].lower()[:ENDPOINT_MAX] for each in endpoints)
+
+    def _attempt(self) -> JoinAttempt:
+        attempt = self._stored_state.joins.current
+        previous = self._stored_state.endpoints
+        if previous and set(previous).isdisjoint(self._endpoints()):
+            return replace(attempt, last_endpoint=previous[0])
+        return attempt
 
     def _sends_ids(self, state: RingState | None) -> bool:
         is_upgraded = self._stored_state.joins.count > 0
@@ -485,6 +501,7 @@ class Joining:
         """Store the ring's origin and this join before any copy state, to recognize other rings."""
         stored_state = self._stored_state
         stored_state.remember(state)
+        stored_state.set_endpoints(self._endpoints())
         stored_state.set_copy_states(dict(enumerate(first_copy_states)))
         last = state.members[self._resources.name].last_join
         if self._attempted is lease:

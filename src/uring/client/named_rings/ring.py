@@ -260,6 +260,8 @@ class Ring:
         :param force: Also resume the vnodes whose newest copy is uncertain or lost.  This can give
             up acknowledged writes, but the losing copies are kept.  It cancels open rollbacks.
         :param prefer: With ``force``, the worker whose copies win, even if they have lost before.
+            A vnode for which two rings of this name compete stays suspended without it.  The ring
+            from which this worker's copies come then wins.
         """
         fields: dict[str, object] = {"force": check_flag("force", force)}
         if prefer is not None:
@@ -298,7 +300,8 @@ class Ring:
 
         Each dictionary has the ``vnode``, its ``copies``, and the ``outcome``.  That is "copy" if
         the worker ``choice`` wins, "empty" if nobody has a copy, "backup" if it is loaded as
-        ordered earlier, or "unknown" if a worker that may have one is down.
+        ordered earlier, "contested" if it needs ``prefer``, or "unknown" if a worker that may have
+        one is down.
         """
         fields = {} if prefer is None else {"prefer": check_worker_name(prefer)}
         state = await self._require_format()
@@ -332,11 +335,20 @@ class Ring:
         """Let a worker join once with a restored backup, **giving up its later writes**.
 
         ``directory_id`` is in the error with which the ring has refused its outdated or new
-        directory.  With a new one, its vnodes then wait for ``recover(force=True)``.
+        directory.  With a new one, its vnodes then wait for ``recover(force=True)``.  With one from
+        another cluster, all vnodes do.
         """
         fields = {"worker": check_worker_name(worker), "id": check_text("the ID", directory_id)}
         await self._require_format()
         await self._calls.change("AcceptDirectory", **fields)
+
+    async def dismiss(self, worker: str, directory_id: str) -> None:
+        """End the report of a directory from another cluster.  The ring keeps refusing it.
+
+        Raises NotFound unless the ring has refused a directory with this ID for that reason.
+        """
+        fields = {"worker": check_worker_name(worker), "id": check_text("the ID", directory_id)}
+        await self._calls.change("DismissDirectory", **fields)
 
     async def kept_copies(self, worker: str) -> dict[int, str]:
         """Return the ID of each copy that a worker keeps but does not serve, by vnode."""

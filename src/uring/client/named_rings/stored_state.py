@@ -72,6 +72,7 @@ class _Content(msgspec.Struct, frozen=True):
     copy_states: tuple[tuple[RunLength, CopyState], ...] = msgspec.field(name="marks")
     joins: JoinIds = JoinIds()
     is_paired: bool = False
+    endpoints: tuple[str, ...] = ()
 
 
 class StoredState:
@@ -89,6 +90,8 @@ class StoredState:
         self.joins = JoinIds()
         self.is_paired = False
         """Whether the storage has recorded :attr:`instance`.  Releases up to 0.16.0 erase this."""
+        self.endpoints: tuple[str, ...] = ()
+        """Those of the last join.  Releases up to 0.19.1 record none, and erase these."""
         self._runtime = runtime
         self._path = path
         self._ring = ring
@@ -178,6 +181,7 @@ class StoredState:
         self.copy_states = expand(content.copy_states)
         self.joins = content.joins
         self.is_paired = content.is_paired
+        self.endpoints = content.endpoints
 
     def remember(self, state: RingState) -> None:
         """Note a state of the ring.  A newer revision alone is saved only with the next change."""
@@ -191,6 +195,11 @@ class StoredState:
     def set_joins(self, joins: JoinIds) -> None:
         if joins != self.joins:
             self.joins = joins
+            self._changes += 1
+
+    def set_endpoints(self, endpoints: tuple[str, ...]) -> None:
+        if endpoints != self.endpoints:
+            self.endpoints = endpoints
             self._changes += 1
 
     def set_paired(self, is_paired: bool) -> None:
@@ -243,7 +252,13 @@ class StoredState:
             file_format = _FORMAT_WITH_FOUND
         identity = self._ring, self._worker, self.instance
         content = _Content(
-            file_format, *identity, self.memory, copy_states, self.joins, self.is_paired
+            file_format,
+            *identity,
+            self.memory,
+            copy_states,
+            self.joins,
+            self.is_paired,
+            self.endpoints,
         )
         memory_bytes = len(msgspec.json.encode(self.memory))
         reserve = memory_bytes + _GROWTH_BYTES + _COPY_STATE_BYTES * len(self.copy_states)

@@ -882,6 +882,8 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
         :param force: Also resume the vnodes whose newest copy is uncertain or lost.  This can give
             up acknowledged writes, but the losing copies are kept.  It cancels open rollbacks.
         :param prefer: With ``force``, the worker whose copies win, even if they have lost before.
+            A vnode for which two rings of this name compete stays suspended without it.  The ring
+            from which this worker's copies come then wins.
         """
         return self._wait(self._core.recover, force, prefer=prefer)
 
@@ -890,7 +892,8 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
 
         Each dictionary has the ``vnode``, its ``copies``, and the ``outcome``.  That is "copy" if
         the worker ``choice`` wins, "empty" if nobody has a copy, "backup" if it is loaded as
-        ordered earlier, or "unknown" if a worker that may have one is down.
+        ordered earlier, "contested" if it needs ``prefer``, or "unknown" if a worker that may have
+        one is down.
         """
         return self._wait(self._core.plan_recovery, prefer)
 
@@ -898,9 +901,17 @@ class Ring(Facade, core="uring.client.named_rings.ring.Ring"):
         """Let a worker join once with a restored backup, **giving up its later writes**.
 
         ``directory_id`` is in the error with which the ring has refused its outdated or new
-        directory.  With a new one, its vnodes then wait for ``recover(force=True)``.
+        directory.  With a new one, its vnodes then wait for ``recover(force=True)``.  With one from
+        another cluster, all vnodes do.
         """
         self._wait(self._core.accept, worker, directory_id)
+
+    def dismiss(self, worker: str, directory_id: str) -> None:
+        """End the report of a directory from another cluster.  The ring keeps refusing it.
+
+        Raises NotFound unless the ring has refused a directory with this ID for that reason.
+        """
+        self._wait(self._core.dismiss, worker, directory_id)
 
     def kept_copies(self, worker: str) -> dict[int, str]:
         """Return the ID of each copy that a worker keeps but does not serve, by vnode."""

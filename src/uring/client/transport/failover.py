@@ -179,6 +179,11 @@ class Transport(ABC):
     def endpoint(self) -> str:
         return self.endpoints[self._current]
 
+    @property
+    def cluster_endpoints(self) -> Sequence[str]:
+        """All endpoints of the cluster, even if something else chooses among them."""
+        return self.endpoints
+
     def in_order(self) -> list[str]:
         """Return the endpoints in the order in which they will be tried."""
         return self.endpoints[self._current :] + self.endpoints[: self._current]

@@ -44,6 +44,7 @@ ROUTES = {
     "AbandonWorker": "POST /rings/:ring/abandon",
     "RecoverRing": "POST /rings/:ring/recover",
     "AcceptDirectory": "POST /rings/:ring/accept",
+    "DismissDirectory": "POST /rings/:ring/dismiss",
     "LoadVnodes": "POST /rings/:ring/load",
     "RollBackVnode": "POST /rings/:ring/rollback",
     "CancelRollback": "POST /rings/:ring/cancel-rollback",

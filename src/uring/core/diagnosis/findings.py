@@ -27,6 +27,7 @@ class Kind(StrEnum):
     PORT_TAKEN = "port taken"
     WRONG_CLUSTER = "wrong cluster"
     WRONG_DISK = "wrong disk"
+    FOREIGN_WORKER = "worker of another cluster"
     NO_QUORUM = "no quorum"
     NO_LEADER = "no leader"
     WIPED = "wiped member"

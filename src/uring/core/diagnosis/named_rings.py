@@ -25,6 +25,7 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(Kind.NOT_CHECKED, subject, ring["error"], next=[advice])
     if ring["suspended"]:
         yield _suspended(ring)
+    yield from _check_foreign_directories(ring)
     yield from _check_workers(ring)
     yield from check_orders(ring)
     yield from _check_handoffs(ring)
@@ -51,6 +52,23 @@ def ring_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
             f"ring {ring['name']!r}",
             "it is not upgraded, so a restore or an outdated disk can still make it lose data",
             next=[f"{ring_command('upgrade', ring['name'])}  # after upgrading nodes and workers"],
+        )
+
+
+def _check_foreign_directories(ring: Mapping[str, Any]) -> Iterator[Finding]:
+    for each in ring.get("foreign", ()):
+        arguments = ring["name"], each["worker"], each["id"]
+        accept = f"{ring_command('accept', *arguments)}  # only if this cluster replaces that one"
+        yield Finding(
+            Kind.FOREIGN_WORKER,
+            ring_worker_subject(ring["name"], each["worker"]),
+            f"was refused, because its directory comes from another cluster, at {each['endpoint']}",
+            ["if this cluster replaces that one, the ring is serving without the worker's data"],
+            [
+                "start it with that cluster's endpoints, or with its own data and directory",
+                f"{ring_command('dismiss', *arguments)}  # ends this report",
+                "it is accepted, so it joins if you start it here" if each["accepted"] else accept,
+            ],
         )
 
 
@@ -153,7 +171,7 @@ def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
     if (ring.get("cause") or "").endswith(FROM_ANOTHER_RING):
         yield (
             "if that worker has another cluster's disk, first stop it, and start it with its own "
-            "data and directory.  A recovery would serve that disk's files, and back them up"
+            "data and directory.  Then prefer a worker that has this cluster's data"
         )
     if disputed < ring["suspended"]:
         yield ring_command("recover", ring["name"])

@@ -53,6 +53,7 @@ class Draft:
         self.lost = record.lost
         self.superseded = record.superseded
         self.rolled_back = record.rolled_back
+        self.foreign = record.foreign
         self.deleted = deleted
         """The creations of deleted rings of this name, whose directories must not join."""
         self.is_deleted = False
@@ -81,6 +82,7 @@ class Draft:
             self.lost,
             self.superseded,
             self.rolled_back,
+            self.foreign,
         )
 
     @property

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from attrs import frozen
 from msgspec.structs import replace
 
+from uring.core.named_rings import foreign
 from uring.core.named_rings.changes import check_definition
 from uring.core.named_rings.draft import Draft
 from uring.core.recipes.rings import (
@@ -52,14 +53,21 @@ class JoinRequest:
     """All of its copy states, if it has sent an ``attempt``.  A new directory may have none."""
 
 
-def join(draft: Draft, request: JoinRequest) -> None:
-    """Admit a worker.  A running one repeats its join once after the ring's upgrade."""
+def join(draft: Draft, request: JoinRequest) -> str:
+    """Admit a worker.  A running one repeats its join once after the ring's upgrade.
+
+    Return the refusal of a foreign directory, or "".  Unlike the others, it changes the draft.
+    """
     name = request.name
     memory = request.memory
     is_running = draft.state.has_lease(name, request.process.lease)
     if is_running and not _is_unrecorded(draft, request):
-        return
+        return ""
     _check_directory(draft, request)
+    if memory is not None and request.attempt is not None:
+        refusal = foreign.refuse(draft, name, request.instance, memory, request.attempt)
+        if refusal:
+            return refusal
     _choose_format(draft, request)
     is_accepted = _is_accepted(draft, request)
     if not is_accepted:
@@ -84,6 +92,7 @@ def join(draft: Draft, request: JoinRequest) -> None:
     # The recovery places the vnodes once it knows where they are, so that none moves needlessly.
     if not (is_running or (is_foreign and draft.suspended())):
         draft.place()
+    return ""
 
 
 def accept(draft: Draft, name: str, directory_id: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Literal, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 import msgspec
 from msgspec.structs import replace
@@ -32,6 +32,14 @@ CopyStates: TypeAlias = Mapping[Member, CopyState]
 _REPORT = msgspec.msgpack.Decoder(list[tuple[int, CopyState]])
 _FRESHNESS = {"received": 0, "sent": 1, "held": 2}
 """Orders the copies of one generation.  A sender may have served the vnode after a transfer."""
+
+
+class Preference(NamedTuple):
+    """The worker that an operator prefers."""
+
+    worker: str | None = None
+    lineage: int | None = None
+    """The ring from which all of its copies come, so that the other vnodes follow that ring too."""
 
 
 def report(
@@ -74,6 +82,7 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
 
     With ``force``, also decide the doubtful vnodes, and those whose owners lack their data.  The
     worker ``prefer`` then wins wherever it has a served or found copy, even one that has lost.
+    Without it, a vnode for which two rings of this name compete stays suspended.
     Nothing is decided until all previous leases have ended, and all running workers have reported.
     """
     if force:
@@ -86,6 +95,7 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
     if not suspended or draft.state.is_waiting or not has_all_reports:
         return
     reports = _decode_reports(draft)
+    preference = _preference(reports, prefer)
     has_provisional = False
     for number in suspended:
         copy_states = {member: each[number] for member, each in reports.items()}
@@ -95,7 +105,7 @@ def recover(draft: Draft, force: bool, prefer: str | None = None) -> None:
         elif force and any(copy_state.found == PROVISIONAL for copy_state in copy_states.values()):
             has_provisional = True
         elif force and _can_force(draft, copy_states):
-            _force(draft, number, copy_states, prefer)
+            _force(draft, number, copy_states, preference)
     draft.place()
     if has_provisional and not draft.keeps_found:
         start_survey(draft, keeps_found=True)
@@ -175,21 +185,27 @@ def preview(draft: Draft, prefer: str | None) -> list[DoubtfulVnode]:
     for member, reported in reports.items():  # the recovery's own survey would list them
         keep_found(draft, member.slot, _found_ids(reported))
     _reopen_doubts(draft, prefer)
+    preference = _preference(reports, prefer)
     doubtful: list[DoubtfulVnode] = []
     for number in draft.suspended():
         vnode = draft.vnodes[number]
         copy_states = {it: each[number] for it, each in reports.items()}
         if certain_owner(vnode, copy_states, draft.lists_copies):
             continue
-        can_force = _can_force(draft, copy_states)
-        winner = likely_owner(vnode, copy_states, draft.id, prefer) if can_force else None
-        without_copy: Literal["backup", "empty"] = "backup" if vnode.order else "empty"
+        winner = likely_owner(vnode, copy_states, preference)
+        outcome: Literal["copy", "empty", "backup", "unknown", "contested"] = "copy"
+        if not _can_force(draft, copy_states):
+            outcome = "unknown"
+        elif winner is None:
+            outcome = "backup" if vnode.order else "empty"
+        elif _is_contested(vnode, copy_states, winner, preference):
+            outcome = "contested"
         doubtful.append(
             {
                 "vnode": number,
                 "copies": _describe_copies(draft, vnode, copy_states),
-                "outcome": "copy" if winner else without_copy if can_force else "unknown",
-                "choice": None if winner is None else winner.name,
+                "outcome": outcome,
+                "choice": winner.name if winner and outcome == "copy" else None,
             }
         )
     return doubtful
@@ -324,22 +340,51 @@ def _can_force(draft: Draft, copy_states: CopyStates) -> bool:
     return is_complete or any(copy_state.kind == "held" for copy_state in copy_states.values())
 
 
-def likely_owner(
-    vnode: Vnode, copy_states: CopyStates, ring_id: int, prefer: str | None
-) -> Member | None:
+def _preference(reports: Mapping[Member, Sequence[CopyState]], prefer: str | None) -> Preference:
+    reported = next((each for member, each in reports.items() if member.name == prefer), ())
+    lineages = {lineage(each.generation) for each in reported if each.is_copy}
+    return Preference(prefer, lineages.pop() if len(lineages) == 1 else None)
+
+
+def _has_lost(vnode: Vnode, member: Member, copy_state: CopyState) -> bool:
+    listed = vnode.copy_of(member.slot)
+    return listed is not None and listed.id == copy_state.copy_id and listed.has_lost
+
+
+def _is_contested(
+    vnode: Vnode, copy_states: CopyStates, winner: Member, preference: Preference
+) -> bool:
+    """Return whether another ring of this name has data that no operator has decided against.
+
+    Either ring can be the right one: a worker can bring the data of a lost cluster, or of staging.
+    """
+    best = copy_states[winner]
+    chosen = lineage(best.generation)
+    if not best.is_copy or winner.name == preference.worker or chosen == preference.lineage:
+        return False
+    rivals = {
+        lineage(copy_state.generation)
+        for member, copy_state in copy_states.items()
+        if copy_state.is_copy and not _has_lost(vnode, member, copy_state)
+    }
+    if vnode.last_owner != NOBODY:  # it may be down, or another disk may have taken its name
+        rivals.add(lineage(vnode.generation))
+    return bool(rivals - {chosen})
+
+
+def likely_owner(vnode: Vnode, copy_states: CopyStates, preference: Preference) -> Member | None:
     """Return the worker with the best copy, or None if nobody has one."""
 
     def rank(member: Member) -> tuple[int, ...]:
         copy_state = copy_states[member]
-        listed = vnode.copy_of(member.slot)
         return (
-            member.name == prefer and copy_state.may_be_last,
+            member.name == preference.worker and copy_state.may_be_last,
             copy_state.is_copy,
-            listed is None or listed.id != copy_state.copy_id or not listed.has_lost,
+            not _has_lost(vnode, member, copy_state),
             *(
                 _rank_found(vnode, member, copy_state)
                 if copy_state.found
-                else _rank_known(copy_state, ring_id)
+                else _rank_known(copy_state, preference)
             ),
         )
 
@@ -348,18 +393,17 @@ def likely_owner(
         is_overruled = vnode.order is not None and (
             _predates_order(vnode, copy_state) or _is_set_aside(vnode, member, copy_state)
         )
-        return copy_state.has_data and (member.name == prefer or not is_overruled)
+        return copy_state.has_data and (member.name == preference.worker or not is_overruled)
 
     return max(filter(is_candidate, copy_states), key=rank, default=None)
 
 
-def _rank_known(copy_state: CopyState, ring_id: int) -> tuple[int, ...]:
+def _rank_known(copy_state: CopyState, preference: Preference) -> tuple[int, ...]:
     return (
-        # A copy from an earlier creation of the ring wins, because its rival started out empty.
-        lineage(copy_state.generation) != ring_id,
+        lineage(copy_state.generation) == preference.lineage,
         copy_state.generation,
         _FRESHNESS[copy_state.kind],
-        # Likewise, a copy that came from another worker beats one that may have begun here.
+        # A copy that came from another worker beats one that may have begun here.
         bool(copy_state.counterpart),
     )
 
@@ -372,8 +416,10 @@ def _rank_found(vnode: Vnode, member: Member, copy_state: CopyState) -> tuple[in
 # -- resuming a vnode ------------------------------------------------------------------------------
 
 
-def _force(draft: Draft, number: int, copy_states: CopyStates, prefer: str | None) -> None:
-    winner = likely_owner(draft.vnodes[number], copy_states, draft.id, prefer)
+def _force(draft: Draft, number: int, copy_states: CopyStates, preference: Preference) -> None:
+    winner = likely_owner(draft.vnodes[number], copy_states, preference)
+    if winner is not None and _is_contested(draft.vnodes[number], copy_states, winner, preference):
+        return
     if winner is None and (order := draft.vnodes[number].order) is not None:
         _set_aside_all(draft, number, copy_states)
         draft.order(number, NOBODY, replace(order, kind="load", manifest=0))

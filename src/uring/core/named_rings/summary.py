@@ -104,6 +104,15 @@ class Stuck(TypedDict):
     text: str
 
 
+class ForeignSummary(TypedDict):
+    """A directory that the ring has refused, because it last joined at ``endpoint``."""
+
+    worker: str
+    id: str
+    endpoint: str
+    accepted: bool
+
+
 class Summary(TypedDict):
     """One ring in the response of GET /rings."""
 
@@ -120,6 +129,7 @@ class Summary(TypedDict):
     workers: list[WorkerSummary]
     moves: list[Move]
     orders: list[OrderSummary]
+    foreign: list[ForeignSummary]
     stuck: list[Stuck]
     unchecked: str
     """Why ``stuck`` and the workers' backups may be incomplete."""
@@ -231,6 +241,7 @@ def _summarize(state: RingState, reports: Reports) -> Summary:
         ],
         "moves": moves,
         "orders": list(_orders(state, reports)),
+        "foreign": list(_foreign(state)),
         "stuck": list(_stuck(state, moves, reports)),
         # Only a ring with hold can have a backup.
         "unchecked": reports.unchecked or (unread if state.record.hold else ""),
@@ -297,6 +308,17 @@ def _backup(report: BackupReport | None) -> BackupSummary | None:
         if conflict is None
         else {"text": conflict.text, "steps": [*conflict.steps]},
     }
+
+
+def _foreign(state: RingState) -> Iterator[ForeignSummary]:
+    for each in state.record.foreign:
+        if each.status != "dismissed":
+            yield {
+                "worker": each.worker,
+                "id": each.id,
+                "endpoint": each.endpoint,
+                "accepted": each.status == "accepted",
+            }
 
 
 def _orders(state: RingState, reports: Reports) -> Iterator[OrderSummary]:
@@ -369,6 +391,7 @@ def _damaged(name: str, error: str) -> Summary:
         "workers": [],
         "moves": [],
         "orders": [],
+        "foreign": [],
         "stuck": [],
         "unchecked": "",
         "routing": None,

@@ -21,6 +21,7 @@ SIZE_MAX = 1 << 14
 """The maximum number of vnodes.  It is limited because each change rewrites the ring's record."""
 NAME_BYTES_MAX = 200
 VALUE_BYTES_MAX = 1024
+ENDPOINT_MAX = 300
 RESERVED_NAME = "mring"
 UPGRADE_NEEDED = "named rings need uring 0.9.0 on all nodes; upgrade them first"
 FORMAT = 2
@@ -328,6 +329,8 @@ class JoinAttempt(Struct, frozen=True):
     """The count of its last answered join, or 0 if it has never joined a ring of this format."""
     ids: Annotated[tuple[ShortId, ...], Meta(min_length=2, max_length=10_000)]
     """The ID of that join, followed by those of the attempts since, up to this one."""
+    last_endpoint: Annotated[str, Meta(max_length=ENDPOINT_MAX)] = ""
+    """An endpoint of its last join, if the worker has none of those endpoints any more."""
 
     @property
     def id(self) -> str:
@@ -341,6 +344,20 @@ class JoinAttempt(Struct, frozen=True):
     def is_superseded_by(self, last: LastJoin) -> bool:
         """Return whether another copy of the directory has joined since this one."""
         return last.id not in self.ids and self.count <= last.count
+
+
+ForeignStatus: TypeAlias = Literal["refused", "accepted", "dismissed"]
+
+
+class ForeignDirectory(Struct, frozen=True):
+    """A directory that was refused because it may come from another cluster."""
+
+    worker: str
+    id: str
+    endpoint: str
+    """Where it had last joined."""
+    status: ForeignStatus = "refused"
+    """A "dismissed" one is still refused, but no longer reported."""
 
 
 class Override(Struct, frozen=True):
@@ -439,6 +456,8 @@ class Record(Struct, frozen=True):
 
     It is None before the first rollback, and after any change by 0.14.0, which does not know it.
     """
+    foreign: tuple[ForeignDirectory, ...] = ()
+    """Nodes of 0.19.1 erase this field, and each worker's next attempt restores its entry."""
 
 
 class RingState(Struct, frozen=True, dict=True):
@@ -685,7 +704,7 @@ class ReportedCopy(TypedDict):
     generation: int | None
     """A number that rises with each of the vnode's moves and recoveries."""
     is_from_original_ring: bool | None
-    """Whether the copy predates a ring that was created again, and that has a copy of its own."""
+    """Whether the copy comes from another ring of this name, and this one has a copy of its own."""
     status: CopyStatus | None
 
 
@@ -694,6 +713,7 @@ class DoubtfulVnode(TypedDict):
 
     vnode: int
     copies: list[ReportedCopy]
-    outcome: Literal["copy", "empty", "backup", "unknown"]
-    """It is "unknown" until enough workers have reported."""
+    outcome: Literal["copy", "empty", "backup", "unknown", "contested"]
+    """It is "unknown" until enough workers have reported, and "contested" if an operator must
+    choose between two rings of this name."""
     choice: str | None

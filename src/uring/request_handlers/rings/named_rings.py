@@ -9,7 +9,7 @@ from msgspec import Meta
 from uring.core.auth.permissions import ADMIN, Permission
 from uring.core.engine.interface import Engine
 from uring.core.mring.plans import WEIGHT_MAX
-from uring.core.named_rings import changes, copies, joins, orders, recovery
+from uring.core.named_rings import changes, copies, foreign, joins, orders, recovery
 from uring.core.named_rings.draft import Draft
 from uring.core.named_rings.store import PREFIX, NamedRing
 from uring.core.named_rings.summary import read_summaries
@@ -35,7 +35,7 @@ from uring.core.recipes.rings import (
     expand,
     ring_command,
 )
-from uring.errors import BadRequest, PreconditionFailed
+from uring.errors import BadRequest, NotFound, PreconditionFailed
 from uring.request_handlers.arguments import (
     Arguments,
     ChangingTask,
@@ -53,6 +53,7 @@ CopyStates: TypeAlias = Annotated[list[tuple[RunLength, CopyState]], Meta(max_le
 Copies: TypeAlias = Annotated[list[tuple[Number, ShortId]], Meta(max_length=SIZE_MAX)]
 """The vnode and the ID of each copy."""
 FolderName: TypeAlias = Annotated[str, Meta(max_length=64)]
+DirectoryId: TypeAlias = Annotated[str, Meta(pattern=rf"^[0-9a-f]{{{2 * ID_BYTES}}}\Z")]
 CHANGE = Permission("write", ((PREFIX, b""),))
 
 
@@ -184,14 +185,31 @@ class RecoverRing(AdminChange, frozen=True):
 
 
 class AcceptDirectory(AdminChange, frozen=True):
-    """Let an outdated or new directory of a worker join once."""
+    """Let an outdated, new or foreign directory of a worker join once."""
 
     worker: WorkerName
-    id: Annotated[str, Meta(pattern=rf"^[0-9a-f]{{{2 * ID_BYTES}}}\Z")]
+    id: DirectoryId
 
     def apply(self, draft: Draft) -> None:
-        _require_upgraded_ring(draft)
-        joins.accept(draft, self.worker, self.id)
+        is_foreign = foreign.decide(draft, self.worker, self.id, "accepted")
+        # A foreign directory can also have to take the place of a member's.
+        if not is_foreign or (draft.lists_copies and self.worker in draft.members):
+            _require_upgraded_ring(draft)
+            joins.accept(draft, self.worker, self.id)
+
+
+class DismissDirectory(AdminChange, frozen=True):
+    """Keep refusing a foreign directory, but stop reporting it."""
+
+    worker: WorkerName
+    id: DirectoryId
+
+    def apply(self, draft: Draft) -> None:
+        if not foreign.decide(draft, self.worker, self.id, "dismissed"):
+            raise NotFound(
+                f"the ring lists no directory of {self.worker!r} from another cluster with this "
+                f"ID; see: {ring_command('show', self.ring)}"
+            )
 
 
 class DiscardCopies(AdminChange, frozen=True):
@@ -244,7 +262,7 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
     attempt: JoinAttempt | None = None
     marks: CopyStates = []
 
-    def apply(self, draft: Draft) -> None:
+    def apply(self, draft: Draft) -> str:
         if self.attempt is not None:
             _require_format_support(draft)
         if sum(length for length, _ in self.marks) > SIZE_MAX:
@@ -260,7 +278,7 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
             attempt=self.attempt,
             copy_states=expand(self.marks),
         )
-        joins.join(draft, request)
+        return joins.join(draft, request)
 
     async def run(self, engine: Engine) -> Outcome:
         engine.require(CHANGE)
@@ -268,11 +286,13 @@ class JoinRing(OfRing, ChangingTask, frozen=True):
         # A worker that remembers the ring creates it again in an empty cluster.
         create = None if self.memory is None else (self.memory.size, self.memory.hold)
         try:
-            await ring.change(self.apply, create)
-        except joins.Refused as refusal:
+            refusal = await ring.change(self.apply, create)
+        except joins.Refused as error:
             if self.attempt is None:  # an older worker expects an error
                 raise
-            return 200, {"refusal": str(refusal)}, None
+            refusal = str(error)
+        if refusal:
+            return 200, {"refusal": refusal}, None
         return 200, {"secret": await ring.secret()}, None
 
 
@@ -372,6 +392,7 @@ ADMIN_REQUESTS = (
     AbandonWorker,
     RecoverRing,
     AcceptDirectory,
+    DismissDirectory,
     DiscardCopies,
     UpgradeRing,
     DeleteRing,

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import shutil
 import time
 from contextlib import contextmanager
@@ -12,6 +13,7 @@ from tests.client.named_rings.backups.support import RING, SIZE, notes
 from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders.support import content
 from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.cli import exit_codes
 from uring.cli.main import main
 from uring.client.leases.fencing import LockLost
 from uring.client.named_rings import storage_watch
@@ -24,6 +26,8 @@ from uring.errors import Conflict, Unavailable
 from uring.testing import fresh_node
 
 NOBODY = 65534
+TTL = 10
+"""A recovery waits this long for the leases of another cluster."""
 
 
 class RootTestCase(WorkerTestCase):
@@ -52,10 +56,10 @@ class PairTests(RootTestCase):
         super().setUp()
         with fresh_node() as node, Client(node.endpoint, timeout=WAIT_SECONDS) as client:
             client.ring(RING).create(SIZE)
-            with self.join("a", ring=client.ring(RING), backup=None) as a:
+            with self.join("a", ring=client.ring(RING), backup=None, ttl=TTL) as a:
                 self.write(a, 1, "staging")
         (self.base / "a").rename(self.base / "staging")
-        with self.join("a", backup=None) as a:
+        with self.join("a", backup=None, ttl=TTL) as a:
             self.write(a, 1, "production")
 
     def attach(self, path):
@@ -74,16 +78,64 @@ class PairTests(RootTestCase):
         (self.base / "original").rename(self.directory)
         self.check_serves("production", backup=None)
 
-    def test_a_whole_foreign_disk_is_suspected_before_any_recovery_is_advised(self):
+    def attach_whole_disk(self, **changes):
         (self.base / "a").rename(self.base / "original")
         (self.base / "staging").rename(self.base / "a")
-        with self.join("a", backup=None):
-            findings = json.loads(self.doctor())["findings"]
-        (suspension,) = (each for each in findings if each["title"] == "unserved work")
-        self.assertIn("another cluster's disk", suspension["next"][0])
+        state = json.loads((self.directory / "ring.json").read_bytes()) | changes
+        fields = {name: value for name, value in state.items() if value is not None}
+        (self.directory / "ring.json").write_text(json.dumps(fields))
+
+    def put_own_disk_back(self):
         shutil.rmtree(self.base / "a")
         (self.base / "original").rename(self.base / "a")
+
+    def findings(self, title):
+        return [each for each in json.loads(self.doctor())["findings"] if each["title"] == title]
+
+    def check_is_suspected(self):
+        with self.join("a", backup=None):
+            (suspension,) = self.findings("unserved work")
+        self.assertIn("another cluster's disk", suspension["next"][0])
+        self.put_own_disk_back()
         self.assertIn("or these are its own, accept", self.refusal())
+
+    def test_a_whole_foreign_disk_is_refused_and_reported_until_it_is_dismissed(self):
+        self.attach_whole_disk()
+        self.assertIn("comes from another cluster", self.refusal())
+        self.put_own_disk_back()
+        self.check_serves("production", backup=None)
+        (finding,) = self.findings("worker of another cluster")
+        result = self.uring(*shlex.split(finding["next"][1].partition(" ring ")[2], comments=True))
+        self.assertEqual(result.exit_code, 0, result.output)
+        self.assertEqual(self.findings("worker of another cluster"), [])
+
+    def test_an_accepted_foreign_disk_is_served_only_if_it_is_preferred(self):
+        self.attach_whole_disk()
+        self.run_printed(self.refusal().partition("recover it: ")[2])
+        with self.join("a", backup=None, ttl=TTL) as a:
+            refused = self.uring("recover", "--force", "--yes")
+            self.assertEqual(refused.exit_code, exit_codes.CONFLICT, refused.output)
+            self.assertEqual(self.client.all_rings()[0]["suspended"], SIZE)
+            self.run_printed(refused.stderr.partition("and run: ")[2].replace("WORKER", "a"))
+            with a.serving(vnode=1):
+                self.assertEqual(notes(self.root / "1/db"), ["staging"])
+        self.assertEqual(self.findings("worker of another cluster"), [])
+
+    def test_a_foreign_disk_from_one_of_these_endpoints_suspends_the_ring(self):
+        self.attach_whole_disk(endpoints=["replaced.example:8080", self.endpoint])
+        self.check_is_suspected()
+
+    def test_a_foreign_disk_of_an_earlier_release_suspends_the_ring(self):
+        self.attach_whole_disk(endpoints=None)
+        self.check_is_suspected()
+
+    def test_a_worker_follows_its_cluster_to_other_endpoints(self):
+        moved = self.endpoint.replace("127.0.0.1", "localhost")
+        with Client(moved, timeout=WAIT_SECONDS) as client:
+            self.check_serves("production", ring=client.ring(RING), backup=None)
+        self.assertEqual(
+            json.loads((self.directory / "ring.json").read_text())["endpoints"], [moved]
+        )
 
     def test_a_root_that_only_a_refused_start_has_created_is_still_empty(self):
         (self.base / "a").rename(self.base / "original")

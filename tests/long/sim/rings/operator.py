@@ -8,6 +8,7 @@ from contextlib import suppress
 from tests.long.sim.actors import violated
 from tests.long.sim.jobs.process import JobProcess, UnreliableSocket
 from tests.long.sim.rings.machine import TTL
+from uring.core.recipes.rings import lineage
 from uring.errors import NotFound, UringError
 
 RETRY_SECONDS = 0.5
@@ -199,6 +200,8 @@ class RingOperator:
             try:
                 if world.ownership.lists_copies and self.random.random() < 0.2:
                     self._did("dry run", await self.ring.plan_recovery(prefer))
+                if force and prefer is None:
+                    prefer = await self._choose_between_rings()
                 is_done = await (self._force(prefer) if force else self.ring.recover())
             except UringError as error:
                 self.process.note(f"recover fails: {error!r}")
@@ -216,6 +219,23 @@ class RingOperator:
             if machine.session is session and session.is_active:
                 self._checks.protect(machine.disk)
         return is_done
+
+    async def _choose_between_rings(self):
+        """Return a worker to prefer, if ``force`` alone would leave a vnode contested."""
+        world = self.world
+        copies = [
+            it for disk in world.usable_disks() for it in disk.copy_states.values() if it.is_copy
+        ]
+        vnodes = world.ownership.vnodes if world.ownership.record else ()
+        if len({lineage(each.generation) for each in (*copies, *vnodes)}) < 2:
+            return None
+        contested = [it for it in await self.ring.plan_recovery() if it["outcome"] == "contested"]
+        names = {copy["worker"] for each in contested for copy in each["copies"]}
+        running = [each.name for each in world.machines if each.worker and each.name in names]
+        if not running:
+            return None
+        self._did("choose between rings", f"of {running}")
+        return self.random.choice(running)
 
     def _preference(self):
         running = [each.name for each in self.world.machines if each.worker]

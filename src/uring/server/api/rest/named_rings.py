@@ -59,6 +59,10 @@ class NamedRingRoutes(Routes):
     async def accept_directory(self, request: Request, name: str) -> bytes:
         return await self._change_ring(request, named_rings.AcceptDirectory)
 
+    @app.route("/rings/<name>/dismiss", methods=["POST"])
+    async def dismiss_directory(self, request: Request, name: str) -> bytes:
+        return await self._change_ring(request, named_rings.DismissDirectory)
+
     @app.route("/rings/<name>/discard", methods=["POST"])
     async def discard_copies(self, request: Request, name: str) -> bytes:
         return await self._change_ring(request, named_rings.DiscardCopies)
