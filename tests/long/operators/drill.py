@@ -8,7 +8,8 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-from tests.long.operators import PREVIOUS_RELEASE, mishaps, routine
+from tests.long.operators import PREVIOUS_RELEASE, mishaps, routine, strangers
+from tests.long.operators.machines import Worker
 from tests.long.operators.operator import Fault, Operator
 from tests.long.operators.product import product_of
 from tests.long.operators.site import ONE, THREE, Site
@@ -19,6 +20,8 @@ from tests.support.shared_folders import built_once
 
 UPGRADE = "upgrade"
 CELLS = [(store, action) for store in STORES for action in mishaps.ACTIONS]
+EVENTS = routine.EVENTS | strangers.EVENTS
+"""The events that are not cells, by name.  Each begins on a healthy site."""
 MISHAP_SHARE = 0.6
 PAIR_SHARE = 0.2
 """Of the steps, those in which a second event follows before the operator has looked."""
@@ -49,7 +52,7 @@ class Plan(NamedTuple):
 
 
 def _choose_event(chance):
-    return chance.choice(CELLS if chance.random() < MISHAP_SHARE else list(routine.EVENTS))
+    return chance.choice(CELLS if chance.random() < MISHAP_SHARE else list(EVENTS))
 
 
 def obey_permissions():
@@ -91,8 +94,8 @@ class Drill:
             self.counts[event] += 1
             if event == UPGRADE:
                 routine.upgrade(site, chance, operator, self._product)
-            elif event in routine.EVENTS:
-                routine.EVENTS[event](site, chance, operator)
+            elif event in EVENTS:
+                EVENTS[event](site, chance, operator)
             else:
                 store, action = event
                 mishaps.ACTIONS[action](mishaps.Strike(site, chance, store, self.plan.is_plain))
@@ -126,11 +129,15 @@ def _opened(site):
         yield operator
 
 
-def _staging(shape, product):
-    """Return the folder with the stores of another site, by their machines' names and kinds."""
+def _staging(shape, product, workers=()):
+    """Return the folder with the stores of another site, by their machines' names and kinds.
+
+    :param workers: The names of its workers, instead of the usual ones.
+    """
 
     def build(folder):
         site = Site(folder / "site", shape, product)
+        site.workers = [Worker(site, name) for name in workers] or site.workers
         with _opened(site):
             for machine in reversed(site.machines):
                 machine.stop()
@@ -138,4 +145,4 @@ def _staging(shape, product):
                 for kind, store in machine.stores.items():
                     store.copy_to(folder / machine.name / kind)
 
-    return built_once(f"operators-staging-{shape}-{product.release}", build)
+    return built_once(f"operators-staging-{shape}-{product.release}-{''.join(workers)}", build)

@@ -8,6 +8,7 @@ from tests.long.operators import RING
 from tests.long.operators.mishaps import (
     CLONED,
     DISPLACED,
+    FOREIGN,
     MISSING,
     UNWRITABLE,
     WORKER_STORES,
@@ -18,6 +19,8 @@ from tests.long.operators.stores import DATA, DIRECTORY, RING_BACKUP, ROOT, Fold
 from tests.long.operators.ways import way
 
 WAYS = []
+STRANGER = "stranger"
+"""The name of a worker that belongs to staging alone."""
 
 
 def _uring(action):
@@ -167,8 +170,24 @@ def keep_these_files(case):
     return take
 
 
+def _is_from_staging(case):
+    """Return whether the alarm is about a directory that really comes from another cluster."""
+    if "comes from another cluster" not in case.alarm.text:
+        return False
+    mishaps = (each for each in case.site.past_mishaps if each.action == FOREIGN)
+    was_attached = any(each.concerns(case.machine, DIRECTORY) for each in mishaps)
+    return was_attached or f" {STRANGER} " in case.command
+
+
+@way(WAYS, _uring(r"dismiss --ring \w+ \w+ [0-9a-f]{16}"))
+def dismiss_this_directory(case):
+    return (lambda: case.operator.run(case.command)) if _is_from_staging(case) else None
+
+
 @way(WAYS, _uring(r"accept --ring \w+ \w+ [0-9a-f]{16}"))
 def accept_this_directory(case):
+    if _is_from_staging(case):
+        return None
     has_clone = any(each.name == case.machine.name for each in case.site.clones)
     if has_clone or not case.site.has_had_mishap or any(it.undo for it in _displaced(case)):
         return None
@@ -212,7 +231,12 @@ def force_a_recovery(case):
         return None
 
     def take():
-        if not case.operator.run(case.command).code:
+        done = case.operator.run(case.command)
+        if choice := re.search(r"copies on (.*?)\.  .*(uring ring .* --prefer) WORKER", done.text):
+            own = [it for it in case.site.workers if not _displaced(case, it)]
+            for worker in [it for it in own if it.name in choice[1].split(", ")][:1]:
+                done = case.operator.run(f"{choice[2]} {worker}")
+        if not done.code:
             _waive_other_roots(case, "a forced recovery", case.site.workers)
 
     return take

@@ -35,3 +35,7 @@ class SeedTests(SynchronousTestCase):
 
     def test_three_nodes_and_three_workers_account_for_every_write(self):
         self.assert_passes(12, THREE)
+
+    def test_a_worker_with_another_clusters_disk_does_not_disturb_the_ring(self):
+        self.assertIn(["stranger"], Plan.of_seed(126, EVENTS).steps.values())
+        self.assert_passes(126, THREE)
