@@ -99,6 +99,13 @@ class QuestionTests(ForcingTestCase):
         self.assertRegex(self.force(), "(?s)vnodes 1-2,7 would start empty.*vnodes 1-2 started")
         self.assertEqual(json.loads(self.force("--json"))["empty"], [1, 2])
 
+    def test_two_rings_of_one_name_need_a_preference(self):
+        self.plan = [doubtful(0, None, "contested", a="held", b="held")]
+        advice = "copies on a, b.*--force --prefer WORKER"
+        self.assertRegex(self.force(code=exit_codes.CONFLICT), advice)
+        self.assertEqual(self.recoveries, 0)
+        self.assertRegex(self.force("--prefer=c"), f"c does not decide all vnodes.*{advice}")
+
     def test_the_copy_of_a_worker_that_returns_meanwhile_is_asked_about(self):
         self.plan = [doubtful(4, None, "unknown", a="found")]
         self.clock.callLater(RETURN_SECONDS / 2, setattr, self, "plan", RESTORED_LOSES)

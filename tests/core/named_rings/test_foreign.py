@@ -160,3 +160,15 @@ class ContestTests(SynchronousTestCase):
         self.assertEqual(plan, [("copy", "a"), ("copy", "b"), ("contested", None)])
         recovery.recover(draft, True, "a")
         self.assertEqual([each.owner for each in draft.vnodes], [0, 1, NOBODY])
+
+    def test_a_worker_with_copies_of_both_rings_decides_only_its_own_vnodes(self):
+        disputed = replace(SUSPENDED, is_disputed=True)
+        draft = draft_of(disputed, running="abc", names="abc", runs=((3, disputed),))
+        for name, copy_states in {
+            "a": [OURS, THEIRS, NONE],
+            "b": [THEIRS, OURS, OURS],
+            "c": [NONE, NONE, THEIRS],
+        }.items():
+            recovery.report(draft, name, LEASE, draft.epoch, [(1, it) for it in copy_states])
+        recovery.recover(draft, True, "a")
+        self.assertEqual([each.owner for each in draft.vnodes], [0, 0, NOBODY])
