@@ -16,9 +16,9 @@ had, with every write from before the time that this restore, or any earlier one
   power during an order, and is full.  It needs root and loop devices.
 - ``uploads``: one vnode gets 100 uploads a second, and a slow one.  The backup must stay current,
   and each restored row must have its file.
-- ``mixed``: workers of this checkout and of 0.13.0 or 0.15.1 exchange vnodes, and are upgraded one
-  by one.  The commands of both releases restore their backup.  It needs git's history, as do the
-  next two.
+- ``mixed``: workers of this checkout and of the latest release exchange vnodes, and are upgraded
+  one by one.  The commands of both releases restore their backup.  It needs git's history, as do
+  the next two.
 - ``claims``: restored copies of the cluster have production's ``backup=``, and must not write
   there.  After the loss of the cluster, each documented recovery must end with a working backup.
 - ``orders``: one command recovers a machine, a site or a tenant, despite further faults.  To run

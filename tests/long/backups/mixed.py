@@ -1,13 +1,12 @@
 """Workers of an earlier release and of this checkout share one backup, under load."""
 
 from contrib import SOURCE
-from tests.long.backups import RELEASE
 from tests.long.backups.load import busy_tenants, repeating, send_all
+from tests.releases.catalog import RELEASES
 from tests.support.older_release import older_source
 from uring import __version__
 
-RELEASES = (RELEASE, "0.15.1")
-"""The second is the last one without sequence numbers."""
+RELEASE = RELEASES[-1].name
 
 
 def _use(site, version):

@@ -1,7 +1,9 @@
 """Upgrade three nodes from the latest release while clients of both versions use them."""
 
+import os
 from itertools import product
 from pathlib import Path
+from unittest.mock import patch
 
 from twisted.internet.task import react
 
@@ -9,12 +11,16 @@ from tests.long.runner import Parser, Report, none_of
 from tests.long.upgrade.scenario import Upgrade
 from tests.releases.catalog import BY_NAME, RELEASES
 from tests.releases.installation import ENVIRONMENTS, install_release
+from uring.core.auth.tokens import digest, new_id_and_secret
 
+TOKEN_ID, SECRET = new_id_and_secret()
 SCENARIOS = {
     "log": (),
     "snapshots": ("--snapshot-entries", "50", "--trailing-entries", "10"),
+    "tokens": (f"--initial-token={TOKEN_ID}:{digest(SECRET).hex()}",),
 }
-"""How a restarted node catches up, and the options of the nodes for this."""
+"""The nodes' options.  The first two differ in how a restarted node catches up."""
+VARIABLES = {"tokens": {"URING_TOKEN": f"{TOKEN_ID}.{SECRET}", "URING_PEER_SECRET": SECRET[::-1]}}
 ROLLING = [release.name for release in RELEASES if release.storage_format > 1]
 """The releases that can be upgraded node by node."""
 
@@ -35,7 +41,8 @@ async def main(reactor):
     pythons = {release: install_release(release, asked.environments) for release in releases}
     with Report() as report:
         for release, name in product(releases, asked.scenarios):
-            with report.scenario(f"{release.name}-{name}") as directory:
+            variables = patch.dict(os.environ, VARIABLES.get(name, {}))
+            with report.scenario(f"{release.name}-{name}") as directory, variables:
                 upgrade = Upgrade(reactor, directory, release, pythons[release], SCENARIOS[name])
                 figures, wrong = await upgrade.run()
                 print(*figures, sep="\n")
