@@ -209,7 +209,8 @@ class Site(Deployment):
 
     def run_printed(self, name, text):
         (command,) = re.findall(f"uring (ring {name} .*)", text)
-        done = self.uring(*shlex.split(command), "--yes")
+        consent = ["--yes"] if self.source == SOURCE else []  # 0.19.1 does not ask
+        done = self.uring(*shlex.split(command), *consent)
         assert not done.returncode, f"{command} has failed: {done.stdout}{done.stderr}"
 
     def check_end(self):

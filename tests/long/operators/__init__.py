@@ -11,8 +11,8 @@ acknowledged write.
   their timing.  A failing seed prints its story, and ``--steps`` repeats a part of it.
 
 ``site.py`` and ``machines.py`` start the processes, which run ``service.py`` and the copy of uring
-from ``product.py``.  ``mishaps.py``, ``routine.py`` and ``strangers.py`` have the events, which use
-``stores.py``.
+from ``product.py``.  ``mishaps.py``, ``routine.py``, ``strangers.py`` and ``copied_cluster.py``
+have the events, which use ``stores.py``.
 ``operator.py`` reads ``alarms.py``, and takes a way out from ``node_ways.py`` or ``ring_ways.py``.
 ``ledger.py`` has the one check, and ``unknowable.py`` its excuses.  The drill needs Linux, and
 git's history.
@@ -25,4 +25,3 @@ LATER_SECONDS = 0.5
 TENANTS = tuple(f"t{number}" for number in range(8))
 KEYS = "keys"
 """Stands for the cluster's keys wherever a tenant's name can."""
-PREVIOUS_RELEASE = "0.15.1"

@@ -8,19 +8,21 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-from tests.long.operators import PREVIOUS_RELEASE, mishaps, routine, strangers
+from tests.long.operators import mishaps, routine, strangers
+from tests.long.operators.copied_cluster import copied_cluster
 from tests.long.operators.machines import Worker
 from tests.long.operators.operator import Fault, Operator
 from tests.long.operators.product import product_of
 from tests.long.operators.site import ONE, THREE, Site
 from tests.long.operators.stores import STORES
 from tests.long.operators.unknowable import excuse_unknowable
+from tests.releases.catalog import RELEASES
 from tests.runner.forking import forked_starts
 from tests.support.shared_folders import built_once
 
 UPGRADE = "upgrade"
 CELLS = [(store, action) for store in STORES for action in mishaps.ACTIONS]
-EVENTS = routine.EVENTS | strangers.EVENTS
+EVENTS = routine.EVENTS | strangers.EVENTS | {"copied cluster": copied_cluster}
 """The events that are not cells, by name.  Each begins on a healthy site."""
 MISHAP_SHARE = 0.6
 PAIR_SHARE = 0.2
@@ -72,7 +74,7 @@ class Drill:
         """The kind of the first alarm in each step, if it had one."""
         self._product = product_of(release)
         has_upgrade = [UPGRADE] in plan.steps.values()
-        first = product_of(PREVIOUS_RELEASE) if has_upgrade else self._product
+        first = product_of(RELEASES[-1].name) if has_upgrade else self._product
         self.site = Site(directory, plan.shape, first, plan.has_bucket)
         self.site.staging = partial(_staging, plan.shape, self._product)
 

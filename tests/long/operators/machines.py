@@ -113,6 +113,8 @@ class Node(Machine):
     def __init__(self, site, number):
         super().__init__(site, f"node-{number}")
         self.number = number
+        self.members = None
+        """The nodes in its options, unless they are the site's."""
         self.stores = {DATA: self.own_folder(DATA), NODE_BACKUP: site.new_node_backup()}
 
     @property
@@ -121,11 +123,13 @@ class Node(Machine):
 
     def command(self):
         """These are the options that ``uring init`` writes, without TLS and tokens."""
-        members = ",".join(f"{each.number}={each.address}" for each in self.site.nodes)
+        members = ",".join(
+            f"{each.number}={each.address}" for each in self.members or self.site.nodes
+        )
         return python(
             *("-m", "twisted", "uring", f"--id={self.number}", f"--endpoint={self.address}"),
             f"--initial-cluster={members}",
-            *("--initial-wait-for-all", "--initial-from-clock", "--initial-check-backups"),
+            *("--initial-wait-for-all", "--initial-from-clock"),
             f"--data-dir={self.stores[DATA]}",
             f"--backup-dir={self.stores[NODE_BACKUP]}",
             *("--backup-interval-s=1", "--backup-keep=8", "--journal-mb=16"),

@@ -178,8 +178,7 @@ def older(strike):
     is_kept = strike.sometimes(0.3)
     strike.tell(f"as {time.time() - snapshot.time:.0f} s ago; {_fate(is_kept)}")
     undo = strike.exchange(snapshot.copies.get, strike.needs_no_restart(), is_kept)
-    is_before_upgrade = snapshot.is_of_previous_release and not strike.site.product.release
-    is_early = is_before_upgrade or snapshot.backups_begun < strike.site.backups_begun
+    is_early = snapshot.backups_begun < strike.site.backups_begun
     strike.note(OLDER, snapshot.time, undo, predates_numbers=is_early)
 
 

@@ -1,4 +1,4 @@
-"""The application, for uvicorn.  It uses only what release 0.15.1 offers.
+"""The application, for uvicorn.  It uses only what the latest release offers.
 
 ``POST /NAME/ID`` adds a write to a tenant or to the keys, and ``GET /NAME/`` lists their writes.
 """

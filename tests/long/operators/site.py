@@ -40,7 +40,6 @@ class Snapshot(NamedTuple):
     """The copy of each store, by its machine's name and its kind."""
     ring_backup: object
     """Where the workers' backup was at that time."""
-    is_of_previous_release: bool
     backups_begun: int
 
 
@@ -162,8 +161,7 @@ class Site(ExitStack):
                     copies[machine.name, kind] = shared if is_shared else self.new_path("snapshots")
                     if not is_shared:
                         store.copy_to(copies[machine.name, kind])
-        is_previous = any(each.product.release for each in self.machines)
-        return Snapshot(moment, copies, self.ring_backup, is_previous, self.backups_begun)
+        return Snapshot(moment, copies, self.ring_backup, self.backups_begun)
 
     def tenants_in(self, vnodes):
         """Return the tenants of the vnodes that a command has named, as in "0-1,4"."""

@@ -1,4 +1,4 @@
-"""Two short seeds, one for each kind of site."""
+"""A few short seeds, on both kinds of site."""
 
 import subprocess
 
@@ -36,6 +36,7 @@ class SeedTests(SynchronousTestCase):
     def test_three_nodes_and_three_workers_account_for_every_write(self):
         self.assert_passes(12, THREE)
 
-    def test_a_worker_with_another_clusters_disk_does_not_disturb_the_ring(self):
-        self.assertIn(["stranger"], Plan.of_seed(126, EVENTS).steps.values())
-        self.assert_passes(126, THREE)
+    def test_neither_another_clusters_disk_nor_a_copy_of_the_cluster_disturbs_the_site(self):
+        steps = list(Plan.of_seed(1099, EVENTS).steps.values())
+        self.assertEqual(steps[:2], [["stranger"], ["copied cluster"]])
+        self.assert_passes(1099, THREE)
