@@ -156,7 +156,8 @@ _FINDINGS = {
         "`uring ring recover --force --prefer WORKER`.",
     ),
     Kind.NOTICE: (
-        "The cluster works, but the node of `uring up -- COMMAND` makes no backups, or "
+        "The cluster works, but the doctor cannot reach a member that its peers reach, or "
+        "the node of `uring up -- COMMAND` makes no backups, or "
         "a named ring with `hold` is loading vnodes from its backup, or is "
         "not upgraded yet, or its files have no backup on another file system, or one of its "
         "workers cannot rule out "

@@ -73,6 +73,11 @@ class EmptyStartTests(TestCase):
         self.add_backup(1)
         self.assert_refused("uring restore .* --replace .* To start empty")
 
+    def test_the_public_status_of_a_non_member_lacks_the_first_tokens_hash(self):
+        self.patch(sys, "orig_argv", ["twist", "uring"])
+        node = self.start(2, size=2, options=[f"--initial-token={'1' * 16}:{'ab' * 32}"])
+        self.assertNotIn("ab" * 32, str(node.engine.status()))
+
     def test_a_missing_backup_folder_may_be_on_an_unmounted_disk(self):
         (self.path / "backups-1").rmdir()
         self.assert_refused("mkdir -p")

@@ -35,7 +35,8 @@ if TYPE_CHECKING:
 NO_CLUSTER = """\
 no cluster was found on this machine.
 To start one, run "uring up".  To use another one, name one of its nodes: --endpoint HOST:PORT, or
-set the variable URING_ENDPOINTS.  To run a program with its own node: uring up -- COMMAND"""
+set the variable URING_ENDPOINTS.  To run a program with its own node: uring up -- COMMAND
+To use a service's node outside its directory, set URING_NODE_DIR to that node's folder."""
 _POLL_SECONDS = 0.1
 
 

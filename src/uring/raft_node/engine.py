@@ -369,7 +369,8 @@ class NodeEngine:
             "instance": context.directory.identity.instance_id.hex(),
             "host": settings.host,
             "data_dir": settings.data_dir,
-            "command": settings.command,
+            # A non-member's status is public, and the options can have the first token's hash.
+            "command": settings.command if self.is_member else "",
             "connected": sorted(context.mesh.connected()),
             "connected_clusters": node.admission.connected_clusters(),
             "peer_problems": context.mesh.problems(),

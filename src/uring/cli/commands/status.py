@@ -47,4 +47,4 @@ def status(client: Client, settings: Settings) -> None:
         for problem in problems:
             click.echo(problem, err=True)
     if not any(found.values()):
-        raise Stop(exit_codes.UNAVAILABLE, "no node answered")
+        raise Stop(exit_codes.UNAVAILABLE, "no node has shown its status")

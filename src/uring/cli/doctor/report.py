@@ -18,6 +18,7 @@ from uring.core.diagnosis.cluster_view import NEVER, Cluster, ClusterView, Membe
 from uring.core.diagnosis.diagnose import clocks
 from uring.core.diagnosis.findings import Finding
 from uring.core.diagnosis.job_findings import work_notices
+from uring.core.diagnosis.members import unreached_notices
 
 GIB = 2**30
 _CONNECTING = {
@@ -38,7 +39,8 @@ def show_diagnosis(settings: Settings, view: ClusterView, findings: list[Finding
         return evolve(finding, next=[_with_options(settings, each) for each in finding.next])
 
     findings = list(map(runnable, findings))
-    notices = list(map(runnable, [*service_notices(view), *work_notices(view.results)]))
+    found = [*unreached_notices(view), *service_notices(view), *work_notices(view.results)]
+    notices = list(map(runnable, found))
     if not settings.json:
         _show_text(view, findings, notices)
         return

@@ -99,6 +99,21 @@ def check_member(
     yield check_space(member)
 
 
+def unreached_notices(view: ClusterView) -> Iterator[Finding]:
+    """Yield a notice for each member that only its peers vouch for."""
+    for cluster in view.named:
+        for member in cluster.members.values():
+            probe = member.probe
+            if member.is_alive and probe is not None and not (probe.answered or probe.named):
+                yield Finding(
+                    Kind.NOTICE,
+                    member.name,
+                    "the other members reach it, but this command could not check it",
+                    [probe.detail],
+                    ["name each member in --endpoint, at the address that its clients use"],
+                )
+
+
 def _down(cluster: Cluster, member: MemberView) -> Finding | None:
     if member.outcome == Outcome.FOREIGN:
         return None  # already reported as "port taken"
