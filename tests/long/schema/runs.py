@@ -84,6 +84,8 @@ class Run:
         words = ["run", *where, "--no-color", "--checks", "all", "--phases", self.phases]
         words += ["--seed", str(self.seed), "--max-examples", str(self.examples), "--no-shrink"]
         words += ["--warnings", "off"]
+        # It discards the history, after which most valid revisions would get 410.
+        words += ["--exclude-path", "/revision/raise"]
         if self.request_seconds:
             words += ["--request-timeout", str(self.request_seconds)]
         if self.token:

@@ -94,7 +94,7 @@ def create(ring: Ring, size: int, strategy: str, replicas: int, hold: bool = Tru
 
 def plan(ring: Ring, change: RingChange) -> Plan:
     """Compute the plan for ``change``.  Raise a UringError if the change is invalid."""
-    _check_values(change)
+    check_values(change)
     _check_ring(ring, change)
     nodes = _nodes_after(ring, change)
     before = ring.targets
@@ -248,7 +248,7 @@ def check_name(name: str, what: str = "the name of a node") -> str:
     return name
 
 
-def _check_values(change: RingChange) -> None:
+def check_values(change: RingChange) -> None:
     weights = [*(new.weight for new in change.add), *change.weights.values()]
     if any(not 1 <= weight <= WEIGHT_MAX for weight in weights):
         raise BadRequest(f"a weight must be an integer from 1 to {WEIGHT_MAX}")

@@ -96,9 +96,9 @@ class Rings:
 
         def work(ring: Ring) -> Txn | None:
             plans.check_exists(ring)
-            if plans.check_name(node.name) in ring.nodes:
-                return None
-            return plans.commit(plans.plan(ring, RingChange(add=(node,))))
+            change = RingChange(add=(node,))
+            plans.check_values(change)
+            return None if node.name in ring.nodes else plans.commit(plans.plan(ring, change))
 
         await self.change(work)
 
