@@ -49,9 +49,10 @@ def require_recorded_address(settings: Settings, directory: DataDirectory) -> No
         return
     raise AddressChanged(
         f"{settings.data_dir}: member {settings.node_id} was at {recorded}, and would now be at "
-        f"{address}.  If this is a copy, it could take the original's place, and lose its writes.  "
-        f"If the member has moved, start it with --moved-from {shlex.quote(recorded)}.  If its "
-        f"address keeps changing, also --advertise a host name.  {COPY_ADVICE}"
+        f"{address}.  This may be another cluster's disk, or a copy, which could take the "
+        "original's place and lose its writes.  Check that the right disk is mounted.  If the "
+        f"member has moved, start it with --moved-from {shlex.quote(recorded)}.  If its address "
+        f"keeps changing, also --advertise a host name.  {COPY_ADVICE}"
     )
 
 
