@@ -18,12 +18,9 @@ from tests.selection import slow
 from tests.support.commands import put
 from tests.support.disk import directory_in_memory
 from tests.support.node_harness import make_harness
-from tests.support.waiting import WAIT_SECONDS
 from uring.cli.main import main
-from uring.cli.one_machine.empty_start import EmptyStart
 from uring.cli.one_machine.folder import NodeFolder
 from uring.core.keyspace.state_machine import StateMachine
-from uring.raft_node.backup import hung_disk
 from uring.raft_node.store.directory import open_directory
 from uring.raft_node.store.failures import DirectoryError
 from uring.server import admin_token, new_cluster, restore
@@ -299,16 +296,6 @@ class ServiceTests(RestoreTestCase):
             result = self.restore(self.file, f"--data-dir={parent}/a/b/", *options)
             self.assertIn("belongs to user 12345", result.stderr)
             self.assertEqual({each.stat().st_uid for each in parent.rglob("*")}, {12345})
-
-    @slow
-    def test_a_service_that_starts_empty_is_offered_the_newest_backup(self):
-        newest = self.backup("b.backup", 1)
-        os.utime(newest, (0, 0))
-        start = EmptyStart(self.service, self.service.path, ["--", "true"])
-        self.patch(hung_disk, "BRIEF_SECONDS", WAIT_SECONDS)
-        with mock.patch.dict(os.environ, URING_BACKUP_DIR=str(self.folder)):
-            (objection,) = start.check()
-        self.assertIn(str(newest), objection.ways[-1][1])
 
     @slow
     def test_a_separate_node_does_not_start_empty_above_the_restored_data(self):

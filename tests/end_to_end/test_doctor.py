@@ -6,6 +6,7 @@ import os
 import socket
 import subprocess
 from typing import Any
+from unittest.mock import patch
 
 from twisted.internet.threads import deferToThread
 
@@ -255,6 +256,7 @@ class DoctorTests(CommandTestCase):
     @slow
     async def test_tokens(self) -> None:
         """Without a token that a token is missing, and whether there is a leader."""
+        self.enterContext(patch.dict(os.environ, URING_PEER_SECRET="s" * 32))
         cluster = await self.three()
         token = self.directory / "token"
         token.write_text(await self.uring("token", "add", "ops", "--role", "admin"))
