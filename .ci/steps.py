@@ -2,8 +2,8 @@
 """Usage: .ci/run [TEST ...]
 
 Runs exactly the command of the README's "Test" section, on the machine as it is.  Then installs the
-optional programs, and runs the tests that the command has skipped, the quick tests with the oldest
-dependencies, and the slow tests.  With arguments, it only passes them to bin/test.
+optional programs, and runs the tests that the command has skipped, and the slow tests.  With
+arguments, it only passes them to bin/test.
 
 Finally, it retries tests whose wait for a real process or a browser has timed out: once, alone, and
 only if there are at most five.  Any other failure fails the run.
@@ -26,7 +26,6 @@ ONLY_TESTS_FAILED = 1
 """The exit code of bin/test if nothing else has failed."""
 FOLDER = Path("build/ci").absolute()
 TEST = ("bin/test",)
-TEST_OLDEST = ("bin/test", "--oldest")
 
 
 @dataclass
@@ -36,13 +35,12 @@ class Step:
     error: int
     """The exit code, unless failed tests explain it."""
     seconds: float
-    retry_command: tuple[str, ...]
 
     def having(self, outcome):
         return [each for each in self.tests.values() if each.outcome == outcome]
 
 
-def run(name, command, title=None, retry_command=TEST):
+def run(name, command, title=None):
     title = title or " ".join(command)
     print(f"+ {title}")
     path = FOLDER / f"{name}.jsonl"
@@ -50,7 +48,7 @@ def run(name, command, title=None, retry_command=TEST):
     began = time.monotonic()
     code = subprocess.call(command, env=os.environ | {"CI": "true", results.VARIABLE: str(path)})
     tests = {each.name: each for each in results.read(path)}
-    step = Step(title, tests, code, time.monotonic() - began, retry_command)
+    step = Step(title, tests, code, time.monotonic() - began)
     if code == ONLY_TESTS_FAILED and step.having(results.FAILED):
         step.error = 0
     return step
@@ -75,7 +73,6 @@ def run_everything():
         for name in again.tests.keys() & skipped:
             del quick.tests[name]
         yield again
-    yield run("oldest", TEST_OLDEST, retry_command=TEST_OLDEST)
     yield run("slow", [*TEST, "--slow"])
 
 
@@ -92,7 +89,7 @@ def retry_timeouts(steps):
         return []
     flaky = []
     for number, (step, first) in enumerate(timeouts, 1):
-        retry = run(f"retry-{number}", [*step.retry_command, first.name])
+        retry = run(f"retry-{number}", [*TEST, first.name])
         outcomes = {name: result.outcome for name, result in retry.tests.items()}
         if not retry.error and outcomes == {first.name: results.PASSED}:
             step.tests.update(retry.tests)
@@ -126,8 +123,7 @@ def main(arguments):
         return 0
     FOLDER.mkdir(parents=True, exist_ok=True)
     if arguments:
-        retry_command = TEST_OLDEST if arguments[0] == "--oldest" else TEST
-        steps = [run("named", [*TEST, *arguments], retry_command=retry_command)]
+        steps = [run("named", [*TEST, *arguments])]
     else:
         steps = list(run_everything())
     return report(steps, retry_timeouts(steps))

@@ -3,16 +3,15 @@
 
 is_usable() { # python
     # The candidate is run, since a name on the PATH may be an empty shim.
-    "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1
+    "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 14))' >/dev/null 2>&1
 }
 
 has_wheels() { # python
     # Elsewhere, pip must compile LevelDB's binding.  See leveldb_binding.py.
     "$1" -c '
-import platform, sys, sysconfig
-oldest = (3, 11) if platform.machine() == "x86_64" else (3, 12)
+import sys, sysconfig
 is_standard = sys.implementation.name == "cpython" and not sysconfig.get_config_var("Py_GIL_DISABLED")
-sys.exit(not (is_standard and oldest <= sys.version_info[:2] <= (3, 14)))' >/dev/null 2>&1
+sys.exit(not (is_standard and sys.version_info[:2] == (3, 14)))' >/dev/null 2>&1
 }
 
 find_python() {
@@ -21,7 +20,7 @@ find_python() {
         echo "$PYTHON"
         return 0
     fi
-    for candidate in python3 python3.{14..11} python3.{15..19}; do
+    for candidate in python3 python3.{14..19}; do
         is_usable "$candidate" || continue
         if has_wheels "$candidate"; then
             echo "$candidate"
@@ -33,7 +32,7 @@ find_python() {
         echo "$fallback"
         return 0
     fi
-    echo "uring needs Python 3.11 or newer with its venv module (Debian: apt install python3-venv);" >&2
+    echo "uring needs Python 3.14 or newer with its venv module (Debian: apt install python3-venv);" >&2
     echo "none was found on the PATH.  Set PYTHON to one that is elsewhere." >&2
     return 1
 }
@@ -64,7 +63,7 @@ explain_failure() { # python
     fi
     echo "The installation failed.  $("$1" --version) has no wheel of plyvel, and compiling it needs:"
     echo "  - ${missing//$'\n'/$'\n'  - }"
-    echo "Install what is listed, or CPython 3.12 to 3.14, which needs none of it.  Then try again."
+    echo "Install what is listed, or CPython 3.14, which needs none of it.  Then try again."
 }
 
 set_up() { # checkout extras-or-empty

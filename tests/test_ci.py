@@ -105,14 +105,8 @@ class RunScriptTests(RunScriptTestCase):
         }
         done = self.run_ci("bin/test", by_arguments(commands), "touch installed")
         self.assertEqual(done.returncode, 0, done.stdout)
-        self.assertEqual(self.calls(done), ["", "-j1 program hardware", "--oldest", "--slow"])
+        self.assertEqual(self.calls(done), ["", "-j1 program hardware", "--slow"])
         self.assertEqual(done.stdout.splitlines()[-1], "9 passed, 0 failed, 1 skipped")
-
-    @slow
-    def test_failure_with_the_oldest_dependencies_fails_the_run(self):
-        passing = reporting(Result("a", PASSED))
-        commands = {"": passing, "--oldest": reporting(Result("a", FAILED)), "--slow": passing}
-        self.assertEqual(self.run_ci("bin/test", by_arguments(commands)).returncode, 1)
 
     def test_failed_installation_fails_the_run(self):
         done = self.run_ci("true", installer="exit 100")
@@ -158,13 +152,6 @@ class RetryTests(RunScriptTestCase):
     def test_flaky_test_does_not_hide_an_error_of_style_or_types(self):
         commands = {"": reporting(timeout("a"), code=2), "a": reporting(Result("a", PASSED))}
         self.assertEqual(self.run_with(commands), (2, ["a"]))
-
-    def test_timeout_with_the_oldest_dependencies_is_retried_with_them(self):
-        commands = {
-            "--oldest": reporting(timeout("a")),
-            "--oldest a": reporting(Result("a", PASSED)),
-        }
-        self.assertEqual(self.run_with(commands), (0, ["--oldest a"]))
 
 
 class PackageManagerTests(SynchronousTestCase):

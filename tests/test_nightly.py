@@ -20,10 +20,10 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 
 NOT_NIGHTLY = {
-    **dict.fromkeys(("py312", "py313", "py314", "py315"), "tests.yml covers these versions"),
+    "py315": "tests.yml covers this version",
     **dict.fromkeys(("lint", "types"), "bin/test runs ruff and mypy for each change"),
-    "integration": "py311 includes these tests",
-    "coverage": "it runs py311's tests again, and its report has no threshold",
+    "integration": "py314 includes these tests",
+    "coverage": "it runs py314's tests again, and its report has no threshold",
     "bench": "it measures, and has no verdict",
     "screenshots": "it regenerates pictures, and has no verdict",
     "conformance": "it needs a checkout of etcd's Raft library",

@@ -19,7 +19,6 @@ from tests.selection import slow
 SCRIPT = Path(__file__).resolve().parent.parent / "bin" / "setup.sh"
 PRETEND = """\
 import platform, sys
-platform.machine = lambda: {machine!r}
 sys.version_info = {version!r}
 if sys.argv[1] == "--version":
     print("Python", platform.python_version())
@@ -38,8 +37,8 @@ class SetupScriptTests(SynchronousTestCase):
         path.write_text(f"#!/bin/sh\n{command}\n")
         path.chmod(0o755)
 
-    def add_python(self, name, minor, machine="x86_64"):
-        source = PRETEND.format(machine=machine, version=(3, minor, 0))
+    def add_python(self, name, minor):
+        source = PRETEND.format(version=(3, minor, 0))
         self.add_program(name, f'exec {shlex.join([sys.executable, "-c", source])} "$@"')
 
     def call(self, command, **variables):
@@ -54,24 +53,18 @@ class SetupScriptTests(SynchronousTestCase):
     @slow
     def test_a_python_with_wheels_is_preferred_to_the_default(self):
         self.add_python("python3", 15)
-        self.add_python("python3.13", 13)
-        self.assertEqual(self.call("find_python"), "python3.13\n")
-
-    @slow
-    def test_on_arm_3_12_is_preferred_to_3_11(self):
-        self.add_python("python3", 11, "aarch64")
-        self.add_python("python3.12", 12, "aarch64")
-        self.assertEqual(self.call("find_python"), "python3.12\n")
+        self.add_python("python3.14", 14)
+        self.assertEqual(self.call("find_python"), "python3.14\n")
 
     @slow
     def test_a_python_without_wheels_is_used_if_there_is_no_other(self):
-        self.add_python("python3", 10)
+        self.add_python("python3", 13)
         self.add_python("python3.15", 15)
         self.assertEqual(self.call("find_python"), "python3.15\n")
 
     @slow
     def test_the_variable_python_overrides_the_preference(self):
-        self.add_python("python3", 13)
+        self.add_python("python3", 14)
         self.add_python("chosen", 15)
         self.assertEqual(self.call("find_python", PYTHON="chosen"), "chosen\n")
 
@@ -89,7 +82,7 @@ class SetupScriptTests(SynchronousTestCase):
         self.assertNotIn("compiler", message)
 
     def test_no_build_tools_are_demanded_for_a_python_with_wheels(self):
-        self.add_python("python3", 13)
+        self.add_python("python3", 14)
         self.assertNotIn("compil", self.call("explain_failure python3", CXX="c++"))
 
 

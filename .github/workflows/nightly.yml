@@ -77,9 +77,7 @@ jobs:
           - run: protections
             root: true
           # Each of the other environments adds a job.
-          - environment: py311 # the quick and the slow tests, against the wheel
-          - environment: oldest
-          - environment: frameworks-oldest
+          - environment: py314 # the quick and the slow tests, against the wheel
           - environment: package
           - environment: docs
           - environment: docs-external
@@ -91,11 +89,8 @@ jobs:
           - environment: fuzz
           - environment: placement
           - environment: routers
-          - environment: servers-oldest
           - environment: servers-uvloop
           - environment: soak
-          - environment: frameworks-newest
-            python: "3.13"
           - environment: etcd-clients
             # The other scenarios need Kubernetes, Patroni or other projects' checkouts.
             arguments: copying etcdctl
@@ -105,11 +100,11 @@ jobs:
           fetch-depth: 0 # "upgrade" installs the releases from the history
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python || '3.11' }}
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         if: matrix.environment == 'existing-apps' # for MCP's TypeScript clients
         with:
-          node-version: 22
+          node-version: 26
       - name: Install tox and the programs that the runs start
         run: |
           sudo .ci/install

@@ -22,7 +22,7 @@ def unpack(sample, name, path):
 def extract(content, folder):
     """Put all of a sample's files in ``folder``, with their modes and times."""
     with tarfile.open(fileobj=io.BytesIO(content)) as archive:
-        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # since 3.11.4
+        archive.extraction_filter = tarfile.tar_filter
         archive.extractall(folder)
 
 

@@ -229,9 +229,8 @@ _JOB_SESSION = "keep a job from ending its own transaction"
 PRE_PING = Attribute[bool]("SQLAlchemy", "Pool", "_pre_ping", _POOL_CHECKS)
 FLUSHING = Attribute[bool]("SQLAlchemy", "Session", "_flushing", _PRIMARY)
 BINDS = Attribute[Mapping[object, object]](
-    "SQLAlchemy", "Session", "binds", "find the database of its tables", old_name="_Session__binds"
+    "SQLAlchemy", "Session", "binds", "find the database of its tables"
 )
-"""This attribute is private before SQLAlchemy 2.1."""
 
 # These methods are public, but SQLAlchemy does not promise that an instance can replace them.
 DO_PING = Attribute[Callable[[object], object]]("SQLAlchemy", "Dialect", "do_ping", _POOL_CHECKS)

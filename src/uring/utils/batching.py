@@ -1,4 +1,4 @@
-"""Splits a sequence into batches, like ``itertools.batched`` in Python 3.12 and later."""
+"""Splits items into batches.  Unlike ``itertools.batched``, a slice keeps the sequence's type."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar, cast

@@ -60,10 +60,6 @@ def entries():
         "afternoon": {"schedule": Afternoon()},
         "missed": {"schedule": crontab(0, 5), "last_run_at": datetime(2020, 1, 1, tzinfo=UTC)},
     }
-    if celery.version_info < (5, 7):
-        # These versions send the others at wrong times when the clocks change, and ignore the
-        # delays of custom schedules.
-        return {name: found[name] for name in ("day and weekday", "missed")}
     if find_spec("ephem"):
         found["solar"] = {"schedule": solar("sunrise", 52.5, 13.4)}
     return found

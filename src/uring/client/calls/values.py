@@ -10,16 +10,10 @@ from uring.client.errors import InvalidType
 Value = str | bytes
 """A stored value: a string, or bytes if the value is not valid UTF-8."""
 
-if TYPE_CHECKING:  # typing.TypeVar does not support defaults in Python 3.11
-    import typing_extensions
-
-    Decoded = typing_extensions.TypeVar("Decoded", default=Any)
-    Data = typing_extensions.TypeVar("Data", default=Any)
-else:
-    Decoded = TypeVar("Decoded")
-    """The return type of the ``decode`` function passed to ``client.settings()``."""
-    Data = TypeVar("Data")
-    """The ``data_type`` passed to ``client.timers()`` or ``client.assignments()``."""
+Decoded = TypeVar("Decoded", default=Any)
+"""The return type of the ``decode`` function passed to ``client.settings()``."""
+Data = TypeVar("Data", default=Any)
+"""The ``data_type`` passed to ``client.timers()`` or ``client.assignments()``."""
 
 
 def check_value(value: Any) -> Any:

@@ -179,11 +179,11 @@ def _waits_for_work(frame: FrameType, callee: FrameType | None) -> bool:
 
 def _work_of_executor(item: Any) -> Iterator[tuple[object, Context]]:
     future = getattr(item, "future", None)
-    if future is None:  # Python 3.14 has another method of this name
+    if future is None:  # the interpreters' executor has another method of this name
         WORK_FUTURE.check()
         return
-    # ``to_thread`` submits a partial of ``context.run``.  Since Python 3.14, it is in a tuple.
-    function = getattr(item, "fn", None) or getattr(item, "task", (None,))[0]
+    # ``to_thread`` submits a partial of ``context.run``, which is the first item of a tuple.
+    function = getattr(item, "task", (None,))[0]
     context = getattr(getattr(function, "func", None), "__self__", None)
     if isinstance(context, Context):
         yield future, context

@@ -1,7 +1,7 @@
 """Selects the LevelDB binding.  All other modules import ``plyvel`` from here.
 
 plyvel has wheels only up to CPython 3.12. plyvel-next is a maintained fork with the same interface
-and wheels for CPython 3.12 to 3.14.  It refuses later versions, for which pip compiles plyvel.  The
+and wheels for CPython 3.14.  It refuses later versions, for which pip compiles plyvel.  The
 version check here must match those in ``pyproject.toml`` and ``bin/setup.sh``.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 
-if sys.version_info >= (3, 12) and sys.version_info < (3, 15):
+if sys.version_info < (3, 15):
     import plyvel_next as plyvel
 else:
     import plyvel

@@ -215,8 +215,6 @@ class SelectorLoop:
             finally:
                 self._own_threads.discard(threading.get_ident())
 
-        if sys.is_finalizing():  # in Python 3.11, thread.start() would hang forever
-            return False
         name = "uring-client" if is_own else "uring-work"
         thread = threading.Thread(target=begin, name=name, daemon=True)
         try:
@@ -226,7 +224,7 @@ class SelectorLoop:
             self._starting.discard(thread)
             if threading.main_thread().is_alive():
                 raise
-            return False  # Python 3.12 refuses threads in atexit handlers
+            return False  # the interpreter is shutting down
         return True
 
     def call_soon(self, function: Callable[[], object]) -> None:

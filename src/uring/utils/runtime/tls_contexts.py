@@ -27,11 +27,11 @@ def authorities(file: str | None, certificate: tuple[str, str] | None = None) ->
     file cannot be used.
     """
     context = ssl.create_default_context() if file is None else _trusting(file)
-    # Turn off strict verification, which Python 3.13 enables by default.  It rejects certificates
+    # Turn off strict verification, which Python enables by default.  It rejects certificates
     # without key identifiers, but many private CAs issue such certificates, and the Twisted client
     # accepts them.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    # Allow trusting an intermediate CA without its root, as Python 3.13 does by default.
+    # Allow trusting an intermediate CA without its root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if certificate is not None:
         _present(context, *certificate)

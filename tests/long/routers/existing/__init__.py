@@ -1,6 +1,6 @@
 """Applications that were not written for a router: ``tox -e existing-apps``.
 
-It needs nginx, Chromium, Node.js 20 with npm, git's history and the package indexes.
+It needs nginx, Chromium, Node.js 26 with npm, git's history and the package indexes.
 
 - ``APP-workers``, ``APP-nginx``: an unmodified library and its own client, or Chromium, under
   ``uvicorn --workers 3``, or with three servers behind a round-robin nginx.  Every session must
