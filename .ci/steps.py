@@ -122,10 +122,7 @@ def main(arguments):
         print(__doc__)
         return 0
     FOLDER.mkdir(parents=True, exist_ok=True)
-    if arguments:
-        steps = [run("named", [*TEST, *arguments])]
-    else:
-        steps = list(run_everything())
+    steps = [run("named", [*TEST, *arguments])] if arguments else list(run_everything())
     return report(steps, retry_timeouts(steps))
 
 

@@ -74,7 +74,7 @@ class Lines:
             line: str | None
             try:
                 line = input(PROMPT if self._terminal else "")
-            except (EOFError, UnicodeDecodeError):
+            except EOFError, UnicodeDecodeError:
                 line = None
             with suppress(RuntimeError):  # the reactor has ended
                 self._reactor.callFromThread(self._deliver, line)

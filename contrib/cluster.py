@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from random import SystemRandom
 from tempfile import gettempdir
-from typing import Any, TypeVar
+from typing import Any
 
 from contrib.clients import RaftClient
 from uring.cli.local_cluster import cluster as local
@@ -19,8 +19,6 @@ from uring.cli.local_cluster.cluster import Node as Node
 from uring.cli.local_cluster.cluster import PortTaken as PortTaken
 from uring.cli.local_cluster.cluster import require_free as require_free
 from uring.cli.local_cluster.server import UringServer
-
-Item = TypeVar("Item")
 
 PORTS = range(10_000, 32_000)
 """These ports are below those that the kernel assigns to clients."""
@@ -52,7 +50,7 @@ class ConfigError(Exception):
     """A cluster file that cannot be used; the text says where and why."""
 
 
-def rotate(items: Sequence[Item]) -> list[Item]:
+def rotate[Item](items: Sequence[Item]) -> list[Item]:
     """Return ``items`` with the first one moved to the end."""
     return [*items[1:], *items[:1]]
 

@@ -131,7 +131,7 @@ def best(directory: Path) -> type[Folder]:
             if disk.cuts:
                 disk.shut_down()
                 disk.cut()
-        except (RuntimeError, OSError):
+        except RuntimeError, OSError:
             continue
         finally:
             works("umount", str(probe))

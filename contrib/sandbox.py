@@ -36,7 +36,7 @@ def works(*words: str) -> bool:
     """Return whether a command exists and succeeds."""
     try:
         run(*words)
-    except (RuntimeError, OSError, subprocess.TimeoutExpired):
+    except RuntimeError, OSError, subprocess.TimeoutExpired:
         return False
     return True
 

@@ -48,7 +48,7 @@ class Counters(Resource):
         try:
             body = json.loads(request.content.read(BODY_BYTES_MAX))  # type: ignore[union-attr]
             client, number = str(body["client"])[:NAME_CHARACTERS_MAX], int(body["number"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return _json(request, 400, {"error": 'send {"client": "...", "number": 1}'})
         vnode = vnode_of(name, self._size)
         if not self._node.serves(vnode):

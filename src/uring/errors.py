@@ -8,10 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import wraps
-from typing import ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class UringError(Exception):
@@ -270,7 +266,7 @@ class NodeFailure(Exception):
     """Whether the node shuts down if this error goes uncaught (see uring.server.log_observers)."""
 
 
-def stops_node_on_error(work: Callable[P, T]) -> Callable[P, T]:
+def stops_node_on_error[**P, T](work: Callable[P, T]) -> Callable[P, T]:
     """Wrap ``work`` so that any exception becomes a NodeFailure, which stops the node.
 
     Use this decorator on callbacks and timers whose failure would leave part of the node broken.

@@ -50,7 +50,7 @@ def _python_text(root: Path, path: str, commit: str | None) -> str:
         if commit is None:
             return (root / path).read_text("utf-8", "replace")
         return _git(root, "show", f"{commit}:./{path}")
-    except (GitError, FileNotFoundError):
+    except GitError, FileNotFoundError:
         return ""  # the change adds or deletes the file
 
 

@@ -57,7 +57,7 @@ def print_table(setups, faults, cells):
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     print("\nChecks that passed, of those that ran:")
     for row in rows:
-        print("  ".join(map(str.ljust, row, widths)).rstrip())
+        print("  ".join(map(str.ljust, row, widths, strict=False)).rstrip())
 
 
 def main():

@@ -96,7 +96,7 @@ class LockTests(ProcessTestCase):
         follower.signal("CONT")
         try:
             await lock.put("number", "1")
-        except (LockLost, OutcomeUnknown):
+        except LockLost, OutcomeUnknown:
             pass
         else:
             self.fail("a lost lock wrote")

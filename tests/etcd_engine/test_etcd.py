@@ -361,7 +361,7 @@ class MemberFailureTests(EtcdTestCase):
             try:
                 await write(engine, Put(b"k%02d" % number, b"x"))
                 written.append(b"k%02d" % number)
-            except (OutcomeUnknown, Unavailable):
+            except OutcomeUnknown, Unavailable:
                 pass
         (found,) = await read(engine, Range(b"k", b"l"))
         self.assertLessEqual({*written}, {item.name for item in found.items})

@@ -164,9 +164,6 @@ class ReportTests(SynchronousTestCase):
             variable = Variable("attrs", owner, name, self.id(), module=__name__)
             self.assertEqual(variable.check(), is_present, (owner, name))
 
-    def test_attribute_is_found_under_its_old_name(self):
-        self.assertIs(Attribute(*self.arguments, old_name="warning").get(self), self.warning)
-
 
 class LibraryTests(ProjectTestCase):
     @slow

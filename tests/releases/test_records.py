@@ -29,7 +29,7 @@ HINT = "run bin/release COMMIT"
 def require_history():
     try:
         record.git("cat-file", "-e", COMPLETE[0].commit)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         raise SkipTest("the repository's history is not available") from None
 
 

@@ -62,7 +62,7 @@ class Trial:
                     puts = [("Cas", {"key": key, "check": None, "store": key}) for key in keys]
                     try:
                         replies = await client.batch(puts)
-                    except (OutcomeUnknown, Unavailable):
+                    except OutcomeUnknown, Unavailable:
                         continue  # a compare-and-swap changes nothing where it was done before
                     keys = [
                         key

@@ -43,7 +43,7 @@ def order(request: HttpRequest, name: str) -> JsonResponse:
         placed = place_order(name, form.cleaned_data["cents"])
     except NoCredit:
         return JsonResponse({"error": "pay your open orders first"}, status=402)
-    except (Unavailable, LockTimeout):
+    except Unavailable, LockTimeout:
         return JsonResponse({"error": "try again later"}, status=503)
     return JsonResponse({"order": placed.pk}, status=201)
 
@@ -52,7 +52,7 @@ def order(request: HttpRequest, name: str) -> JsonResponse:
 def payment(request: HttpRequest, order_id: int) -> JsonResponse:
     try:
         was_open = close_order(get_object_or_404(Order, pk=order_id), Order.State.PAID)
-    except (Unavailable, LockTimeout):
+    except Unavailable, LockTimeout:
         return JsonResponse({"error": "try again later"}, status=503)
     if not was_open:
         return JsonResponse({"error": "the order is not open"}, status=409)

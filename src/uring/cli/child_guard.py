@@ -100,7 +100,7 @@ class ProcessTree:
                 os.kill(pid, number)
             else:
                 signal_pidfd(pidfd, number)
-        except (OSError, KeyError):
+        except OSError, KeyError:
             return False
         return True
 

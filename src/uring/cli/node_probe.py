@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Awaitable, Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import h11
 from attrs import evolve
@@ -25,8 +25,6 @@ from uring.core.recipes import problems
 from uring.errors import UringError
 from uring.utils.runtime import threaded
 from uring.utils.runtime.endpoints import endpoint
-
-T = TypeVar("T")
 
 PROBE_SECONDS = 4.0
 """The timeout per request.  It allows for a slow disk, without waiting long for a hung node."""
@@ -210,7 +208,7 @@ async def _ring_nodes(client: BaseClient) -> list[dict[str, Any]]:
     return list((await client.ring_handoffs())["nodes"])
 
 
-async def _attempt(work: Awaitable[T]) -> tuple[T | None, str]:
+async def _attempt[T](work: Awaitable[T]) -> tuple[T | None, str]:
     """Return (result, "") if ``work`` succeeds, or (None, error message) if it fails."""
     try:
         return await work, ""

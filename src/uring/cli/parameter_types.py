@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from datetime import datetime
 from functools import partial
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 import click
 
@@ -16,8 +16,6 @@ from uring.cli.progress import warn
 from uring.utils.inputs.files import expand
 from uring.utils.inputs.misspellings import quoted
 from uring.utils.inputs.units import format_duration, format_size, parse_duration, parse_size
-
-T = TypeVar("T", int, float)
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]
@@ -50,7 +48,9 @@ class Size(Parsed):
         super().__init__("size", partial(_within, parse_size, format_size, 0, most))
 
 
-def _within(parse: Callable[[str], T], show: Callable[[T], str], least: T, most: T, text: str) -> T:
+def _within[T: (int, float)](
+    parse: Callable[[str], T], show: Callable[[T], str], least: T, most: T, text: str
+) -> T:
     value = parse(text)
     if value < least:
         raise ValueError(f"{text} is less than {show(least)}")

@@ -177,7 +177,7 @@ async def replay(reads: Reads, command: Op, marker: Marker, stored: m.KeyValue) 
 
     try:
         return whole([await _result(reads, op, ops[:n], revision) for n, op in enumerate(ops)])
-    except (Refusal, UringError):  # The usual cause is that etcd has compacted the revision.
+    except Refusal, UringError:  # The usual cause is that etcd has compacted the revision.
         if not all(isinstance(op, Put) for op in ops):
             raise OutcomeUnknown(_UNKNOWN) from None
         known = whole([PutResult(revision, None) for _ in ops])

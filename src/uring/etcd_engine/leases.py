@@ -76,7 +76,7 @@ class Leases:
     async def _may_exist(self, lease: int) -> bool:
         try:
             return (await self.read(lease))[0].alive
-        except (Refusal, UringError):
+        except Refusal, UringError:
             return True
 
     async def keep_alive(self, lease: int) -> Lease:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
@@ -19,15 +19,13 @@ from uring.utils.runtime.errors import unreachable
 from uring.utils.runtime.network import Receiver, Stream
 from uring.utils.runtime.twisted import TwistedRuntime
 
-T = TypeVar("T")
-
 
 def runtime_in(host: Runtime) -> TwistedRuntime:
     """Return a Deferred-based runtime that runs in the current event loop of ``host``."""
     return host if isinstance(host, TwistedRuntime) else _HostedRuntime(host)
 
 
-async def await_in(host: Runtime, work: Coroutine[Any, Any, T]) -> T:
+async def await_in[T](host: Runtime, work: Coroutine[Any, Any, T]) -> T:
     """Run the Deferred-based coroutine ``work`` from a coroutine of ``host``.
 
     Cancelling the caller does not cancel ``work``.

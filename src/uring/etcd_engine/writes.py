@@ -112,7 +112,7 @@ class Writes:
             raise Repeated
         try:
             found = await self._cluster.channel.call(methods.RANGE, markers[0].read())
-        except (Refusal, UringError):
+        except Refusal, UringError:
             if refusal.says(errors.NO_SPACE):
                 raise errors.full_in_doubt(refusal) from None
             found = m.RangeResponse()

@@ -18,11 +18,9 @@ from functools import cache
 from importlib import import_module
 from importlib.metadata import PackageNotFoundError, version
 from types import CodeType
-from typing import Generic, Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 from attrs import field, frozen
-
-T = TypeVar("T")
 
 log = logging.getLogger("uring.integrations")
 
@@ -48,23 +46,20 @@ class Part:
 
 
 @frozen
-class Attribute(Part, Generic[T]):
+class Attribute[T](Part):
     """An attribute that its owner always has."""
-
-    old_name: str | None = field(default=None, kw_only=True)
-    """The attribute's name in older versions of the library."""
 
     def get(self, owner: object) -> T:
         """Return the attribute, or raise RuntimeError if it is missing."""
         try:
-            return cast("T", getattr(owner, self._name_in(owner)))
+            return cast("T", getattr(owner, self.name))
         except AttributeError as error:
             raise RuntimeError(self.describe_absence()) from error
 
     def find(self, owner: object) -> T | None:
         """Return the attribute, or warn and return None if it is missing."""
         try:
-            return cast("T", getattr(owner, self._name_in(owner)))
+            return cast("T", getattr(owner, self.name))
         except AttributeError:
             _warn_once(self)
             return None
@@ -72,10 +67,7 @@ class Attribute(Part, Generic[T]):
     def set(self, owner: object, value: T) -> None:
         """Replace the attribute.  Raises RuntimeError if it is missing, as nobody would read it."""
         self.get(owner)
-        setattr(owner, self._name_in(owner), value)
-
-    def _name_in(self, owner: object) -> str:
-        return self.old_name if self.old_name and hasattr(owner, self.old_name) else self.name
+        setattr(owner, self.name, value)
 
 
 @frozen

@@ -68,7 +68,7 @@ async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
     is_claimed = await _claim(engine, task, call)
     try:
         outcome = await task.run(cast(Engine, _CallEngine(engine, call, is_claimed)))
-    except (NotFound, Conflict, PreconditionFailed):  # Clients do not retry these errors.
+    except NotFound, Conflict, PreconditionFailed:  # Clients do not retry these errors.
         # Record the rejection, so that a late duplicate of this request cannot take effect.  Do not
         # use an empty Step, as the success path below does: it would record a success, and the
         # duplicate would then report success too.
@@ -132,7 +132,7 @@ async def _finish(engine: Engine, call: Call, command: Stamped) -> None:
     try:
         if not engine.is_finished(call):
             await write(engine, command)
-    except (StampExpired, IdempotencyKeyReused):
+    except StampExpired, IdempotencyKeyReused:
         pass  # A duplicate request would get the same error, so it cannot take effect either.
     except UringError as error:
         raise OutcomeUnknown(f"the end of the request could not be recorded: {error}") from error

@@ -254,7 +254,7 @@ def _decode_cursor(cursor: str) -> bytes:
     try:
         padded = cursor.encode("ascii") + b"=" * (-len(cursor) % 4)
         key = b64decode(padded, b"-_", validate=True)
-    except (Base64Error, ValueError):
+    except Base64Error, ValueError:
         key = b""
     if not 0 < len(key) <= KEY_BYTES_MAX:
         raise BadRequest("the cursor is not valid; list the keys again without a cursor")

@@ -171,7 +171,7 @@ async def read_queues(engine: Engine, names: Sequence[bytes], stale: bool = Fals
 
 
 def _held_queues(names: Sequence[bytes], items: Sequence[list[KeyValue]]) -> list[Queue]:
-    return [queue for queue in map(Queue.of, names, items) if queue.holders]
+    return [queue for queue in map(Queue.of, names, items, strict=False) if queue.holders]
 
 
 async def _read_rest(engine: Engine, name: bytes, page: RangeResult, stale: bool) -> list[KeyValue]:

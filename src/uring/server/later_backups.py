@@ -119,7 +119,7 @@ def backup_beyond(folder: Path, data: Path) -> Path | None:
     try:
         instance, last = peek(data / JOURNAL)
         found = hung_disk.briefly(lambda: survey(hung_disk.responsive(folder)))
-    except (OSError, StoreDamaged):
+    except OSError, StoreDamaged:
         return None
     manifests = [each.manifest for each in found.values() if each.manifest]
     # A recovery keeps the instance, and the log's indexes continue.

@@ -139,7 +139,7 @@ def release() -> None:
 def _c_function(name: str) -> Callable[..., object]:
     try:
         return getattr(ctypes.CDLL(None), name)  # type: ignore[no-any-return]
-    except (AttributeError, OSError, TypeError):  # not glibc
+    except AttributeError, OSError, TypeError:  # not glibc
         return lambda *arguments: None
 
 

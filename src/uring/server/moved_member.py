@@ -66,5 +66,5 @@ def _is_same_address(first: str, second: str) -> bool:
 def _resolve(host: str) -> set[str | int]:
     try:
         return {address[0] for *_, address in socket.getaddrinfo(host, None)}
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return set()

@@ -229,5 +229,5 @@ def _listens(address: str) -> bool:
     try:
         with socket.create_connection(parse(address), CONNECT_SECONDS):
             return True
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

@@ -30,7 +30,7 @@ def start_command(words: Sequence[str]) -> str:
         program = _up_to_plugin(sys.orig_argv)
         return shown(f"cd {shlex.quote(str(Path.cwd()))} && {shlex.join([*program, *words])}")
     # The node runs inside another program, or its working directory was deleted.
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return ""
 
 

@@ -31,7 +31,7 @@ def uring_node(request: pytest.FixtureRequest) -> Iterator[UringNode]:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, None]:
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object]:
     """Start the test node before any fixture runs, so that fixtures cannot reach a real cluster."""
     if "uring_node" in getattr(item, "fixturenames", ()):
         _node_of(item)
@@ -39,7 +39,7 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, None]:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, None]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object]:
     """Remove the node after all fixtures have been torn down."""
     yield
     if _NODE in item.stash:

@@ -1,18 +1,15 @@
 """Splits items into batches.  Unlike ``itertools.batched``, a slice keeps the sequence's type."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, TypeVar, cast
-
-T = TypeVar("T")
-S = TypeVar("S", bound=Sequence[Any])
+from typing import Any, cast
 
 
-def batched(items: S, size: int) -> Iterator[S]:
+def batched[S: Sequence[Any]](items: S, size: int) -> Iterator[S]:
     """Yield consecutive slices of at most ``size`` items."""
     return (cast("S", items[start : start + size]) for start in range(0, len(items), size))
 
 
-def batched_by_size(
+def batched_by_size[T](
     items: Iterable[T], size_of: Callable[[T], int], size_max: int, count_max: int | None = None
 ) -> Iterator[list[T]]:
     """Yield batches within both limits.  An item above ``size_max`` gets its own batch."""

@@ -38,7 +38,7 @@ def rate_limit_of_release(commit):
             try:
                 command = ["git", "-C", ROOT, "show", f"{commit}:{path}"]
                 source = subprocess.run(command, capture_output=True, check=True).stdout
-            except (OSError, subprocess.CalledProcessError):
+            except OSError, subprocess.CalledProcessError:
                 raise SkipTest("needs the history of the repository") from None
             module = sys.modules[f"uring.{name}"] = ModuleType(f"uring.{name}")
             for old, new in MOVED.items():

@@ -273,7 +273,7 @@ class RaceTests(RingTestCase):
                 return handoffs.abandon(old, name)[0]
             elif kind == "store" and old.folded:
                 return plans.store_owners(old, old.owners)
-        except (Conflict, NotFound):
+        except Conflict, NotFound:
             pass
         return None
 

@@ -225,7 +225,7 @@ class EffortTests(SynchronousTestCase):
         for replicas, owners in product((2, 3, 5), product(range(3), repeat=6)):
             state = PlacementState.of(array("H", owners), shares, replicas)
             limits = {slot: (load, load) for slot, load in Counter(owners).items()}
-            total = sum(map(state.cost, range(6), owners))
+            total = sum(map(state.cost, range(6), owners, strict=False))
             self.assertLessEqual(state.unavoidable_cost(limits, 0), total)
 
 

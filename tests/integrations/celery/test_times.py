@@ -3,7 +3,6 @@
 from datetime import UTC, datetime, timedelta
 from importlib.util import find_spec
 
-import celery
 from celery import _state
 from celery.beat import PersistentScheduler
 from celery.schedules import BaseSchedule, crontab, schedule, solar

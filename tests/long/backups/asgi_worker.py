@@ -51,7 +51,7 @@ def _application(name, actions, joined, serving):
                 commits = await asyncio.to_thread(actions.run, *arguments)
         except NotOwner as error:
             return RedirectResponse(error.owner.value + request.url.path)
-        except (Unavailable, LockLost, Conflict):
+        except Unavailable, LockLost, Conflict:
             return Response(status_code=503)
         actions.journal.acknowledge(commits)
         return Response()

@@ -116,7 +116,7 @@ class Handler(BaseHTTPRequestHandler):
             self.server.serve(action, Tenant(int(vnode), kind), options)
         except NotOwner as error:
             self._respond(307, error.owner.value + self.path)
-        except (Unavailable, LockLost, Conflict):
+        except Unavailable, LockLost, Conflict:
             self._respond(503)
         else:
             self._respond(200)

@@ -86,7 +86,7 @@ class _Tracer:
             sys.settrace(self._trace)
             try:
                 copy = sqlite_copies.copy_database(path, scratch, mirror=mirror).path
-            except (OSError, sqlite3.Error):
+            except OSError, sqlite3.Error:
                 copy = None
             finally:
                 sys.settrace(None)

@@ -108,7 +108,7 @@ class Member:
         except URLError as error:
             with suppress(AttributeError, ValueError):
                 return dict(json.load(error))  # type: ignore[arg-type]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass
         return {}
 

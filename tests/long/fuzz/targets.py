@@ -12,7 +12,7 @@ import struct
 import zlib
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import frozen
 from hpack import Encoder
@@ -74,7 +74,6 @@ from uring.server.api.etcd.http2 import Http2Protocol
 from uring.server.api.site import make_site
 from uring.server.api.websocket.fast_frames import parse_text_frames, text_frames
 
-T = TypeVar("T")
 LIMIT = 4096
 
 
@@ -86,7 +85,7 @@ class Target:
     good: Sequence[bytes]
 
 
-def _round_trip(
+def _round_trip[T](
     decode: Callable[[bytes], T],
     encode: Callable[[T], bytes],
     refusal: type[Exception] | tuple[type[Exception], ...],

@@ -66,7 +66,7 @@ def ask_doctor(site, machine=None):
     done = site.run("uring --json doctor", machine, seconds=2)
     try:
         findings = json.loads(done.stdout)["findings"]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return [Alarm(REPORTED, "the doctor fails", done.text)]
     return [_of_finding(site, it, machine) for it in findings if it["title"] not in _OF_THE_HOST]
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tests.long.sim.world import World
 
 Condition = Callable[[], object]
-Script = Generator[tuple[Condition, float], None, None]
+Script = Generator[tuple[Condition, float]]
 Lost = Callable[["Life", "Life", Any], bool]
 Play = Callable[["ScriptRunner", Random], Script]
 

@@ -266,7 +266,7 @@ class LocalNode:
         except DirectoryOutdated as refusal:
             text, *ways = str(refusal).split(".  ")
             yield Finding(Kind.DIRECTORY, self.name, text, next=ways)
-        except (DirectoryError, StoreFailed, OSError, ValueError):  # usually, the node is running
+        except DirectoryError, StoreFailed, OSError, ValueError:  # usually, the node is running
             return
 
     def _doctor_command(self) -> str:

@@ -198,10 +198,10 @@ class Import:
         try:
             await self._store(batch, new)
         # A lease has just expired or has reached its key limit, so retry with fresh leases.
-        except (NotFound, Conflict):
+        except NotFound, Conflict:
             new.clear()
             await self._store(batch, new, keeps_leases=False)
-        except (BadRequest, Forbidden):
+        except BadRequest, Forbidden:
             if len(batch) == 1:
                 raise
             # Retry one by one, to identify the rejected record and store the ones before it.

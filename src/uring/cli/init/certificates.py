@@ -39,7 +39,7 @@ class KeyPair:
         try:
             private = serialization.load_pem_private_key(key, None)
             public = x509.load_pem_x509_certificate(certificate)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise ValueError("the certificate or its key is damaged or encrypted") from None
         if not isinstance(private, ec.EllipticCurvePrivateKey):
             raise ValueError("the key was not created by uring")
@@ -92,7 +92,7 @@ def renewed(
     try:
         old = x509.load_pem_x509_certificate(pem)
         old.verify_directly_issued_by(authority.certificate)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         raise ValueError("it was not issued by this cluster's certificate authority") from None
     key = old.public_key()
     if not isinstance(key, ec.EllipticCurvePublicKey):

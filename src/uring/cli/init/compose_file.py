@@ -81,6 +81,6 @@ def _only_adds(before: Mapping[str, Any], text: str, section: str, keys: list[st
         after = load(text, "")
         for key in keys:
             del after[section][key]
-    except (InputError, KeyError, TypeError):
+    except InputError, KeyError, TypeError:
         return False
     return after == {**before, section: before.get(section) or {}}

@@ -22,7 +22,7 @@ def move_options(data: Path, node_id: int, address: str) -> list[str]:
         with opened(data, node_id) as directory:
             earlier = recorded_address(directory)
             cluster = directory.identity.cluster_id.hex()
-    except (DirectoryError, StoreFailed, ValueError):  # it is new, or the node will explain
+    except DirectoryError, StoreFailed, ValueError:  # it is new, or the node will explain
         return []
     if earlier is None or earlier == address:
         return []

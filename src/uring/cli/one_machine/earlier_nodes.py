@@ -112,7 +112,7 @@ def is_needed(other: Path) -> bool:
     try:
         with folder.node_lock():
             return has_user_data(folder.data)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return True
 
 

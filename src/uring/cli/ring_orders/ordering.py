@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -20,8 +20,6 @@ from uring.core.recipes.rings import ORDERS_NEEDED, RingState, ring_command
 from uring.errors import NotFound
 from uring.utils.backoff import backoff_delay
 from uring.utils.inputs.escaping import printable
-
-T = TypeVar("T")
 
 POLL_SECONDS = 0.1
 POLL_SECONDS_MAX = 1.0
@@ -71,7 +69,7 @@ def poll_delays() -> Iterator[float]:
     return (backoff_delay(polls, POLL_SECONDS, POLL_SECONDS_MAX) for polls in count())
 
 
-def poll(read: Callable[[], T], is_reached: Callable[[T], object], seconds: float) -> T:
+def poll[T](read: Callable[[], T], is_reached: Callable[[T], object], seconds: float) -> T:
     """Return what was read last, even if the time has run out."""
     deadline = time.monotonic() + seconds
     delays = poll_delays()

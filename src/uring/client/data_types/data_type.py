@@ -137,7 +137,7 @@ def _converter(kind: Hashable) -> _MsgspecConverter | pydantic_types.Converter:
         if isinstance(info, CustomType) and not is_model(info.cls):
             raise TypeError(f"pass a type such as {_SUPPORTED}")
         msgspec.json.Decoder(kind)
-    except (TypeError, NameError):
+    except TypeError, NameError:
         if classes and pydantic_types.supports(kind):  # such as a union of models
             return pydantic_types.Converter(kind)
         raise

@@ -66,7 +66,7 @@ class Converter:
 def supports(kind: Any) -> bool:
     try:
         _adapter(kind)
-    except (TypeError, NameError, RuntimeError):  # the base of pydantic's errors varies by version
+    except TypeError, NameError, RuntimeError:  # the base of pydantic's errors varies by version
         return False
     return True
 

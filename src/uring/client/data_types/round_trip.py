@@ -21,7 +21,7 @@ def has_same_type(value: Any, restored: Any) -> bool:
     This rejects a dictionary, or an instance of another class, that merely has the right fields.
     """
     if isinstance(value, list) and isinstance(restored, list):
-        return all(map(has_same_type, value, restored))
+        return all(map(has_same_type, value, restored, strict=False))
     if isinstance(value, int) and isinstance(restored, float):
         return True
     return isinstance(value, type(restored))

@@ -122,7 +122,7 @@ class FencedKey:
         done = await self._calls.txn([*fences, *as_list("compare", compare)], then, reads)
         if done.succeeded:
             return done
-        if not all(map(holds, fences, done.results)):
+        if not all(map(holds, fences, done.results, strict=False)):
             self._lose("its key is gone")
             raise LockLost(f"{self.title} is no longer held, and nothing was written")
         return TxnResult(False, done.revision, ())

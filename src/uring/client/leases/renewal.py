@@ -114,7 +114,7 @@ class HeldLease:
                 # NotFound means that the lease has expired, or that an earlier attempt revoked it.
                 with suppress(NotFound):
                     await self.calls.revoke(self.id)
-        except (UringError, self.runtime.Cancelled):
+        except UringError, self.runtime.Cancelled:
             self.discard()
             raise
         finally:

@@ -22,7 +22,7 @@ async def read_holders(
     """Return the lock's other holders, or None if no node responds within ``seconds``."""
     try:
         queue, _ = await runtime.timeout(seconds, read_queue(calls, name))
-    except (Unavailable, OutcomeUnknown, TimeoutError):
+    except Unavailable, OutcomeUnknown, TimeoutError:
         return None
     except UringError:
         return []

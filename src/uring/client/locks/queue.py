@@ -153,7 +153,7 @@ class Place:
         lease.give_up()
         try:
             was_there = await self._unlock()
-        except (UringError, self._context.runtime.Cancelled):
+        except UringError, self._context.runtime.Cancelled:
             lease.discard()
             raise
         finally:

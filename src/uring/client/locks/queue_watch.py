@@ -62,7 +62,7 @@ class FollowedQueue:
         while not self._changes.watch._has_ended:
             try:
                 found = await self._context.calls.get(item.key, revision=revision, detail=True)
-            except (Compacted, BadRequest):  # BadRequest: early releases cannot read old revisions
+            except Compacted, BadRequest:  # BadRequest: early releases cannot read old revisions
                 if not revision:
                     raise
                 revision = 0

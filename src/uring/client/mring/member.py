@@ -274,7 +274,7 @@ class RingMember:
             return (await socket.request_as("MRing", command, **fields)).expect(200).data
         except Overloaded:
             raise  # keep the connection, because other nodes would respond the same way
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             self._disconnect(socket)  # the node may be cut off from the leader
             raise
 

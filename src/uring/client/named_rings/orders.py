@@ -217,7 +217,7 @@ class Loads:
             for number, situation in arriving.items():
                 if await self._try(self._swap, session, number, situation):
                     swapped[number] = situation
-        except (StepFailed, UringError, SessionEnded):
+        except StepFailed, UringError, SessionEnded:
             await self._discard(downloaded.keys() - swapped.keys())
             raise
         await self._discard(downloaded.keys() - swapped.keys())

@@ -333,7 +333,7 @@ class Storage:
             result = await self._run(call)
             _check_finished(name, result)
             return result
-        except (StepFailed, GeneratorExit):
+        except StepFailed, GeneratorExit:
             raise
         except StorageRefused as error:
             raise StepFailed(str(error)[:REASON_LENGTH]) from error

@@ -96,6 +96,6 @@ def _started_at(pid: int) -> int:
     try:
         fields = Path("/proc/self/stat").read_bytes().rpartition(b") ")[2].split()
         age = monotonic() - int(fields[19]) / os.sysconf("SC_CLK_TCK")
-    except (OSError, ValueError, IndexError, AttributeError):  # this is not Linux
+    except OSError, ValueError, IndexError, AttributeError:  # this is not Linux
         age = 0.0
     return round(time.time() - max(0.0, age))

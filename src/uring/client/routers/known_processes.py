@@ -142,7 +142,7 @@ class KnownProcesses:
             self._begun_reads += 1
             try:
                 await self._runtime.timeout(READ_SECONDS, self._read())
-            except (UringError, TimeoutError):
+            except UringError, TimeoutError:
                 self._begun_reads = self._wanted_reads  # nobody waits for a second failure
             self._finished_reads = self._begun_reads
             self._membership.changed.notify()

@@ -177,7 +177,7 @@ class Link:
                 break
             try:
                 frame = _decode(incoming[_LENGTH.size : end])
-            except (msgspec.DecodeError, UnicodeError, RecursionError):
+            except msgspec.DecodeError, UnicodeError, RecursionError:
                 self.abort()
                 break
             del incoming[:end]

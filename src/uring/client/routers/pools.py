@@ -43,7 +43,7 @@ async def _accepts_connections(address: str) -> bool:
     try:
         async with asyncio.timeout(CHECK_SECONDS):
             transport, _ = await loop.create_connection(asyncio.Protocol, *host_and_port(address))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     transport.abort()
     return True

@@ -170,7 +170,7 @@ class Multiplexer(ABC):
             rid = (message if is_reply else next(iter(message.values()))).get("rid")
             call = self._calls.get(rid) if is_reply else None
             feed = self._feeds.get(rid)
-        except (ValueError, TypeError, AttributeError, StopIteration):
+        except ValueError, TypeError, AttributeError, StopIteration:
             self.socket.abort("it does not respond like a uring node")
             return
         if call is not None:

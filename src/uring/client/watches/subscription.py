@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Generic, Self, TypeVar
+from typing import Self, TypeVar
 
 from attrs import define, field
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 @define(eq=False)
-class Subscription(Generic[T]):
+class Subscription[T]:
     """The events of one channel, returned by :meth:`WebSocketSession.subscribe`.
 
     Read the events in order with ``async for``.  Iteration stops when the WebSocket closes, and

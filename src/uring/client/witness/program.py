@@ -350,7 +350,7 @@ class LeaseWatcher(Thread):
             if status == _UNAUTHORIZED and self._token_file:
                 self._headers = self._headers | _authorization(self._token_file)
             return status
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             return 0
 
     def _connect(self, endpoint: str, address: Any) -> socket.socket:

@@ -206,7 +206,7 @@ class Channel:
     def _add_frame(self, vnode: int, content: bytes) -> None:
         try:
             frame = _DECODER.decode(content) if vnode == _MESSAGE else Piece(vnode, content)
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             self.abort(f"the peer is not a worker of this {self.kind}")
             return
         if isinstance(frame, Refusal):

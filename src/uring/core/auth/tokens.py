@@ -95,7 +95,7 @@ def decode(value: bytes) -> tuple[Token, ...]:
     """Decode the value of the AUTH key.  Raise Conflict if it is damaged."""
     try:
         tokens = _DECODER.decode(value)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         raise Conflict(DAMAGED) from None
     if any(token.role not in ROLES for token in tokens):
         raise Conflict(DAMAGED)

@@ -110,7 +110,7 @@ def is_here(host: str) -> bool:
         family = socket.AF_INET if ip_address(host).version == 4 else socket.AF_INET6
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             probe.bind((host, 0))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from twisted.logger import Logger
 
 from uring.core.keyspace.commands import Command, OpResult, Refused
 from uring.errors import UringError
-
-T = TypeVar("T")
 
 Done: TypeAlias = Callable[[Sequence[Any]], None]
 """A callback that is called exactly once, with one result for each command or query, in order.  A
@@ -62,7 +60,9 @@ def with_refusals(problems: Sequence[UringError | None], done: Done) -> Done:
     return merge
 
 
-def one_by_one(ask: Callable[[Sequence[T], Done], None], requests: Sequence[T], done: Done) -> None:
+def one_by_one[T](
+    ask: Callable[[Sequence[T], Done], None], requests: Sequence[T], done: Done
+) -> None:
     """Call ``ask`` separately for each request, then call ``done`` with all results in order."""
     answers: list[Any] = [None] * len(requests)
     left = len(requests)

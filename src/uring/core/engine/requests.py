@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
@@ -12,7 +12,6 @@ from uring.core.engine.interface import Engine
 from uring.core.keyspace.commands import Command, Query, Range, RangeResult, Refused, Txn, TxnResult
 from uring.errors import Conflict, OutcomeUnknown, Overloaded, Unavailable, UringError, error_class
 
-T = TypeVar("T")
 ATTEMPTS = 20
 
 
@@ -30,7 +29,7 @@ async def read(engine: Engine, *queries: Query, stale: bool = False) -> Sequence
     return await answers
 
 
-async def compute(
+async def compute[T](
     engine: Engine, work: Callable[[], T], is_large: bool, is_plan: bool = False
 ) -> T:
     """Call ``work`` and return its result.  Use a thread if ``is_large`` is true."""
@@ -64,7 +63,7 @@ def _answer(answers: Deferred[Sequence[Any]], results: Sequence[Any]) -> None:
     answers.callback(results)
 
 
-async def until_served(
+async def until_served[T](
     engine: Engine, call: Callable[[], Awaitable[T]], needs_leader: bool = False
 ) -> T:
     """Return the result of ``call``, retrying it for as long as there is no leader, as etcd does.
@@ -76,7 +75,7 @@ async def until_served(
     while True:
         try:
             return await call()
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             if needs_leader or not engine.is_member:
                 raise
         await engine.access.next_update()

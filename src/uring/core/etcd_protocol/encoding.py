@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, lru_cache, partial
 from itertools import repeat
-from typing import Annotated, Any, ClassVar, Literal, TypeAlias, TypeVar, get_args, get_origin
+from typing import Annotated, Any, ClassVar, Literal, TypeAlias, get_args, get_origin
 
 import msgspec
 from attrs import define, frozen
@@ -29,8 +29,6 @@ REQUEST_FIELDS_MAX = 65_536
 many fields takes about 50 ms.  Without the limit, a request of the maximum size could contain over
 a million fields."""
 _ENDLESS = repeat(None)
-
-M = TypeVar("M", bound="Message")
 
 
 class DecodingError(ValueError):
@@ -175,7 +173,7 @@ def encode(message: Message) -> bytes:
     return b"".join(parts)
 
 
-def decode_request(shape: type[M], data: bytes, position: int) -> M:
+def decode_request[M: "Message"](shape: type[M], data: bytes, position: int) -> M:
     """Like :func:`decode`, but raise TooManyFields if there are over REQUEST_FIELDS_MAX fields."""
     try:
         return decode(shape, data, position, repeat(None, REQUEST_FIELDS_MAX))
@@ -183,7 +181,9 @@ def decode_request(shape: type[M], data: bytes, position: int) -> M:
         raise TooManyFields from None
 
 
-def decode(shape: type[M], data: bytes, position: int = 0, steps: Iterator[None] = _ENDLESS) -> M:
+def decode[M: "Message"](
+    shape: type[M], data: bytes, position: int = 0, steps: Iterator[None] = _ENDLESS
+) -> M:
     """Decode a ``shape`` message from ``data[position:]``, or raise DecodingError.
 
     Unknown fields are ignored, because newer clients may send them.  Each field consumes one item
@@ -318,7 +318,7 @@ def _to_fields(shape: type[Message], value: Any) -> Any:
     return found
 
 
-def request_from_json(shape: type[M], data: bytes) -> M:
+def request_from_json[M: "Message"](shape: type[M], data: bytes) -> M:
     """Like :func:`from_json`, but raise TooManyFields if REQUEST_FIELDS_MAX is exceeded."""
     # Estimate the number of fields without parsing, by counting commas and opening braces.  Stored
     # keys and values are base64-encoded, so they contain neither character.
@@ -327,7 +327,7 @@ def request_from_json(shape: type[M], data: bytes) -> M:
     return from_json(shape, data)
 
 
-def from_json(shape: type[M], data: bytes) -> M:
+def from_json[M: "Message"](shape: type[M], data: bytes) -> M:
     """Decode a ``shape`` message from JSON, or raise DecodingError."""
     try:
         return msgspec.convert(

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 SORTED_AT_ONCE = 20_000
 
 
-def sorted_in_parts(
+def sorted_in_parts[T](
     items: list[T], key: Callable[[T], Any] = lambda item: item, reverse: bool = False
 ) -> list[T]:
     """Like ``sorted``, but sort in chunks and merge them, so other threads can take the GIL."""

@@ -284,7 +284,11 @@ def different(first: Owners, second: Owners) -> Iterator[int]:
         a = first[start : start + 1024]
         b = second[start : start + 1024]
         if a != b:
-            yield from (start + place for place, differs in enumerate(map(ne, a, b)) if differs)
+            yield from (
+                start + place
+                for place, differs in enumerate(map(ne, a, b, strict=False))
+                if differs
+            )
 
 
 def count_vnodes(owners: Owners) -> Counter[int]:

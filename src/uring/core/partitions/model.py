@@ -309,10 +309,10 @@ def load(name: str, items: Iterable[KeyValue]) -> Partitions:
     return found
 
 
-def _decode(value: bytes, decoder: Decoder[T]) -> T | None:
+def _decode[T](value: bytes, decoder: Decoder[T]) -> T | None:
     try:
         return decoder.decode(value)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         return None
 
 

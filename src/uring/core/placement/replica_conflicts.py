@@ -143,7 +143,9 @@ def _close_pairs(size: int, count: int, apart: int) -> int:
 
 def _equal(values: Owners, step: int) -> Iterator[int]:
     """Yield each index ``i`` where ``values[i] == values[i + step]``, wrapping around the ring."""
-    return compress(range(len(values)), map(eq, values, values[step:] + values[:step]))
+    return compress(
+        range(len(values)), map(eq, values, values[step:] + values[:step], strict=False)
+    )
 
 
 def windows_spoiled(owners: Owners, replicas: int) -> int:

@@ -148,7 +148,7 @@ def find_zone(name: str) -> tzinfo:
         return UTC
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise InvalidValue(
             f"the time zone {name!r} is unknown; use a name such as 'Europe/Berlin', or upgrade "
             "the package tzdata if the zone is new"

@@ -55,7 +55,7 @@ def new_lease_id(random_bytes: Callable[[int], bytes]) -> int:
     return 1 << 52 | int.from_bytes(random_bytes(7)) >> 4
 
 
-def lock_key(name: AnyStr, lease: int) -> AnyStr:
+def lock_key[AnyStr: (bytes, str)](name: AnyStr, lease: int) -> AnyStr:
     """Return the key with which the owner of ``lease`` holds or waits for the lock ``name``."""
     suffix = f"/{lease % _ID_END:016x}"
     return name + (suffix if isinstance(name, str) else suffix.encode())
@@ -112,7 +112,7 @@ def _has_all_digits(key: bytes) -> bool:
 # -- holders ---------------------------------------------------------------------------------------
 
 
-def with_limit(value: AnyStr, limit: float) -> AnyStr:
+def with_limit[AnyStr: (bytes, str)](value: AnyStr, limit: float) -> AnyStr:
     """Prefix a lock key's ``value`` with ``limit``, the number of holders that it accepts.
 
     For a shared (read) lock, ``limit`` is infinite.

@@ -10,12 +10,10 @@ import shlex
 from collections.abc import Hashable, Iterable
 from functools import cached_property
 from itertools import accumulate, groupby, pairwise
-from typing import Annotated, Literal, TypeAlias, TypedDict, TypeVar
+from typing import Annotated, Literal, TypeAlias, TypedDict
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
-
-T = TypeVar("T")
 
 SIZE_MAX = 1 << 14
 """The maximum number of vnodes.  It is limited because each change rewrites the ring's record."""
@@ -118,12 +116,12 @@ def creation(origin: str) -> str:
     return origin.rpartition("/")[2]
 
 
-def compress(items: Iterable[T]) -> tuple[tuple[int, T], ...]:
+def compress[T](items: Iterable[T]) -> tuple[tuple[int, T], ...]:
     """Return a (length, item) pair for each run of equal items."""
     return tuple((len(list(run)), item) for item, run in groupby(items))
 
 
-def expand(runs: Iterable[tuple[int, T]]) -> list[T]:
+def expand[T](runs: Iterable[tuple[int, T]]) -> list[T]:
     items: list[T] = []
     for length, item in runs:
         items += [item] * length

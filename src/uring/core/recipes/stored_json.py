@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from functools import cache
-from typing import Any, Protocol, Self, TypeVar, cast
+from typing import Any, Protocol, Self, cast
 
 import msgspec
-
-T = TypeVar("T")
 
 
 class HasValue(Protocol):
@@ -16,11 +14,11 @@ class HasValue(Protocol):
     def value(self) -> str | bytes: ...
 
 
-def decode(kind: type[T], value: str | bytes) -> T | None:
+def decode[T](kind: type[T], value: str | bytes) -> T | None:
     """Decode JSON as ``kind``, ignoring unknown fields.  Return None if the value is invalid."""
     try:
         found: T = decoder(cast(Hashable, kind)).decode(value)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
     return found
 

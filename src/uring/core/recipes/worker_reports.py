@@ -207,7 +207,9 @@ def decode_reports(prefix: str, items: Iterable[StoredKey]) -> dict[int, WorkerR
     return reports
 
 
-def top_keys(figures: Mapping[str, N], count: int = KEYS_SHOWN) -> list[tuple[str, N]]:
+def top_keys[N: (int, float)](
+    figures: Mapping[str, N], count: int = KEYS_SHOWN
+) -> list[tuple[str, N]]:
     """Return the keys with the highest figures.  Ties are in alphabetical order."""
     return nsmallest(count, figures.items(), key=lambda each: (-each[1], each[0]))
 

@@ -121,7 +121,9 @@ async def _read_router(engine: Engine, name: str, page: RangeResult, stale: bool
 async def _summarize_all(engine: Engine, found: Sequence[_Router]) -> list[Summary]:
     folders = await read_folders(engine, (routers.reports_prefix(each.name) for each in found))
     is_large = sum(len(each.by_lease) for each in folders) > FEW_WORKERS
-    return await compute(engine, lambda: list(map(_summarize, found, folders)), is_large)
+    return await compute(
+        engine, lambda: list(map(_summarize, found, folders, strict=False)), is_large
+    )
 
 
 def _summarize(router: _Router, reports: ReportFolder) -> Summary:

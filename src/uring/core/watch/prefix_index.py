@@ -5,17 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
-from typing import TypeVar
 
 from attrs import define, field
 
 from uring.core.keyspace.changes import Event
 from uring.core.watch.subscription import Notification, Subscription
 
-T = TypeVar("T")
 
-
-def _add(counter: Counter[T], key: T, change: int) -> None:
+def _add[T](counter: Counter[T], key: T, change: int) -> None:
     counter[key] += change
     if not counter[key]:
         del counter[key]

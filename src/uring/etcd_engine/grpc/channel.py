@@ -423,7 +423,7 @@ class Channel:
 def _response(method: Method[R], messages: list[bytes]) -> R:
     try:
         response = decode(method.response, messages[0])
-    except (IndexError, DecodingError):
+    except IndexError, DecodingError:
         response = None
     if response is None or (response.header is None and method.has_header):
         raise CallFailed("it does not respond like etcd", Kind.IN_DOUBT)

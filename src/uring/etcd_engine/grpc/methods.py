@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from attrs import frozen
 
@@ -12,7 +12,7 @@ R = TypeVar("R", bound=m.Response)
 
 
 @frozen
-class Method(Generic[R]):
+class Method[R: m.Response]:
     name: str
     response: type[R]
     is_read: bool = False

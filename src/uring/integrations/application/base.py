@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from typing import Any, ClassVar, TypeVar, cast
 
 from uring.client import Health
 from uring.integrations.application.registry import Registry
@@ -21,10 +21,9 @@ from uring.integrations.sql.pending_cancellations import OutboxReader
 from uring.integrations.sql.table_access import Access
 
 T = TypeVar("T")
-B = TypeVar("B", bound=Backend)
 
 
-class Application(ABC, Generic[B]):
+class Application[B: Backend](ABC):
     """A program's client, databases and declared jobs.
 
     ``using`` is the database that a set or job has chosen, or None if it has not chosen one.  The
@@ -127,12 +126,12 @@ class Application(ABC, Generic[B]):
         """Convert the data of a timer or item for the client."""
         return data
 
-    def flush_for_test(self, outbox: Outbox, rows: Sequence[Row]) -> None:
+    def flush_for_test(self, outbox: Outbox, rows: Sequence[Row]) -> None:  # noqa: B027
         """Relay the earlier changes that ``rows`` would replace, if tests should see them."""
 
     # -- jobs ------------------------------------------------------------------------------------
 
-    def check_database(self, using: str | None, *, atomic: bool) -> None:
+    def check_database(self, using: str | None, *, atomic: bool) -> None:  # noqa: B027
         """Raise if the database is unknown, or if an ``atomic`` job cannot use it."""
 
     def check_function(self, function: object) -> None:
@@ -176,7 +175,7 @@ class Application(ABC, Generic[B]):
             expected = "one argument, the session" if arguments else "no arguments"
             raise TypeError(f"an expected function is called with {expected}") from None
 
-    def iterate(self, function: Callable[..., Any]) -> Generator[Any, None, None]:
+    def iterate(self, function: Callable[..., Any]) -> Generator[Any]:
         """Call an ``expected`` function on the primary database, and yield its entries."""
         with self.reading_from_primary() as arguments:
             yield from self.entries_in(function(*arguments))

@@ -179,7 +179,7 @@ def _waits_for_work(frame: FrameType, callee: FrameType | None) -> bool:
 
 def _work_of_executor(item: Any) -> Iterator[tuple[object, Context]]:
     future = getattr(item, "future", None)
-    if future is None:  # the interpreters' executor has another method of this name
+    if future is None:  # WorkerContext also has a method named run
         WORK_FUTURE.check()
         return
     # ``to_thread`` submits a partial of ``context.run``, which is the first item of a tuple.

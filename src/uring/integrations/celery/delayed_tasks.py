@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakKeyDictionary
 
 from celery import Celery
@@ -30,7 +30,6 @@ from uring.integrations.private_parts import CELERY_APPLICATION
 if TYPE_CHECKING:
     from uring.integrations.django import TimerSet
 
-T = TypeVar("T")
 
 _configurations = WeakKeyDictionary[Any, Configuration]()
 """The cached configuration for each Celery app, so that the app's calls share one client."""
@@ -137,7 +136,7 @@ def _own_timers(app: Celery[Any]) -> Timers:
     return configuration.client.timers(delayed_tasks(configuration.prefix))
 
 
-def _change(
+def _change[T](
     app: Celery[Any],
     name: str,
     using: str | None,

@@ -128,5 +128,5 @@ def _is_same(given: Any, decoded: Any) -> bool:
             list(given.values()), list(decoded.values())
         )
     if isinstance(given, list):
-        return len(given) == len(decoded) and all(map(_is_same, given, decoded))
+        return len(given) == len(decoded) and all(map(_is_same, given, decoded, strict=False))
     return True

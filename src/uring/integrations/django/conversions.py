@@ -27,7 +27,7 @@ def as_json(data: Any) -> Any:
     """Return a copy of ``data`` with values such as UUIDs and dates converted to strings."""
     try:
         return json_text.decode(_Encoder().encode(data).encode())
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return data  # Let the client reject the data, because its error explains what is accepted.
 
 

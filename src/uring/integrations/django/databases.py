@@ -36,7 +36,7 @@ def outbox_databases(using: str | None = None) -> list[str]:
     """Return the databases whose outbox can hold changes for a set declared with ``using``."""
     try:
         apps.get_model("uring.Outbox")
-    except (AppRegistryNotReady, LookupError):
+    except AppRegistryNotReady, LookupError:
         return []
     return [
         alias

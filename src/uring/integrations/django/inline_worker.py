@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeVar
 from weakref import WeakKeyDictionary
 
 from uring.integrations.application.item_sets import ItemHandler
@@ -14,7 +13,6 @@ from uring.integrations.django.lazy_client import context
 from uring.integrations.django.project import add_job_hooks, project
 from uring.integrations.inline_calls import InlineCalls
 
-T = TypeVar("T")
 _applied: WeakKeyDictionary[Hook, object] = WeakKeyDictionary()
 """Maps each applied commit hook to the client configuration that it was applied with.
 
@@ -42,7 +40,7 @@ def inline_worker() -> Iterator[Callable[[float], None]]:
         yield calls.call_next
 
 
-def _call_and_apply(function: Callable[..., T], *arguments: object) -> T:
+def _call_and_apply[T](function: Callable[..., T], *arguments: object) -> T:
     result = function(*arguments)
     apply_timer_changes()
     return result

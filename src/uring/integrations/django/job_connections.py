@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from datetime import timedelta
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from django.core.cache import caches
 from django.db import close_old_connections, connections, reset_queries
@@ -26,7 +26,6 @@ from uring.integrations.sql.session_state import changes_session
 from uring.utils.runtime.base import Holder
 from uring.utils.runtime.threaded import ThreadedRuntime
 
-T = TypeVar("T")
 _in_job: ContextVar[bool] = ContextVar("in_job", default=False)
 
 
@@ -42,7 +41,7 @@ def _call(work: Callable[[Any], object], holder: Any) -> object:
     return call_and_clean_up(work, holder)
 
 
-def call_and_clean_up(function: Callable[..., T], *arguments: object) -> T:
+def call_and_clean_up[T](function: Callable[..., T], *arguments: object) -> T:
     """Call project code in one of uring's threads, and close its connections afterwards."""
     close_old_connections()
     previous = _in_job.set(True)

@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager, nullcontext
 from contextvars import copy_context
-from typing import Generic, TypeVar
 
 from django.db import Error, connections
 
@@ -23,7 +22,6 @@ from uring.integrations.django.job_connections import call_and_clean_up, pool_of
 from uring.integrations.private_parts import DEC_THREAD_SHARING, INC_THREAD_SHARING
 from uring.integrations.sql.bounded_calls import LateCall
 
-T = TypeVar("T")
 _hanging: dict[str, LateCall] = {}
 """The last call that timed out, for each database alias."""
 
@@ -32,7 +30,7 @@ class NoAnswer(Exception):
     """The database did not respond within the timeout."""
 
 
-def call_in_thread(
+def call_in_thread[T](
     using: str,
     function: Callable[[], T],
     seconds: float | None = None,
@@ -61,7 +59,7 @@ def call_in_thread(
     return loan.outcome.result()
 
 
-def outside_transaction(using: str, function: Callable[[], T]) -> T:
+def outside_transaction[T](using: str, function: Callable[[], T]) -> T:
     """Call ``function`` where the connection to ``using`` has no transaction, so it can be lent.
 
     Inside a transaction, that is another thread.  The caller's connection would see uncommitted
@@ -75,7 +73,7 @@ def outside_transaction(using: str, function: Callable[[], T]) -> T:
         return function()
 
 
-def with_reconnect(using: str, read: Callable[[], T]) -> T:
+def with_reconnect[T](using: str, read: Callable[[], T]) -> T:
     """Call ``read``, and retry it with a new connection, in case the database has restarted."""
     if connections[using].connection is not None:
         try:
@@ -109,7 +107,7 @@ def _is_async() -> bool:
     return True
 
 
-class _Loan(Generic[T]):
+class _Loan[T]:
     def __init__(self, using: str, function: Callable[[], T], avoids_pool: bool) -> None:
         self.outcome: Future[T] = Future()
         self._using = using

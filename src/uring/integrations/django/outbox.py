@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import cache, partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from attrs import evolve
 from django.apps import apps
@@ -46,7 +46,6 @@ from uring.integrations.sql.outbox import (
 from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.table_access import Access
 
-T = TypeVar("T")
 ANSWER_SECONDS_MIN = 2.0
 """The minimum timeout for checking a database that may have an outbox.
 
@@ -69,7 +68,7 @@ class Target(NamedTuple):
     uses_outbox: bool
 
 
-def change_set(
+def change_set[T](
     set_name: str, target: Target, rows: Sequence[Row], change: Callable[[], T]
 ) -> T | None:
     """Write ``rows`` to the outbox if a transaction is open, or else return ``change()``.
@@ -148,7 +147,7 @@ def _write(
     return True
 
 
-def _change_directly(
+def _change_directly[T](
     set_name: str,
     using: str | None,
     rows: Sequence[Row],
@@ -177,7 +176,7 @@ def outbox_of_caller(set_name: str, alias: str) -> Outbox:
     return evolve(outbox, caller=OpenTransaction(connection, changed, write, not is_real))
 
 
-def call_with_access(
+def call_with_access[T](
     set_name: str,
     alias: str,
     outbox: Outbox,

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from datetime import timedelta
 from functools import partial
-from typing import TypeVar
 
 from uring.client import LockLost, LockTimeout
 from uring.client.argument_checks import check_timeout
@@ -18,7 +17,6 @@ from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import monotonic
 
-L = TypeVar("L", bound=Holder)
 ROW_SECONDS = 0.25
 """The initial time to wait for the database row while holding the uring lock.
 
@@ -29,7 +27,7 @@ ROW_SECONDS_MAX = 2.0
 
 
 @contextmanager
-def fenced_lock(
+def fenced_lock[L: Holder](
     backend: Backend,
     connection: Connection,
     make_lock: Callable[[float | None], L],
@@ -67,7 +65,7 @@ def fenced_lock(
 
 
 @contextmanager
-def _turn(backend: Backend, lock: L) -> Iterator[L]:
+def _turn[L: Holder](backend: Backend, lock: L) -> Iterator[L]:
     """Hold ``lock`` during the block, and ignore a LockLost error from releasing it afterwards.
 
     By then, the block has already taken effect, so the caller must not see a failure.

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from attrs import frozen
 
@@ -51,7 +51,6 @@ CLEAN_UP_SECONDS = 0.05
 """How long cleanup waits for an old row that another transaction has locked."""
 ROW_SECONDS = 2.0
 """How often work that is blocked on a row lock checks that it still owns its run or item."""
-T = TypeVar("T")
 _TRANSACTION = "txid_current()"
 _IS_RUN = "WHERE digest = :digest AND run = :run"
 _HAS_UNIQUE_INDEX = {
@@ -115,7 +114,7 @@ def while_held(backend: Backend, holder: Holder, call: Callable[[], Any]) -> Any
 
 
 @contextmanager
-def atomic_while_held(
+def atomic_while_held[T](
     backend: Backend,
     connection: Connection,
     holder: Holder,
@@ -310,7 +309,7 @@ def day_literal(backend: Backend, days_ago: int = 0) -> str:
 def _clean_up(backend: Backend, kinds: tuple[str, ...]) -> None:
     try:
         _delete_old_rows(backend, kinds)
-    except (RowBusy, UringError):
+    except RowBusy, UringError:
         pass  # Cleanup is best effort, and the next insert tries again.
     except Exception as error:
         if not is_conflict(error):

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from typing import TypeVar
 
 from uring.client import LockTimeout
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.database_errors import driver_codes
 
-T = TypeVar("T")
 _LOCK_NOT_AVAILABLE = "55P03"
 _MEMORY_SECONDS = 0.02
 
@@ -20,7 +18,7 @@ class RowBusy(Exception):
 
 
 @contextmanager
-def atomic_with_row(
+def atomic_with_row[T](
     backend: Backend, connection: Connection, seconds: float, lock_row: Callable[[], T]
 ) -> Iterator[T]:
     """Enter an atomic block, call ``lock_row()`` to lock a row by writing it, and yield its result.

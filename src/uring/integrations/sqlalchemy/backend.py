@@ -14,7 +14,7 @@ from contextlib import (
     suppress,
 )
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from sqlalchemy import Connection as SQLAlchemyConnection
 from sqlalchemy import CursorResult, Engine, event, text
@@ -43,8 +43,6 @@ from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-
-T = TypeVar("T")
 
 
 class SessionConnection(Connection):
@@ -351,7 +349,7 @@ class AsyncSessionBackend(SessionBackend):
 
 
 @asynccontextmanager
-async def in_greenlet(manager: AbstractContextManager[T]) -> AsyncIterator[T]:
+async def in_greenlet[T](manager: AbstractContextManager[T]) -> AsyncIterator[T]:
     """Enter and exit a blocking context manager without blocking the event loop."""
     block = ExitStack()
     value = await greenlet_spawn(block.enter_context, manager)

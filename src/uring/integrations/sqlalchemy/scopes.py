@@ -81,7 +81,7 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
     try:
         previous = registry() if registry is not None and registry.has() else None
     # Raised by a scope function that needs a request.  Jobs cannot use such a scoped session.
-    except (LookupError, RuntimeError):
+    except LookupError, RuntimeError:
         registry = None
     if registry is None:
         yield
@@ -130,7 +130,7 @@ def _has_session(sessions: Any) -> bool:
     try:
         return hasattr(sessions, "registry") and bool(sessions.registry.has())
     # Raised outside a request by a scope function that needs one.
-    except (LookupError, RuntimeError):
+    except LookupError, RuntimeError:
         return False
 
 

@@ -83,7 +83,7 @@ class Archive:
         """Return a backup's manifest, or just its index and time if it is unreadable."""
         try:
             return read_manifest(self.path / backup.name)
-        except (BackupDamaged, OSError):
+        except BackupDamaged, OSError:
             return Manifest("", 0, backup.index, 0, 0, backup.taken, "")
 
     def other_clusters(self) -> dict[str, tuple[str, Manifest]]:

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 BRIEF_SECONDS = 2.0
 """How long to wait for an answer that the start can do without."""
@@ -31,8 +30,6 @@ os.read(0, 1)
 os._exit(0)
 """
 
-T = TypeVar("T")
-
 
 def responsive(folder: Path) -> Path:
     """Block until ``folder`` responds, even with an error, and return it.
@@ -50,7 +47,7 @@ def responsive(folder: Path) -> Path:
     return folder
 
 
-def begin(work: Callable[[], T]) -> Future[T]:
+def begin[T](work: Callable[[], T]) -> Future[T]:
     """Start ``work`` in a thread, and wait briefly for it."""
     answer: Future[T] = Future()
 
@@ -67,12 +64,12 @@ def begin(work: Callable[[], T]) -> Future[T]:
     return answer
 
 
-def briefly(work: Callable[[], T]) -> T:
+def briefly[T](work: Callable[[], T]) -> T:
     """Return ``work()``, or raise TimeoutError if it does not finish soon."""
     return _result(begin(work))
 
 
-def search_patiently(folder: Path, search: Callable[[], T], say: Callable[[str], object]) -> T:
+def search_patiently[T](folder: Path, search: Callable[[], T], say: Callable[[str], object]) -> T:
     """Return ``search()``, or raise TimeoutError.  If it takes long, ``say`` tells the user why."""
     answer = begin(search)
     if not answer.done():
@@ -84,7 +81,7 @@ def search_patiently(folder: Path, search: Callable[[], T], say: Callable[[str],
     return _result(answer)
 
 
-def _result(answer: Future[T]) -> T:
+def _result[T](answer: Future[T]) -> T:
     if not answer.done():
         raise TimeoutError(errno.ETIMEDOUT, NOT_RESPONDING)
     return answer.result()

@@ -169,7 +169,7 @@ class HealthReports:
             return
         try:
             health = _DECODER.decode(report.body)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return
         round_trip = None
         if report.echo:

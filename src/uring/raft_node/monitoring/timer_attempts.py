@@ -62,7 +62,7 @@ def _count_start(activity: TimerActivity, claim: Change, entry: Event, timer: by
         started = _decode_claim(claim.new[value_start(claim.new) :]).started
         delay = (started - int(entry.name[end - TIME_DIGITS : end])) / 1000
     # Ignore a value that cannot be parsed: any client can write to a timer's keys.
-    except (ValueError, OverflowError, RecursionError):
+    except ValueError, OverflowError, RecursionError:
         return
     if delay < 0:
         delay = 0
@@ -95,5 +95,5 @@ def _ending_in_record(claim: Change, record: Change) -> str:
             claimed_id, _decode_record(old), _decode_record(new), set_at > claimed_at
         )
     # Ignore a value that cannot be parsed: any client can write to a timer's keys.
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "none"

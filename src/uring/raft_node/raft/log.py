@@ -67,7 +67,7 @@ class RaftLog:
         """Return whether the log has an entry at ``index`` and its term is ``term``."""
         try:
             return self.term(index) == term
-        except (Compacted, Unavailable):
+        except Compacted, Unavailable:
             return False
 
     def is_up_to_date(self, index: int, term: int) -> bool:
@@ -89,7 +89,7 @@ class RaftLog:
         while index > 0:
             try:
                 ours = self.term(index)
-            except (Compacted, Unavailable):
+            except Compacted, Unavailable:
                 return index, 0
             if ours <= term:
                 return index, ours

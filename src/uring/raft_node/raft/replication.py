@@ -94,7 +94,7 @@ def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) 
         # rejects it if earlier entries were lost.
         if prev_index < log.last_index and peer.has_room:
             entries = log.slice(peer.next, log.last_index + 1, state.settings.max_append_bytes)
-    except (Compacted, Unavailable):
+    except Compacted, Unavailable:
         return maybe_send_snapshot(state, peer)
     if not entries and not send_if_empty:
         return False

@@ -136,7 +136,7 @@ class DiskThread:
         self.stop().callback(None)
 
 
-def _run(fn: Callable[[], T], done: Callable[[T | Failure], None]) -> _Report:
+def _run[T](fn: Callable[[], T], done: Callable[[T | Failure], None]) -> _Report:
     try:
         return partial(done, fn())
     except BaseException:

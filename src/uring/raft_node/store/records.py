@@ -9,7 +9,6 @@ checksums, which every read verifies.
 from __future__ import annotations
 
 import zlib
-from typing import TypeVar
 
 import msgspec
 from attrs import Factory, frozen
@@ -19,8 +18,6 @@ from uring.raft_node.raft.types import ConfState, HardState
 from uring.raft_node.store.failures import StoreDamaged
 from uring.raft_node.store.journal import Position
 from uring.raft_node.store.leveldb import Readable, read
-
-T = TypeVar("T")
 
 FORMAT_VERSION = 2
 """The version of the data directory's format.  Increase it whenever an older release would misread
@@ -81,7 +78,7 @@ def encode(key: bytes, value: object) -> bytes:
     return zlib.crc32(key + content).to_bytes(_CRC_BYTES) + content
 
 
-def decode(key: bytes, record: bytes, kind: type[T]) -> T:
+def decode[T](key: bytes, record: bytes, kind: type[T]) -> T:
     """Decode a metadata record.  Raises :exc:`StoreDamaged` if it is corrupt."""
     content = record[_CRC_BYTES:]
     if record[:_CRC_BYTES] != zlib.crc32(key + content).to_bytes(_CRC_BYTES):
@@ -92,7 +89,7 @@ def decode(key: bytes, record: bytes, kind: type[T]) -> T:
         raise StoreDamaged(f"record {key!r} cannot be read: {error}") from error
 
 
-def load(db: Readable, key: bytes, kind: type[T]) -> T | None:
+def load[T](db: Readable, key: bytes, kind: type[T]) -> T | None:
     """Read and decode the metadata record at ``key``, or return None if there is none.
 
     Raises :exc:`StoreDamaged` if the record is corrupt.

@@ -352,7 +352,7 @@ def repair(directory: Path) -> None:
 def _is_complete(path: Path) -> bool:
     try:
         db = open_database(path)
-    except (plyvel.Error, StoreDamaged, OSError):
+    except plyvel.Error, StoreDamaged, OSError:
         return False
     try:
         return read(db, INSTALLED) is not None

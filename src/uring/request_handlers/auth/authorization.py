@@ -299,7 +299,7 @@ def _without_other_keys(token: Token, queries: Sequence[Query], done: Done) -> D
         is_lease = type(query) is GetLease and isinstance(found, tuple)
         return Forbidden(OTHER_KEYS) if is_lease and _has_other_keys(token, found[1]) else found
 
-    return lambda answers: done(list(map(hide, queries, answers)))
+    return lambda answers: done(list(map(hide, queries, answers, strict=False)))
 
 
 def _has_other_keys(token: Token, names: Sequence[bytes]) -> bool:

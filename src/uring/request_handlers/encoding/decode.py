@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import Raw
 
 from uring.errors import BadRequest
 
-T = TypeVar("T")
 ADDRESS_BYTES_MAX = 300
 _ECHO_MAX = 150
 
@@ -22,7 +21,7 @@ def _decoder(shape: Any) -> msgspec.json.Decoder[Any]:
     return msgspec.json.Decoder(shape)
 
 
-def decode(data: bytes | Raw, shape: type[T]) -> T:
+def decode[T](data: bytes | Raw, shape: type[T]) -> T:
     """Decode the JSON in ``data`` as the type ``shape``."""
     try:
         found: T = _decoder(shape).decode(data)  # type: ignore[arg-type]
@@ -42,7 +41,7 @@ def decode(data: bytes | Raw, shape: type[T]) -> T:
         raise BadRequest("the JSON has more levels than any valid request") from None
 
 
-def convert(value: Any, shape: type[T]) -> T:
+def convert[T](value: Any, shape: type[T]) -> T:
     """Convert ``value`` to the type ``shape``, parsing strings as numbers or booleans as needed."""
     try:
         return msgspec.convert(value, shape, strict=False)

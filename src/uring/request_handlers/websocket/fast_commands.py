@@ -92,7 +92,7 @@ def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
                 arguments.append(get)
                 requests.append(Range(CLIENT + get.key.encode()))
             return True, arguments, requests
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         pass
     return None
 

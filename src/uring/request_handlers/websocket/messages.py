@@ -232,7 +232,7 @@ def find_rid(data: bytes | Raw, is_nested: bool = False) -> int | None:
     """Extract the request ID from a rejected message, or return None if it has no valid one."""
     try:
         (fields,) = msgspec.json.decode(data, type=dict[str, _Labelled]).values()
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         return None
     if bytes(fields.cmd) and not is_nested:
         return find_rid(fields.cmd, is_nested=True)

@@ -5,11 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 from uring.utils.inputs.files import expand
-
-T = TypeVar("T")
 
 EXPIRY_WARNING_DAYS = 14
 """Logs, ``uring doctor`` and alert rules warn this many days before a certificate expires."""
@@ -28,7 +25,7 @@ def file_versions(*files: str | None) -> list[object]:
     return versions
 
 
-class Renewable(Generic[T]):
+class Renewable[T]:
     """Caches the result of ``load``, and reloads it when one of the files changes.
 
     If the first load raises ValueError, the error propagates.  If a reload does, the previous

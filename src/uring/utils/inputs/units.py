@@ -91,7 +91,7 @@ def _amount(given: object, unit: str, units: Mapping[str, int], terms_max: int) 
             return None
         try:
             total = sum(float(number) * units[name.lower()] for number, name in terms)
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return None
         return total / units[unit.lower()]
     return amount if amount >= 0 else None  # also rejects NaN

@@ -20,7 +20,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Generator, Hashable
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
 from uring.utils.runtime.thread_pool import InThread
 
@@ -115,7 +115,7 @@ class Condition:
         return True
 
 
-class Task(Generic[T]):
+class Task[T]:
     """A coroutine that runs in the background; see :meth:`Runtime.start`."""
 
     __slots__ = ("_cancel", "_ended", "_on_end", "_result", "_runtime", "error", "is_done")
@@ -429,7 +429,7 @@ class _Cancel:
         self.cancel = cancel
 
 
-def resolve(future: Future[T], result: T) -> None:
+def resolve[T](future: Future[T], result: T) -> None:
     """Set the future's result, unless it is already done or cancelled."""
     if not future.done():
         future.set_result(result)

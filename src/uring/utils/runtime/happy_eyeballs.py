@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Generic, TypeVar
 
 from uring.errors import Unavailable, UringError
 from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Runtime, Task
 from uring.utils.runtime.errors import most_informative
 from uring.utils.runtime.step_timer import StepTimer
-
-T = TypeVar("T")
 
 DELAY_SECONDS = 0.25
 """The delay before the next attempt starts, as recommended by RFC 8305."""
@@ -24,7 +21,7 @@ process may not have read its responses yet, and further attempts would only add
 """
 
 
-async def race(
+async def race[T](
     runtime: Runtime,
     attempts: Sequence[Callable[[], Awaitable[T]]],
     delay: float = DELAY_SECONDS,
@@ -71,7 +68,7 @@ async def race(
         running.cancel()
 
 
-async def hedge(
+async def hedge[T](
     runtime: Runtime,
     attempt: Callable[[], Awaitable[T]],
     delay: float,
@@ -103,7 +100,7 @@ async def hedge(
         running.cancel()
 
 
-class _Attempts(Generic[T]):
+class _Attempts[T]:
     """Tracks attempts that are scheduled, running, or finished but not yet collected."""
 
     def __init__(self, runtime: Runtime, discard: Callable[[T], object]) -> None:

@@ -56,7 +56,7 @@ class SocketListener:
     def _on_readable(self) -> None:
         try:
             sock, _ = self._socket.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return
         except OSError as error:
             if self._socket.fileno() >= 0:

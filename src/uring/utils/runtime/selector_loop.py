@@ -345,7 +345,7 @@ class SelectorLoop:
     def _select(self, seconds: float) -> list[tuple[selectors.SelectorKey, int]]:
         try:
             return self._selector.select(seconds)
-        except (OSError, ValueError):  # a socket was closed concurrently
+        except OSError, ValueError:  # a socket was closed concurrently
             for_threads(time, "sleep")(_POLL_SECONDS)  # a lasting error must not occupy a CPU
             return []
 

@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager
 from contextvars import Context
 from functools import partial
 from selectors import EVENT_READ
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from uring.utils.runtime import sigterm
 from uring.utils.runtime.base import Cancellable, Ended, Future, Holder, Runtime
@@ -22,7 +22,6 @@ from uring.utils.runtime.selector_loop import SelectorLoop, SelectorStream
 from uring.utils.runtime.socket_network import SocketNetwork
 from uring.utils.runtime.standard_log import StandardLog
 
-T = TypeVar("T")
 _BROKEN_SECONDS = 1.0
 """How long to wait for a coroutine after a signal handler's exception has interrupted it.
 
@@ -61,7 +60,7 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_abandon_inherited)
 
 
-class _Future(Generic[T]):
+class _Future[T]:
     __slots__ = ("_error", "_is_done", "_on_done", "_result")
 
     def __init__(self) -> None:
@@ -258,7 +257,7 @@ def start(work: Awaitable[object]) -> None:
     _Task(process_loop(), work, lambda result, error: None)
 
 
-def run(
+def run[T](
     work: Awaitable[T], undo: Callable[[], Awaitable[object]] | None = None, protected: bool = False
 ) -> T:
     """Block until ``work`` has finished, and return its result.

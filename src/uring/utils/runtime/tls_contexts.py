@@ -138,6 +138,6 @@ def names_at(
             context.wrap_socket(plain, server_hostname=address[0].removesuffix(".")) as secure,
         ):
             names = (secure.getpeercert() or {}).get("subjectAltName", ())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
     return [str(name[1]) for name in names if name[0] in ("DNS", "IP Address")]

@@ -78,7 +78,7 @@ class _Reader:
         """Called when the reactor stops; there is nothing to clean up."""
 
 
-async def _awaited(work: Awaitable[T]) -> T:
+async def _awaited[T](work: Awaitable[T]) -> T:
     return await work
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import CancelledError, Deferred
@@ -18,8 +18,6 @@ from twisted.python.failure import Failure
 from uring.utils.runtime.base import Future, Runtime, resolve
 from uring.utils.runtime.connector import Address, Connector
 from uring.utils.runtime.network import Receiver, Stream
-
-T = TypeVar("T")
 
 
 class TwistedNetwork(Connector):
@@ -109,7 +107,7 @@ class _Stream(Protocol):
         self.transport.abortConnection()
 
 
-def cancellable(inner: Deferred[T]) -> Deferred[T]:
+def cancellable[T](inner: Deferred[T]) -> Deferred[T]:
     """Wrap ``inner`` in a Deferred that always fails with CancelledError when it is cancelled.
 
     Twisted reports a cancelled name resolution as DNSLookupError, a cancelled connection as

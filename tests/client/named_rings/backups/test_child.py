@@ -41,7 +41,7 @@ sys.stdin.read()  # the fork keeps the socket open
 def has_exited(pid):
     try:
         return ") Z " in Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
 
 

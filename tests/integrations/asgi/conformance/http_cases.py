@@ -30,7 +30,7 @@ def _scope(door, path, *headers, method="GET"):
 def _ending(response):
     try:
         return "complete", response.read()
-    except (IncompleteRead, ConnectionError):
+    except IncompleteRead, ConnectionError:
         return "broken"
 
 

@@ -239,7 +239,7 @@ class CommandTests(SynchronousTestCase):
             older = site.backup.with_suffix(".away")
             time, orders = recover(older)
             self.assertLess(time, first_time)
-            self.assertTrue(all(map(operator.lt, orders, first_orders)), orders)
+            self.assertTrue(all(map(operator.lt, orders, first_orders, strict=False)), orders)
             again, same_orders = recover(newer)
             self.assertLessEqual(again, time)
             self.assertEqual(same_orders, orders)

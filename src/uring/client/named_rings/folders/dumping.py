@@ -67,7 +67,7 @@ class Dumper:
         wait_for_next_tick(snapshot.entries.values())
         try:
             yield from _read_pieces(snapshot)
-        except (FileNotFoundError, IsADirectoryError, NotADirectoryError):
+        except FileNotFoundError, IsADirectoryError, NotADirectoryError:
             snapshot.check_unchanged()
             raise
         snapshot.check_closed()

@@ -104,7 +104,7 @@ class FolderStorage:
             self.__synced[folder] = path
         return path
 
-    def dump(self, vnode: int) -> Generator[bytes, None, None]:
+    def dump(self, vnode: int) -> Generator[bytes]:
         """Yield the vnode's files, in pieces of about 1 MiB.
 
         Raises OSError if a file changes meanwhile, or if this process has one open for writing.

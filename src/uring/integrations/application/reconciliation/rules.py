@@ -118,5 +118,5 @@ def _canonical(text: str | bytes | msgspec.Raw) -> bytes | None:
     """Return JSON in a form that does not depend on spaces or the order of keys."""
     try:
         return msgspec.json.encode(msgspec.json.decode(text), order="sorted")
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None

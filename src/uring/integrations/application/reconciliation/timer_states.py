@@ -106,7 +106,7 @@ def _can_record(backend: Backend, runs: Mapping[str, str]) -> bool:
                 raise _RollBack
         except _RollBack:
             return True
-        except (RowBusy, connection.IntegrityError):
+        except RowBusy, connection.IntegrityError:
             return False
 
 

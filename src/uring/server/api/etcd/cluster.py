@@ -142,7 +142,7 @@ def _address(urls: tuple[str, ...]) -> str:
     try:
         (url,) = urls
         return check_address(urlsplit(url).netloc)
-    except (ValueError, BadRequest):
+    except ValueError, BadRequest:
         raise errors.BAD_MEMBER_URLS from None
 
 

@@ -282,7 +282,7 @@ class Http2Protocol(Protocol):
                     handlers[kind](self, flags, number, data[start:position])
                 if position < received and turns.is_over:
                     return True
-        except (struct.error, IndexError):
+        except struct.error, IndexError:
             raise Http2Error(Reason.FRAME_SIZE_ERROR, "the frame has a wrong size") from None
         finally:
             self._buffer = data[position:]

@@ -34,7 +34,7 @@ ms to encode.  That delays another client's write by about 15 ms, because a writ
 reactor iterations."""
 
 _WITH_LISTS = (m.RangeResponse, m.DeleteRangeResponse, m.TxnResponse, m.ResponseOp)
-_Steps: TypeAlias = Generator[int, None, None]
+_Steps: TypeAlias = Generator[int]
 """An encoder in the form of a generator, which yields the size of each part that it writes."""
 
 

@@ -28,7 +28,6 @@ from uring.server.api.rest.conditional_requests import parse_call
 from uring.server.api.rest.parameters import ReadParameters, parse_query, refuse_unknown_parameters
 from uring.utils.inputs.repeated_names import require_unique_names
 
-T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -133,7 +132,7 @@ def is_stale(request: Request) -> bool:
     return parse_query(request.uri, ReadParameters).is_stale()
 
 
-def body(request: Any, shape: type[T]) -> T:
+def body[T](request: Any, shape: type[T]) -> T:
     """Decode the request body into the type ``shape``.  Raises BadRequest if it is invalid."""
     content = request.content.read()
     found = decode(content, shape)
@@ -144,7 +143,7 @@ def body(request: Any, shape: type[T]) -> T:
     return found
 
 
-def shielded(change: Deferred[T]) -> Deferred[T]:
+def shielded[T](change: Deferred[T]) -> Deferred[T]:
     """Return a new Deferred with ``change``'s result.  Cancelling it leaves ``change`` running."""
     answer: Deferred[T] = Deferred()
     change.addBoth(answer.callback)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import parse_qsl, unquote_to_bytes
 
 from msgspec import Struct
@@ -13,8 +13,6 @@ from uring.errors import BadRequest
 from uring.request_handlers.arguments import Consistency
 from uring.request_handlers.encoding.decode import convert
 from uring.utils.inputs.misspellings import quoted
-
-T = TypeVar("T", bound=Struct)
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 
@@ -27,7 +25,7 @@ class ReadParameters(Struct, frozen=True):
         return self.consistency == "stale"
 
 
-def parse_query(uri: bytes, shape: type[T], strict: bool = False) -> T:
+def parse_query[T: Struct](uri: bytes, shape: type[T], strict: bool = False) -> T:
     """Parse the query string into the struct type ``shape``.
 
     Unknown parameters are ignored.  If ``strict`` is true, they are rejected instead, except for

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from attrs import define
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -16,10 +14,8 @@ from uring.request_handlers.rings import mring as ring
 from uring.server.api.rest.base_routes import Routes, as_json, body, refuse
 from uring.server.api.rest.parameters import name_in, parse_id, parse_query, text_after
 
-T = TypeVar("T", bound=ring.OfAnyRing)
 
-
-def _for_ring(request: Request, task: T) -> T:
+def _for_ring[T: ring.OfAnyRing](request: Request, task: T) -> T:
     """Direct ``task`` to the ring that the path, the query string or the body names."""
     names = {task.ring, parse_query(request.uri, ring.OfAnyRing).ring} - {UNSET}
     if text_after(request.path.split(b"/")[1], b"") == "rings":

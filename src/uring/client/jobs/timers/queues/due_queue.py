@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect, insort
 from collections.abc import Callable, Sequence
 from operator import itemgetter
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
 from attrs import define, field
@@ -29,7 +29,6 @@ from uring.utils.runtime.base import Condition
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-S = TypeVar("S")
 
 PAGE = 500
 """How many index keys are read per request.  A worker caches up to twice as many."""
@@ -54,7 +53,7 @@ class Due(NamedTuple):
     """The concurrency slot that the worker has chosen, if the timer has a concurrency key."""
 
 
-class SharedQueue(Generic[S]):
+class SharedQueue[S]:
     """A queue that has one share for each worker, of which this worker prefers its own."""
 
     def __init__(self, share: S) -> None:

@@ -554,9 +554,9 @@ class Databases:
                 return self._store_mirror(database, mirror)
             finally:
                 mirror.end_pass()
-        except (Changed, Locked):
+        except Changed, Locked:
             raise
-        except (OSError, sqlite3.Error):
+        except OSError, sqlite3.Error:
             self._mirrors.discard(database.path)
             return None
 

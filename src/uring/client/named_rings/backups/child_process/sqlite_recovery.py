@@ -13,11 +13,10 @@ from bisect import bisect_left
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 from uring.client.named_rings.backups.child_process.scratch import HEARTBEAT_SECONDS, Heartbeat
 
-T = TypeVar("T")
 STEP_SECONDS = 300.0
 """How long a recovery or a check may take, in addition to a second for each megabyte."""
 _PAGE_FAULTS = b"*** in database main ***"
@@ -124,7 +123,7 @@ def _code_of(error: Exception) -> int:
     return getattr(error, "sqlite_errorcode", 0)
 
 
-def _run(step: Callable[[sqlite3.Connection], T], copy: str, heartbeat: Heartbeat) -> T:
+def _run[T](step: Callable[[sqlite3.Connection], T], copy: str, heartbeat: Heartbeat) -> T:
     """Run a step in a thread, because SQLite calls no progress handler for most of this work."""
     deadline = time.monotonic() + STEP_SECONDS + os.path.getsize(copy) / 10**6
     db = sqlite3.connect(copy, isolation_level=None, check_same_thread=False)

@@ -26,7 +26,7 @@ from functools import partial
 from http import HTTPStatus
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 from urllib.parse import urlsplit
 
 from obstore.store import S3Store
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
 
 # -- the store -------------------------------------------------------------------------------------
 
-T = TypeVar("T")
 PRUNE_SECONDS = 600
 REMEMBER_SECONDS = 3600
 THREADS = 16
@@ -178,7 +177,7 @@ def _in_turn(window: Window, name: str, size: int) -> AbstractContextManager[flo
     return window.transferring(size) if "/" in name else nullcontext(0)
 
 
-def _retry(call: Callable[[], T], seconds: float = RETRY_SECONDS) -> T:
+def _retry[T](call: Callable[[], T], seconds: float = RETRY_SECONDS) -> T:
     """Repeat what obstore gives up at once, such as a 409.  Its own retries use up the time."""
     deadline = time.monotonic() + seconds
     for pause in PAUSES:

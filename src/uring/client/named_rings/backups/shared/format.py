@@ -24,7 +24,7 @@ import secrets
 import stat
 from collections.abc import Iterable
 from itertools import groupby
-from typing import Annotated, NamedTuple, TypeAlias, TypeVar
+from typing import Annotated, NamedTuple, TypeAlias
 from urllib.parse import quote, unquote_to_bytes
 
 import msgspec
@@ -39,7 +39,6 @@ from uring.core.recipes.stored_json import decode
 
 # -- records ---------------------------------------------------------------------------------------
 
-T = TypeVar("T")
 FORMAT = 1
 CHUNK_BYTES = 1 << 20
 TENURE_GAP_SECONDS = 0.002
@@ -221,7 +220,7 @@ def seal(record: Struct | dict[str, object]) -> bytes:
     return msgspec.json.encode(_Sealed(hashlib.sha256(content).hexdigest(), msgspec.Raw(content)))
 
 
-def unseal(kind: type[T], data: bytes) -> T | None:
+def unseal[T](kind: type[T], data: bytes) -> T | None:
     """Return None if the record is damaged."""
     sealed = decode(_Sealed, data)
     if sealed is None:

@@ -184,7 +184,7 @@ class FolderStore(Store):
     def _reading(self) -> Iterator[None]:
         try:
             yield
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             if os.path.isdir(self.location):
                 raise
             raise BackupError(
@@ -255,7 +255,7 @@ class FolderStaging:
         with _writing_to(self._store.location):
             try:
                 yield
-            except (FileExistsError, FileNotFoundError):
+            except FileExistsError, FileNotFoundError:
                 raise Overtaken from None
 
     def _write(self, data: bytes) -> str:
@@ -331,7 +331,7 @@ class Pool:
     def run(self, call: Callable[[], R]) -> R:
         return self.result(self.submit(call))
 
-    def map(self, call: Callable[[T], R], items: Iterable[T]) -> Generator[R, None, None]:
+    def map(self, call: Callable[[T], R], items: Iterable[T]) -> Generator[R]:
         """Yield the results in order.  Once the generator has ended, none of its calls runs."""
         pending: deque[Future[R]] = deque()
         limit = _RESULTS_PER_THREAD * self._threads
@@ -355,7 +355,7 @@ class Pool:
             self._heartbeat()
 
 
-def _call_now(call: Callable[[], R]) -> Future[R]:
+def _call_now[R](call: Callable[[], R]) -> Future[R]:
     future: Future[R] = Future()
     try:
         future.set_result(call())

@@ -94,7 +94,7 @@ class Child:
                 text = f"has held a database for {DATABASE_SECONDS:g} s without progress"
                 raise BackupError(f"its child process {text}, and was killed") from None
             raise self._hanging() from None
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             self.kill()
             raise BackupError("its child process has exited; see the worker's log") from None
         if isinstance(reply, Failed):
