@@ -48,6 +48,7 @@ def _tcp_pair():
 def imitate(platform):
     for name in _STANDARD_MODULES.split():
         importlib.import_module(name)
+    asyncio.new_event_loop().close()  # the first one chooses the platform's kind of loop
     if platform != "linux":
         _remove(_LINUX_ONLY)
         selectors = sys.modules["selectors"]

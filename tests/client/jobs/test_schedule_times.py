@@ -89,6 +89,7 @@ class TimetableTests(SynchronousTestCase):
             ("1 0,1-5/49 * * *", "the hour field"),
             ("*/61 * * * * *", "the second field"),
             ("* */14 * * * *", "'*/14 * * * *' to run once"),
+            ("*/1 0 3 * * *", "'0 3 * * *' to run once"),
         ):
             error = self.assertRaises(ValueError, make_timetable, cron, None, "UTC", 0)
             self.assertIn(reason, str(error))

@@ -108,6 +108,10 @@ class DecisionTests(Refusals):
         self.assertIn("refusal", self.bring())
         self.assertEqual(self.findings(), [])
 
+    def test_a_refused_directory_stays_refused_beside_its_old_endpoints(self):
+        self.bring()
+        self.assertIn("refusal", self.bring(replace(ELSEWHERE, last_endpoint="")))
+
     def test_only_the_accepted_directory_joins(self):
         self.bring()
         self.send(requests.AcceptDirectory, worker="s", id=ID)

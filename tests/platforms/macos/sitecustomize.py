@@ -53,17 +53,15 @@ def around(owner, *names):
 
 
 class System(type(sys)):
-    @property
-    def platform(self):
+    # The interpreter would skip a property, once it has specialized a frequent lookup.
+    def __getattribute__(self, name):
         """Libraries get the truth, because their native parts were built for Linux."""
+        actual = super().__getattribute__(name)
+        if name != "platform" or actual != "linux":
+            return actual
         asker = sys._getframe(1).f_globals.get("__name__", "")
         is_deceived = asker.partition(".")[0] == "uring" or asker == "twisted.python.runtime"
-        actual = vars(self)["platform"]
-        return "darwin" if is_deceived and actual == "linux" else actual
-
-    @platform.setter
-    def platform(self, value):
-        vars(self)["platform"] = value
+        return "darwin" if is_deceived else actual
 
 
 def refuse_procfs(path):

@@ -37,6 +37,7 @@ _FIELDS = {
     "month": range(1, 13),
     "weekday": range(7),
 }
+_EVERY = frozenset({"*", "*/1"})
 _NAMES = {
     "month": "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC",
     "weekday": "SUN MON TUE WED THU FRI SAT",
@@ -112,7 +113,7 @@ def _refuse_pitfalls(cron: str) -> None:
     for unit, field in zip(reversed(_FIELDS), reversed(fields), strict=False):
         if problem := _large_step(unit, field) or _wrapping_range(unit, field):
             raise InvalidValue(f"in the cron expression {cron!r}, {problem}")
-    if len(fields) == len(_FIELDS) and fields[0] == "*" and set(fields) != {"*"}:
+    if len(fields) == len(_FIELDS) and fields[0] in _EVERY and not _EVERY.issuperset(fields):
         others = " ".join(fields[1:])
         raise InvalidValue(
             f"the cron expression {cron!r} is due every second of the minutes that it matches, "

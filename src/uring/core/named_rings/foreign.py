@@ -28,7 +28,8 @@ def refuse(draft: Draft, name: str, instance: str, memory: Memory, attempt: Join
     """List a foreign directory, and return the refusal.  Return "" if this one may join."""
     listed = _find(draft, name, attempt.directory_id)
     is_accepted = listed is not None and listed.status == "accepted"
-    is_foreign = attempt.last_endpoint and _would_disturb(draft, memory)
+    # A refused directory stays so, even if this cluster is added to its old endpoints.
+    is_foreign = (attempt.last_endpoint or listed) and _would_disturb(draft, memory)
     if is_accepted or not is_foreign or _is_awaited(draft, name, instance):
         draft.foreign = tuple(each for each in draft.foreign if each is not listed)
         return ""
