@@ -17,6 +17,8 @@ from tests.releases.contents import TIMEOUT_SECONDS, call, contents, request
 from tests.releases.fixture import files, recorded, unpack
 from tests.selection import slow
 from uring.cli import exit_codes
+from uring.server.moved_member import recorded_address
+from uring.server.recover import opened
 
 
 class DataTestCase(CommandTestCase):
@@ -148,13 +150,20 @@ class ClusterChecks:
         for node_id, port in enumerate(ports, 1):
             self.unpack(self.release, f"member-{node_id}", node_id)
             peers = [each for each in addresses if each != addresses[node_id - 1]]
-            self.server(node_id, port, peers).start()
+            self.server(node_id, port, peers, [f"--moved-from={self.old_address(node_id)}"]).start()
         for address in addresses:
             await self.ready(address)
             self.assertWhole(address)
         self.address = addresses[-1]
         self.assertHandoffFinishes()
         self.assertJobsContinue()
+
+    def old_address(self, node_id):
+        """Look in a copy, so that the node is the first to open its own directory."""
+        copy = self.directory / f"copy-{node_id}"
+        unpack(self.release.cluster_sample, f"member-{node_id}", copy)
+        with opened(copy, node_id) as directory:
+            return recorded_address(directory)
 
     def assertHandoffFinishes(self):
         """A worker finishes a pending handoff with the lease that the release has granted."""
