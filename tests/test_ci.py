@@ -119,7 +119,7 @@ class RetryTests(RunScriptTestCase):
     def run_with(self, commands):
         """Return the exit code, and the arguments of the retries."""
         done = self.run_ci("bin/test", by_arguments(commands))
-        return done.returncode, self.calls(done)[3:]
+        return done.returncode, self.calls(done)[2:]
 
     def test_single_timeout_is_reported_as_flaky_with_its_first_traceback(self):
         done = self.run_ci("false", REAL_RUNNER, arguments=[sample("timeout_once")])

@@ -113,7 +113,8 @@ class FolderTests(OnlyNodeTestCase):
     async def test_an_empty_start_is_reported_until_a_restore_replaces_it(self):
         lost, _ = await self.run_node()
         shutil.rmtree(self.data)
-        self.assertEqual((await self.run_node())[1], [False])
+        with mock.patch.dict(os.environ, URING_INITIAL_CHECK_BACKUPS="false"):
+            self.assertEqual((await self.run_node())[1], [False])
         self.assertIsNone(self.chosen())
         self.restore(lost)
         newest, replaced = await self.run_node()

@@ -3,8 +3,7 @@
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.core.named_rings.fixture import NONE, Refusals
-from tests.core.named_rings.test_drafts import (
+from tests.core.named_rings.drafts import (
     GENERATION,
     LEASE,
     OWNED_BY_A,
@@ -13,6 +12,7 @@ from tests.core.named_rings.test_drafts import (
     recovered,
     request,
 )
+from tests.core.named_rings.fixture import NONE, Refusals
 from uring.core.named_rings import foreign, joins, recovery
 from uring.core.recipes.rings import (
     NOBODY,
