@@ -260,6 +260,16 @@ def load_everything(case):
     return take
 
 
+@way(WAYS, r"gone for good, run uring ring recover --from,")
+def take_the_backup_over(case):
+    """A worker needs its directory for that, so an old root alone does not help."""
+    lost = (case.mishaps([MISSING], [DIRECTORY], machine=each) for each in case.site.workers)
+    if not all(any(not it.undo for it in mishaps) for mishaps in lost):
+        return None
+    command = f"uring ring recover --ring {RING} --from BACKUP --everything"
+    return load_everything(case._replace(command=command))
+
+
 @way(WAYS, _uring(r"recover --ring \w+ --from BACKUP --skip-damaged"))
 def skip_the_damage(case):
     """A copy of a backup that is in use can lack files, as can one that was replaced meanwhile."""
