@@ -3,6 +3,8 @@
 import re
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import patch
 
 from twisted.trial.unittest import TestCase
 
@@ -11,6 +13,8 @@ from tests.selection import slow
 from tests.support.commands import put
 from tests.support.waiting import TEST_SECONDS, until
 from uring.core.engine.requests import write
+from uring.raft_node.members.member import MemberRecord
+from uring.server import moved_member
 from uring.server.embedded import EmbeddedNode, StartFailed
 
 
@@ -62,6 +66,20 @@ class CopyTests(MoveTestCase):
             "a copy", self.refusal(2, self.second, "--advertise=127.0.0.2:1", data="copy")
         )
         await self.assert_serves_at(self.start(2, self.second), self.second)
+
+
+class RecordTests(TestCase):
+    def test_only_a_record_with_the_directorys_own_instance_id_binds_it(self):
+        directory = SimpleNamespace(identity=SimpleNamespace(node_id=3, instance_id=b"own"))
+        others = {1: MemberRecord("a:1", b"a"), 2: MemberRecord("b:1", b"b")}
+        for own, expected in (
+            ({3: MemberRecord("c:1", b"own")}, "c:1"),
+            ({3: MemberRecord("c:1")}, None),  # as an operator has typed it
+            ({3: MemberRecord("c:1", b"an earlier disk")}, None),
+            ({}, None),
+        ):
+            with patch.object(moved_member, "members_of", return_value=others | own):
+                self.assertEqual(moved_member.recorded_address(directory), expected)
 
 
 @slow
