@@ -173,7 +173,7 @@ def encode(message: Message) -> bytes:
     return b"".join(parts)
 
 
-def decode_request[M: "Message"](shape: type[M], data: bytes, position: int) -> M:
+def decode_request[M: Message](shape: type[M], data: bytes, position: int) -> M:
     """Like :func:`decode`, but raise TooManyFields if there are over REQUEST_FIELDS_MAX fields."""
     try:
         return decode(shape, data, position, repeat(None, REQUEST_FIELDS_MAX))
@@ -181,7 +181,7 @@ def decode_request[M: "Message"](shape: type[M], data: bytes, position: int) -> 
         raise TooManyFields from None
 
 
-def decode[M: "Message"](
+def decode[M: Message](
     shape: type[M], data: bytes, position: int = 0, steps: Iterator[None] = _ENDLESS
 ) -> M:
     """Decode a ``shape`` message from ``data[position:]``, or raise DecodingError.
@@ -318,7 +318,7 @@ def _to_fields(shape: type[Message], value: Any) -> Any:
     return found
 
 
-def request_from_json[M: "Message"](shape: type[M], data: bytes) -> M:
+def request_from_json[M: Message](shape: type[M], data: bytes) -> M:
     """Like :func:`from_json`, but raise TooManyFields if REQUEST_FIELDS_MAX is exceeded."""
     # Estimate the number of fields without parsing, by counting commas and opening braces.  Stored
     # keys and values are base64-encoded, so they contain neither character.
@@ -327,7 +327,7 @@ def request_from_json[M: "Message"](shape: type[M], data: bytes) -> M:
     return from_json(shape, data)
 
 
-def from_json[M: "Message"](shape: type[M], data: bytes) -> M:
+def from_json[M: Message](shape: type[M], data: bytes) -> M:
     """Decode a ``shape`` message from JSON, or raise DecodingError."""
     try:
         return msgspec.convert(

@@ -31,8 +31,6 @@ def authorities(file: str | None, certificate: tuple[str, str] | None = None) ->
     # without key identifiers, but many private CAs issue such certificates, and the Twisted client
     # accepts them.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    # Allow trusting an intermediate CA without its root.
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if certificate is not None:
         _present(context, *certificate)
     return context

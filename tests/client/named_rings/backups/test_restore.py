@@ -467,7 +467,6 @@ class FormatTests(CommandTestCase):
         super().setUp()
         shutil.rmtree(self.backup)
         with tarfile.open(Path(__file__).with_name("format_1.tar.gz")) as archive:
-            archive.extraction_filter = tarfile.data_filter
             archive.extractall(self.base)
 
     def test_removed_files_are_not_presumed_to_be_an_accident(self):
