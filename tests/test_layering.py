@@ -19,7 +19,7 @@ PACKAGE = Path(uring.__file__).parent
 PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
 
 LAYERS = {
-    "_aliases": "integrations testing cli server raft_node.store",
+    "database": "integrations",
     "integrations": "testing client core.recipes utils errors",
     "testing": "server client core.engine utils errors",
     "__main__": "cli",
@@ -86,7 +86,7 @@ FRAMEWORKS = {
 
 BRIDGE = (
     "uring.integrations.celery.configuration imports uring.integrations.django",
-    "uring._aliases.database imports uring.integrations.celery",
+    "uring.database imports uring.integrations.celery",
     "uring.integrations.celery.database.installer imports django",
     "uring.integrations.celery.database.rows imports django",
     "uring.integrations.celery.database.scheduler imports django",

@@ -101,7 +101,6 @@ class InstallTests(TestCase):
         names = zipfile.ZipFile(wheel).namelist()
         self.assertIn("twisted/plugins/uring_plugin.py", names)
         self.assertIn("uring/py.typed", names)
-        self.assertIn("uring/testbed/node.py", names)  # where type checkers look for an alias
         self.assertIn("uring/server/deployment/systemd/uring.service", names)
         pages = {f"uring/{page.relative_to(ROOT)}" for page in ROOT.glob("docs/**/*.md")}
         self.assertEqual({name for name in names if name.startswith("uring/docs/")}, pages)

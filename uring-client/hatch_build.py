@@ -13,7 +13,7 @@ FILES = (
     "uring/py.typed",
     "uring/utils/backoff.py",
     "uring/utils/batching.py",
-    "uring/_aliases/database.py",
+    "uring/database.py",
     "uring/core/__init__.py",
     "uring/utils/__init__.py",
     "uring/errors.py",
@@ -33,8 +33,7 @@ class ClientFiles(BuildHookInterface):
         here = Path(self.root)
         project = here if (here / "PKG-INFO").exists() else here.parent  # an sdist has copies
         for name in FILES:
-            # Type checkers find an alias only at its documented path.
-            place = f"src/{name}" if self.target_name == "sdist" else name.replace("_aliases/", "")
+            place = f"src/{name}" if self.target_name == "sdist" else name
             build_data["force_include"][str(project / "src" / name)] = place
         if self.target_name == "sdist":
             build_data["force_include"][str(project / "LICENSE")] = "LICENSE"

@@ -165,7 +165,7 @@ class Scene:
             self._locks.append(lock)
             Deferred.fromCoroutine(lock.acquire()).addErrback(lambda failure: None)
         lease = await self.client.grant(3600)
-        await self.client.store("services/mail/1", "10.0.0.9:25", lease=lease)
+        await self.client.put("services/mail/1", "10.0.0.9:25", lease=lease)
         self.load = Load(self.client, self.reactor, keys=6)
 
     def _start_worker(self, name: str) -> None:

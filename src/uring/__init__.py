@@ -113,11 +113,10 @@ Both:
 - ``utils/reactor``: shares a node's reactor fairly, and wraps Twisted's private parts.
 - ``utils/system``: the calls that differ between operating systems, such as durable writes.
 - ``utils/inputs``: parses the files, variables, addresses and durations that users write.
-- ``_aliases``: keeps old import paths, such as ``uring.recover``, working.
+- ``database``: the short name by which Celery's settings select the scheduler for its database.
 """
 
 __version__ = "0.20.0"
-__path__.append(f"{__path__[0]}/_aliases")
 
 TYPE_CHECKING = False  # importing ``typing`` would slow down every command
 if not TYPE_CHECKING:  # or type checkers would accept any name

@@ -18,12 +18,42 @@ def uring_ring(*words: str) -> Result:
 
 
 def summary_with(**fields: Any) -> dict[str, Any]:
-    """Return the summary of a ring with one worker, as a node of 0.10 would send it.
-
-    It also has "routing", without which the command would ask the cluster for the reports.
-    """
-    counts = {"weight": 1, "missing": 0, "target": 4, "vnodes": 4}
-    worker = {"name": "a", "alive": True, "value": "", "ranges": [[0, 3]], **counts}
-    summary = {"name": "users", "size": 4, "hold": True, "suspended": 0, "pending": 0}
-    summary["routing"] = None
-    return {**summary, "settled": False, "moves": [], "workers": [worker], **fields}
+    """Return the summary of a ring with one worker."""
+    worker = {
+        "name": "a",
+        "alive": True,
+        "value": "",
+        "ranges": [[0, 3]],
+        "kept": [],
+        "replaced": [],
+        "weight": 1,
+        "missing": 0,
+        "target": 4,
+        "vnodes": 4,
+        "can_load": False,
+        "backup": None,
+        "lacks_backup": False,
+        "routing": None,
+    }
+    return {
+        "name": "users",
+        "size": 4,
+        "hold": True,
+        "format": 2,
+        "settled": False,
+        "suspended": 0,
+        "disputed": 0,
+        "pending": 0,
+        "leftovers": 0,
+        "routing": None,
+        "workers": [worker],
+        "moves": [],
+        "orders": [],
+        "foreign": [],
+        "stuck": [],
+        "cause": "",
+        "unchecked": "",
+        "routing_unchecked": "",
+        "error": "",
+        **fields,
+    }

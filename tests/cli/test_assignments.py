@@ -18,7 +18,7 @@ class AssignmentTests(CommandTestCase):
 
     def serve(self, count):
         """Start a worker whose work returns immediately for the item "bad"."""
-        bots = self.client.assignments("bots", count, name="web-1", grace=0)
+        bots = self.client.assignments("bots", count, worker="web-1", grace=0)
         work = lambda bot: bot.name == "bad" or bot.wait_lost()  # noqa: E731
         worker = threading.Thread(target=bots.run, args=(work,))
         worker.start()

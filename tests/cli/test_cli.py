@@ -25,7 +25,6 @@ from uring.cli.settings import Settings
 from uring.client import local_cluster
 from uring.client.calls.keys import KeyCalls
 from uring.client.errors import ProtocolError
-from uring.client.transport.node_transport import NodeTransport
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.core.diagnosis.partitions_and_rings import as_text
 from uring.core.recipes.partitions import ranges
@@ -82,7 +81,7 @@ class UseTests(SynchronousTestCase):
             stored.append(value)
             return 1
 
-        self.patch(KeyCalls, "store", store)
+        self.patch(KeyCalls, "put", store)
         CliRunner().invoke(main, ["-e", "127.0.0.1:1", "put", "a", "\udcff"])
         self.assertEqual(stored, [b"\xff"])
 
@@ -162,26 +161,6 @@ class OptionTests(SynchronousTestCase):
         for wrong in ("endpoint = 1", "endpoints = "):
             file.write_text(wrong)
             self.assertEqual(CliRunner().invoke(main, ["get", "k"], env=env).exit_code, 2)
-
-    def test_options_of_the_first_release(self) -> None:
-        expected = Settings(output="text", patience=2.0)
-        self.assertEqual(self.settings("-o", "table", "--patience", "2", "get", "k"), expected)
-        env = {"URING_OUTPUT": "table", "URING_PATIENCE": "2"}
-        self.assertEqual(self.settings("get", "k", env=env), expected)
-
-    def test_patience(self) -> None:
-        """With --patience, --timeout is the time for one attempt, not for all of them."""
-        attempts = []
-
-        async def send(transport, request, endpoint, limit):
-            attempts.append(limit)
-            raise Unavailable("no leader")
-
-        self.patch(NodeTransport, "_has_node", lambda transport, request: True)
-        self.patch(NodeTransport, "_deliver", send)
-        words = ["-e", "a:1,b:1", "--timeout=30", "--patience=0", "get", "k"]
-        self.assertEqual(CliRunner().invoke(main, words).exit_code, exit_codes.UNAVAILABLE)
-        self.assertEqual([round(limit) for limit in attempts], [30, 30])
 
     @slow
     def test_silent_node(self) -> None:

@@ -50,7 +50,7 @@ NEED_NOT_ASK = {
     ),
     "they delete no data": (
         "lock, elect, cron, run, up, init, schedules pause, schedules resume, schedules run, "
-        "timers pause, timers remove-keys, timers resume, timers retry, timers trigger, "
+        "timers pause, timers resume, timers retry, timers trigger, "
         "lease grant, lease keep-alive, partitions drain, partitions end-wait, partitions pause, "
         "partitions resize, partitions resume, partitions undrain, ring dismiss, ring upgrade, "
         "members add, members promote, members transfer, token add"

@@ -66,7 +66,9 @@ class TransferTests(RegistrationTestCase):
         self.put(older, Counter(2, 0).encode())
         self.put(newer, Counter(6, 0).encode())
         self.import_(records)
-        counts = [Counter.of(self.done(self.client.look(key))).count for key in (older, newer)]
+        counts = [
+            Counter.of(self.done(self.client.get(key, detail=True))).count for key in (older, newer)
+        ]
         self.assertEqual((counts, self.keys(ALARMS)), ([4, 6], []))
 
     @slow
@@ -86,8 +88,10 @@ class TransferTests(RegistrationTestCase):
         self.import_(files[1], includes_running=True)
         self.pass_time(3 * TTL)
         self.assertEqual((len(self.began), self.tokens(), lock.is_held), (began, tokens, True))
-        self.assertEqual(self.done(self.client.look("address")).lease, lock.lease)
-        self.assertEqual(self.done(self.client.look(f"election/{lease:x}")).lease, lease)
+        self.assertEqual(self.done(self.client.get("address", detail=True)).lease, lock.lease)
+        self.assertEqual(
+            self.done(self.client.get(f"election/{lease:x}", detail=True)).lease, lease
+        )
 
     def test_ended_owners(self):
         """Locks and workers that have ended do not return, unless that is asked for."""

@@ -94,8 +94,8 @@ class ScheduleTransferTests(SchedulesTestCase):
             whole |= given_up_keys("mail", str(number), 5)
         self.import_keys({key: whole[key] for key in sorted(whole) if "/timer/" in key})
         self.assertEqual(self.stored(), whole)
-        call = self.done(self.client.look("timers/mail/give_up/timer/0/call"))
-        timer = self.done(self.client.look("timers/mail/timer/9"))
+        call = self.done(self.client.get("timers/mail/give_up/timer/0/call", detail=True))
+        timer = self.done(self.client.get("timers/mail/timer/9", detail=True))
         self.assertGreater(call.revision, timer.revision)
 
     def test_running_call_of_a_cancelled_timer_is_not_withdrawn(self):

@@ -1,29 +1,13 @@
 """uring timers and the doctor, with concurrency keys and real workers."""
 
 import json
-import os
 import queue
-import subprocess
-import sys
 import threading
 from datetime import UTC, datetime, timedelta
 
 from tests.cli.base import CommandTestCase
 from tests.selection import slow
-from tests.support.older_release import older_source
-from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
-
-OLDER_WORKER = """
-import os, sys, threading, uring
-from uring.client.sync import Client
-
-assert uring.__file__.startswith(os.environ["PYTHONPATH"])
-runs = threading.Semaphore(0)
-with Client(sys.argv[1]) as client:
-    client.timers("mail").start(lambda run: (print(run.data), runs.release()), concurrency=1)
-    runs.acquire()
-    runs.acquire()
-"""
+from tests.support.waiting import WAIT_SECONDS
 
 
 @slow
@@ -64,13 +48,3 @@ class KeyedTimerTests(CommandTestCase):
         self.assertEqual((found["limited"], found["late"]), (3, 1))
         self.assertIn("timer 'other/0'", self.uring("--text", "doctor", code=8))
         finish.set()
-
-    def test_older_worker_runs_the_timers_after_their_keys_are_removed(self):
-        environment = os.environ | {"PYTHONPATH": older_source()}
-        for data in "12":
-            self.client.timers("mail").set(data, after=0, data=data, concurrency_key="tenant")
-        self.assertEqual(self.timers("remove-keys"), "2\n")
-        self.assertEqual(self.timers("remove-keys", "mail"), "0\n")
-        command = [sys.executable, "-c", OLDER_WORKER, self.node.endpoint]
-        printed = subprocess.check_output(command, env=environment, timeout=TEST_SECONDS)
-        self.assertEqual(printed.split(), [b"1", b"2"])

@@ -118,7 +118,7 @@ class ShowTests(SynchronousTestCase):
 
 class NamedRingTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.summary = {"name": "users", "size": 4, "suspended": 0, "pending": 2, "workers": []}
+        self.summary = summary_with(pending=2)
         self.patch(Client, "all_rings", lambda client: [self.summary])
         self.patch(Client, "ring_size", lambda client: None)
 
@@ -128,21 +128,16 @@ class NamedRingTests(SynchronousTestCase):
             self.assertEqual(result.exit_code, 1)
             self.assertIn("the cluster has: users", result.output)
 
-    def test_older_node_lists_rings_but_needs_an_upgrade_for_progress(self) -> None:
-        self.assertRegex(uring_ring("list", "--text").output, r"users +4 +0 +2 +4")
-        for command in ("show", "wait"):
-            self.assertIn("upgrade all nodes", uring_ring(command, "--ring", "users").output)
-
     def test_show_has_holders_moves_and_advice(self) -> None:
-        common = {"weight": 1, "missing": 0, "target": 2, "value": ""}
+        common = self.summary["workers"][0] | {"target": 2}
         self.summary.update(
             hold=True,
             settled=False,
             stuck=[{"worker": "b", "text": "cannot receive vnodes"}],
             moves=[{"source": "a", "target": "b", "vnodes": 2, "ranges": [[2, 3]]}],
             workers=[
-                {"name": "a", "alive": True, "vnodes": 4, "ranges": [[0, 3]], **common},
-                {"name": "b", "alive": False, "vnodes": 0, "ranges": [], **common},
+                {**common, "name": "a", "alive": True, "vnodes": 4, "ranges": [[0, 3]]},
+                {**common, "name": "b", "alive": False, "vnodes": 0, "ranges": []},
             ],
         )
         output = uring_ring("show", "--ring", "users", "--text").output

@@ -17,7 +17,7 @@ from uring.cli import exit_codes, ring_forcing
 from uring.cli.main import main
 from uring.client.named_rings.ring import RETURN_SECONDS
 from uring.client.sync import Client, FolderStorage, Ring
-from uring.errors import PreconditionFailed, UringError
+from uring.errors import UringError
 from uring.testing import fresh_node
 
 QUESTION = "Force a recovery, which can give up writes?"
@@ -115,14 +115,6 @@ class QuestionTests(ForcingTestCase):
         self.plan = [doubtful(4, None, "unknown", a="found")]
         self.force()
         self.assertEqual((self.clock.seconds(), self.recoveries), (RETURN_SECONDS, 1))
-
-    def test_nodes_that_cannot_plan_still_recover(self):
-        def refuse(ring, prefer):
-            raise PreconditionFailed("upgrade the nodes")
-
-        self.patch(Ring, "plan_recovery", refuse)
-        self.force()
-        self.assertEqual(self.recoveries, 1)
 
 
 @slow

@@ -31,7 +31,7 @@ class SilenceTests(BackupTestCase):
     def wait(self, lost=(), everything=False, rounds=(), prompt_seconds=0):
         loss = Loss(lost, everything, force=False, skip_damaged=False)
         backup = self.reader().backup
-        watch = takeover.Takeover(backup, has_old_peers=False, may_survive=loss.spares)
+        watch = takeover.Takeover(backup, may_survive=loss.spares)
         for seconds in rounds:
             self.clock.callLater(seconds, self.a.back_up)
         self.clock.advance(prompt_seconds)

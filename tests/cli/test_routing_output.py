@@ -13,10 +13,8 @@ from tests.support.router_keys import BLOCKED, COOKIES, router_keys, routing_rep
 from tests.support.waiting import WAIT_SECONDS
 from uring.cli import node_probe
 from uring.cli.main import main
-from uring.cli.routing_fallback import complete_ring, complete_router
 from uring.client.internal import ring_state_of
 from uring.client.sync import Client
-from uring.client.wrappers import core_of
 from uring.core.recipes.routers import (
     TROUBLESHOOTING,
     report_key,
@@ -25,7 +23,6 @@ from uring.core.recipes.routers import (
 )
 from uring.errors import Overloaded
 from uring.testing import fresh_node
-from uring.utils.runtime import threaded
 
 ROUTER = "routers", "show", "chats"
 RING = "ring", "show", "--ring", "users"
@@ -107,13 +104,3 @@ class NodeTests(ShowTests, SynchronousTestCase):
 
         self.patch(node_probe, "list_routers", fail)
         self.assertEqual(self.json("doctor")["notices"][-1]["evidence"], ["too busy"])
-
-    def test_an_older_nodes_summary_is_completed_to_equal_a_current_one(self):
-        for command, complete in ((ROUTER, complete_router), (RING, complete_ring)):
-            old = self.json(*command)
-            del old["routing"], old["routing_unchecked"], old["notices"]
-            for worker in old["workers"]:
-                if worker.pop("routing") and "keys" in worker:
-                    worker["keys"] += 1
-            threaded.run(complete(core_of(self.client), old))
-            self.assertEqual(json.loads(json.dumps(old)), self.json(*command))

@@ -54,7 +54,7 @@ class CommandTestCase(SynchronousTestCase):
             return Item(key, ODD, 1, 1)
 
         self.patch(Settings, "blocking_client", blocking_client)
-        self.patch(KeyCalls, "look", look)
+        self.patch(KeyCalls, "get", look)
 
     def uring(self, *words, code=0, stdin=None, **env):
         result = CliRunner().invoke(main, words, stdin, env=env, catch_exceptions=False)
@@ -230,7 +230,7 @@ class TokenTests(CommandTestCase):
         async def look(client, key, **options):
             raise Unauthorized("a token is required")
 
-        self.patch(KeyCalls, "look", look)
+        self.patch(KeyCalls, "get", look)
         code = exit_codes.code_of(Unauthorized(""))
         self.assertIn("only to that file's", self.uring("get", "k", "-e", "http://c:1", code=code))
         self.assertNotIn("only to that file's", self.uring("get", "k", code=code))

@@ -15,11 +15,11 @@ from tests.support.http import SiteTestCase
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client import Client
 from uring.client.errors import TlsFailed, TlsNotSpoken, WrongCertificate
-from uring.client.tls import TlsTrust
 from uring.client.watches import watch
 from uring.errors import TlsRequired, UringError
 from uring.raft_node.peers.tls import ClientTls, Files
 from uring.server.shared_port import PeerOrHttpFactory
+from uring.utils.runtime.tls_contexts import authorities
 
 NEVER = 2 * TEST_SECONDS
 """A client timeout so long that a test times out if the client keeps retrying."""
@@ -119,14 +119,14 @@ class TrustTests(SynchronousTestCase):
     def test_files(self) -> None:
         """The error for a file without a certificate names the file."""
         path = Path(self.mktemp())
-        self.assertIn("No such file", str(self.assertRaises(ValueError, TlsTrust, str(path))))
+        self.assertIn("No such file", str(self.assertRaises(ValueError, authorities, str(path))))
         for content in ("", "nonsense", "-----BEGIN CERTIFICATE-----\nAAAA\n"):
             path.write_text(content)
-            self.assertIn(str(path), str(self.assertRaises(ValueError, TlsTrust, str(path))))
+            self.assertIn(str(path), str(self.assertRaises(ValueError, authorities, str(path))))
 
     def test_several(self) -> None:
         """A file can contain several authorities."""
         one, two = (Authority.create(Path(self.mktemp()), name) for name in ("one", "two"))
         path = Path(self.mktemp())
         path.write_bytes(one.path.read_bytes() + two.path.read_bytes())
-        TlsTrust(str(path))
+        authorities(str(path))

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.support.watch_sockets import use_sockets
 from uring.client import Client
 from uring.client.watches import watch as watching
 from uring.client.watches.watch import Change, News, Snapshot, Watch
@@ -31,9 +32,6 @@ class FakeSocket:
         if not self.closed.called:
             self.closed.callback(None)
 
-    def _drop_when_dead(self) -> None:
-        """See test_liveness.py."""
-
     def say(self, **message: Any) -> None:
         assert self.observer is not None
         self.observer(message)
@@ -55,7 +53,7 @@ class WatchTests(SynchronousTestCase):
         self.away = False
         self.problem: Exception | None = None
         self.client = Client("a:1", "b:1", reactor=self.clock, http=self)
-        self.client._context.connect_websocket = self.connect_websocket
+        use_sockets(self.client, self.connect_websocket)
         self.news: list[News] = []
 
     async def connect_websocket(self) -> Any:

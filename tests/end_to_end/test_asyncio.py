@@ -28,7 +28,7 @@ async def everything():
     async with Client(address) as client:
         await client.put("a/1", "one")
         assert await client.get("a/1") == "one"
-        assert (await client.look("a/1")).revision
+        assert (await client.get("a/1", detail=True)).revision
         assert [item.key async for item in client.keys("a/")] == ["a/1"]
         try:
             await client.revoke(12345)

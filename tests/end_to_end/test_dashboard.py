@@ -184,7 +184,7 @@ class KeyTests(BrowserTestCase):
         cluster = await self.formed(1)
         client = self.client(cluster.servers[0].address)
         lease = await client.grant(600)
-        await client.store("a", "1", lease=lease)
+        await client.put("a", "1", lease=lease)
         page = await self.opened(cluster.servers[0].address)
         await self.choose(page, "a")
         await page.until_text(f"lease {lease}")

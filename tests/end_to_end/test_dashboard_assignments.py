@@ -18,7 +18,7 @@ class AssignmentsTests(BrowserTestCase):
 
     async def test_search_shows_the_owner_of_an_item(self):
         address, name = (await self.formed(1)).servers[0].address, f"a/b&{EVIL}"
-        bots = self.client(address).assignments("bots", 2, name="web-1", grace=0)
+        bots = self.client(address).assignments("bots", 2, worker="web-1", grace=0)
         await bots.add(name)
         page = await self.opened(address)
         await self.until_in(page, "#assignments", "bots", "1 item", "0 workers")

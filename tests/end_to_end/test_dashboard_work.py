@@ -27,7 +27,7 @@ class WorkTests(BrowserTestCase):
         async def found():
             return (await client.all_partitions())[0]
 
-        async with client.partitions("mail", 12, name=name, grace=600):
+        async with client.partitions("mail", 12, worker=name, grace=600):
             await self.until_in(page, ".set", "12 partitions", "All served", name, "pid")
             bottom = "document.querySelector('.workers').getBoundingClientRect().bottom"
             self.assertLess(await page.evaluate(bottom), DESKTOP[1])

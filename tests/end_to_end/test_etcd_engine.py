@@ -212,7 +212,7 @@ class EtcdEngineTests(WorkerTestCase):
                 await old.add_ring_node(node)
             await old.remove_ring_node("n2")
             await old.batch([("Put", {"key": f"a{n}", "store": "1"}) for n in range(150)])
-            await old.store("b", "1", lease=await old.grant(60))
+            await old.put("b", "1", lease=await old.grant(60))
             copying = self.start("-m", "uring", "copy", "--follow", first.etcd, self.etcd)
             await self.until(new.ring_size)
             await old.put("a1", "2")

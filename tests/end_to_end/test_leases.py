@@ -18,8 +18,8 @@ class LeaseTests(ProcessTestCase):
         client = Client(*(server.address for server in cluster.servers), timeout=WAIT_SECONDS)
         self.addCleanup(lambda: client.close())
         kept, left = await client.grant(TTL), await client.grant(TTL)
-        await client.store("kept", "1", lease=kept)
-        await client.store("left", "1", lease=left)
+        await client.put("kept", "1", lease=kept)
+        await client.put("left", "1", lease=left)
         leader = await self.leader(*cluster.clients)
         (server,) = (each for each in cluster.servers if each.node_id == leader)
         await server.die()
@@ -29,12 +29,12 @@ class LeaseTests(ProcessTestCase):
 
         async def gone() -> bool:
             await client.keep_alive(kept)
-            there = await client.look("left")
+            there = await client.get("left", detail=True)
             if there is not None:
                 return False
             self.assertGreaterEqual(self.reactor.seconds() - renewed, TTL)
             return True
 
         await self.until(gone, seconds=answered - renewed + 10 * TTL)
-        self.assertIsNotNone(await client.look("kept"))
+        self.assertIsNotNone(await client.get("kept", detail=True))
         self.assertEqual(await client.lease_keys(kept), ["kept"])

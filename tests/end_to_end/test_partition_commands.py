@@ -32,7 +32,7 @@ class SteeringTests(CommandTestCase):
         return client
 
     def start_worker(self, name):
-        jobs = self.client.partitions(NAME, 8, name=name, grace=600)
+        jobs = self.client.partitions(NAME, 8, worker=name, grace=600)
         running = Deferred.fromCoroutine(jobs.run(idle))
         self.addCleanup(lambda: running)
         self.addCleanup(jobs.stop)

@@ -23,7 +23,7 @@ async def forever():
 {WORK}
 async def main(address, name):
     async with Client(address) as client:
-        await client.partitions("jobs", 8, name=name).run(partial(work, client, name))
+        await client.partitions("jobs", 8, worker=name).run(partial(work, client, name))
         print("stopped", flush=True)
 
 asyncio.run(main(*sys.argv[1:]))
@@ -40,7 +40,7 @@ async def forever():
 {WORK}
 async def main(reactor, address, name):
     async with Client(address) as client:
-        await client.partitions("jobs", 8, name=name).run(partial(work, client, name))
+        await client.partitions("jobs", 8, worker=name).run(partial(work, client, name))
         print("stopped", flush=True)
 
 react(main, sys.argv[1:])

@@ -14,7 +14,7 @@ from uring.errors import PreconditionFailed
 
 
 class RecoveryTests(ProcessTestCase):
-    """``python -m uring.recover``."""
+    """``uring recover``."""
 
     @slow
     async def test_new_members(self) -> None:
@@ -24,7 +24,16 @@ class RecoveryTests(ProcessTestCase):
         survivor = cluster.servers[0]
         for server in cluster.servers:
             await server.die()
-        words = ["-m", "uring.recover", "--id", "1", "--data-dir", str(survivor.data_dir), "--yes"]
+        words = [
+            "-m",
+            "uring",
+            "recover",
+            "--id",
+            "1",
+            "--data-dir",
+            str(survivor.data_dir),
+            "--yes",
+        ]
         out, err, code = await getProcessOutputAndValue(
             sys.executable, words, env={"PYTHONPATH": ":".join(sys.path)}
         )

@@ -25,7 +25,7 @@ class RescueTests(ProcessTestCase):
         lost = await first.add_token("admin", "lost")
         server = cluster.servers[1]
         endpoints = [each.address for each in cluster.servers]
-        words = ["-m", "uring.recover", "--admin-token", "--id", "2"]
+        words = ["-m", "uring", "recover", "--admin-token", "--id", "2"]
         out, err, code = await getProcessOutputAndValue(
             sys.executable,
             [*words, "--data-dir", str(server.data_dir)],

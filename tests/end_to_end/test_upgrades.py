@@ -67,13 +67,13 @@ class UpgradeTests(ProcessTestCase):
 
     async def agree_on(self, version: int) -> bool:
         """Return whether every node says that the cluster has ``version``."""
-        return {(await client.status())["feature_level"] for client in self.clients} == {version}
+        return {(await client.status())["cluster_version"] for client in self.clients} == {version}
 
     async def waits_for(self, client: RaftClient, nodes: list[int]) -> None:
         """Wait until ``client`` says that the cluster version stays because of ``nodes``."""
 
         async def found() -> bool:
-            return (await client.status())["feature_level_waits_for"] == nodes  # type: ignore[no-any-return]
+            return (await client.status())["cluster_version_waits_for"] == nodes  # type: ignore[no-any-return]
 
         await self.until(found)
 
@@ -120,5 +120,5 @@ class UpgradeTests(ProcessTestCase):
         await self.leader(*self.clients)
         await self.clients[1].put("from", "the future")
         state = await self.clients[1].status()
-        self.assertEqual(state["feature_level_waits_for"], [1, 3])
+        self.assertEqual(state["cluster_version_waits_for"], [1, 3])
         self.assertTrue(await self.agree_on(VERSION))

@@ -13,6 +13,7 @@ from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Watch
 from uring.errors import Unavailable
+from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.members.member import MemberRecord, encode_member
 from uring.raft_node.raft.encoding import seal
 from uring.raft_node.raft.membership import encode_conf_change
@@ -32,7 +33,7 @@ OTHERS = {
 
 
 def change(kind: ConfChangeKind, node_id: int, member: MemberRecord | None = None) -> bytes:
-    context = b"" if member is None else encode_member(node_id, member)
+    context = b"" if member is None else encode_member(node_id, member, VERSION)
     return encode_conf_change(ConfChange((ConfChangeSingle(kind, node_id),), context=context))
 
 

@@ -11,10 +11,11 @@ from tests.raft_node.membership_support import hello
 from tests.selection import slow
 from tests.server.command_line import parse
 from tests.support.node_harness import NodeHarness, make_harness
-from uring.core.keyspace.commands import Command, Compare, Range
+from uring.core.keyspace.commands import Command, Compare, Grant, Range
+from uring.errors import Unavailable
 from uring.raft_node.fail_stop import ProgramTooOld
 from uring.raft_node.members import bootstrap
-from uring.raft_node.members.cluster_version import VERSION, ClusterVersion
+from uring.raft_node.members.cluster_version import FLOOR, VERSION, ClusterVersion
 from uring.raft_node.members.member import MemberRecord, encode_member
 from uring.raft_node.raft.encoding import seal
 from uring.raft_node.raft.membership import encode_conf_change
@@ -104,6 +105,51 @@ class UpgradeTestCase(SynchronousTestCase):
         self.older.restore()
 
 
+class FloorTests(SynchronousTestCase):
+    """A leader has opened stored data whose cluster version is below the floor."""
+
+    def setUp(self):
+        self.patch(bootstrap, "VERSION", 3)
+        self.stays = self.patch(ClusterVersion, "propose_increase", lambda *arguments: None)
+        self.harness = make_harness(self.mktemp())
+        self.addCleanup(self.harness.close)
+        self.harness.settle()
+        self.node = self.harness.node
+
+    def raise_version(self):
+        self.stays.restore()
+        self.harness.pass_time(0.5)
+        self.harness.settle()
+
+    def test_writes_are_refused_and_the_node_is_not_current_until_the_increase(self):
+        last_index = self.harness.directory.log.last_index()
+        (refusal,) = self.harness.submit(Grant(5000))
+        self.harness.settle()
+        self.assertIsInstance(refusal, Unavailable)
+        self.assertEqual(self.harness.directory.log.last_index(), last_index)
+        self.assertFalse(self.node.engine.is_current())
+        self.raise_version()
+        answers = self.harness.submit(Grant(5000))
+        self.harness.settle()
+        self.assertTrue(answers[0].alive)
+        self.assertTrue(self.node.engine.is_current())
+
+    def test_a_peer_below_the_floor_is_refused_although_it_supports_the_stored_version(self):
+        check = self.node.admission.check
+        self.assertEqual(check(hello(2, cluster_version=FLOOR - 1)).code, "level")
+        self.assertIsNone(check(hello(2, cluster_version=FLOOR)))
+
+    def test_an_absent_member_does_not_hold_the_version_below_the_floor(self):
+        self.node.admission.on_hello(hello(2, cluster_version=VERSION))
+        self.node.membership.request("add", 2).addErrback(lambda failure: None)
+        self.harness.pass_time(0.2)
+        self.harness.settle()
+        self.assertEqual(self.node.raft.conf_state.learners, (2,))
+        self.patch(type(self.node.context), "connected_hellos", lambda context: {})
+        self.raise_version()
+        self.assertEqual(self.node.cluster_version.current, FLOOR)
+
+
 class RaisingTests(UpgradeTestCase):
     """The cluster version follows the oldest member."""
 
@@ -124,8 +170,6 @@ class RaisingTests(UpgradeTestCase):
         self.pass_time(2)
         self.assertEqual(self.node.cluster_version.current, VERSION)
         self.assertEqual(self.node.engine.status()["cluster_version_waits_for"], [2])
-        self.assertTrue(self.node.engine.has_cluster_version(VERSION))
-        self.assertFalse(self.node.engine.has_cluster_version(NEWER))
 
     def test_raised_when_all_are_upgraded(self) -> None:
         """When the last member supports it, an entry of the log raises the cluster version."""

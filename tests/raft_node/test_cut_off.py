@@ -6,6 +6,7 @@ from tests.support.node_harness import ELECTION, TICK
 from uring.core.engine.callbacks import Retryable
 from uring.core.keyspace.commands import Once, RevokeWithin
 from uring.errors import NoLeader, OutcomeUnknown
+from uring.raft_node import engine
 from uring.raft_node.peers.messages import Forward
 from uring.raft_node.raft.messages import Heartbeat, ReadIndex
 from uring.request_handlers.websocket.messages import Unlock
@@ -15,6 +16,7 @@ class CutOffTests(NodeTestCase):
     """A follower that hears its leader, but gets no answers."""
 
     def setUp(self):
+        self.patch(engine, "FLOOR", 1)  # the follower has applied no entry with a cluster version
         self.follower = self.harness(bootstrap=False)
         self.follower.directory.set_cluster_id(b"c" * 16)
         self.wait(TICK)

@@ -6,12 +6,9 @@ from twisted.internet.defer import Deferred
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
 from tests.selection import slow
-from tests.support.commands import put
 from uring.core.etcd_protocol import messages as m
-from uring.core.keyspace.commands import Grant, Txn
 from uring.core.recipes.locks import is_lock_key
-from uring.errors import BadRequest, Unavailable
-from uring.raft_node.members import bootstrap
+from uring.errors import Unavailable
 from uring.request_handlers.cluster.members import GetNode
 from uring.server.api.etcd import cluster, lease, maintenance
 
@@ -129,14 +126,3 @@ class LeaseIdTests(ServicesTestCase):
             granted = self.call(node_id, lease.grant, m.LeaseGrantRequest(TTL=60)).ID
             keys = (b"customer/%d" % number for number in range(1000))
             self.assertEqual([key for key in keys if is_lock_key(key, granted)], [])
-
-
-class EarlierVersionTests(ServicesTestCase):
-    def test_new_commands_are_refused(self):
-        self.patch(bootstrap, "VERSION", 2)
-        harness = self.found(cluster_version=2)
-        large = put("a", "x" * (2**20 + 1))
-        for command in (large, Txn((), (), (large,)), Grant(5000, 2**63)):
-            (refusal,) = harness.submit(command)
-            self.assertIsInstance(refusal, BadRequest)
-            self.assertIn("until all members are upgraded", str(refusal))

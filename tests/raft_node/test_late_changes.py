@@ -4,17 +4,14 @@ from twisted.internet.defer import Deferred
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
 from tests.selection import slow
-from uring.core.keyspace import idempotency
-from uring.core.keyspace.commands import Call, Grant, Stamped
+from uring.core.keyspace.commands import Call
 from uring.errors import (
     Conflict,
     IdempotencyKeyReused,
     NotFound,
     NotMember,
     StampExpired,
-    Unavailable,
 )
-from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.peers.messages import AdminRequest
 from uring.request_handlers.auth.tokens import AddToken, RemoveToken
 from uring.request_handlers.cluster import members
@@ -94,14 +91,3 @@ class LateChangeTests(HarnessClusterTestCase):
         self.successResultOf(self.run_at(3, members.TransferLeader(1)))
         self.failureResultOf(self.run_at(3, members.TransferLeader(2), self.call), Conflict)
         self.assertTrue(self.leader.raft.is_leader)
-
-
-class EarlierVersionTests(HarnessClusterTestCase):
-    def test_paused_node_keeps_the_stamp(self):
-        """The cluster version may have been raised during its pause, and with it the rules."""
-        self.found(2)
-        follower, answers = self.harnesses[2], []
-        self.patch(idempotency, "STAMPS_VERSION", VERSION + 1)
-        follower.node.reads.caught_up_at = float("-inf")
-        follower.node.engine.submit([Stamped("call", Grant(5000), 1)], answers.extend)
-        self.assertIsInstance(answers[0], Unavailable)

@@ -1,5 +1,7 @@
 """Renewals that the leader confirms without the log, and those that go through it."""
 
+from unittest.mock import patch
+
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -19,10 +21,12 @@ from uring.core.keyspace.commands import (
 from uring.core.keyspace.keys import AUTH
 from uring.core.keyspace.leases import ID_END
 from uring.errors import BadRequest, Forbidden, NoLeader, OutcomeUnknown, Overloaded
+from uring.raft_node import engine
 from uring.raft_node.members import bootstrap
 from uring.raft_node.members.cluster_version import VERSION, ClusterVersion
 from uring.raft_node.peers.codec import decode_messages, encode_messages
 from uring.raft_node.peers.messages import RenewalReply, RenewalRequest
+from uring.raft_node.requests import availability
 from uring.raft_node.requests.availability import ServingStatus
 from uring.raft_node.requests.lease_renewals import Pacing
 
@@ -294,7 +298,8 @@ class UpgradeTests(RenewalTestCase):
         """An end that follows the increase in the log has no effect, and is proposed again."""
         self.patch(bootstrap, "VERSION", 3)
         waiting = self.patch(ClusterVersion, "propose_increase", lambda *arguments: None)
-        self.begin(1)
+        with patch.object(engine, "FLOOR", 3), patch.object(availability, "FLOOR", 3):
+            self.begin(1)  # stores a lease under the old rules
         self.pass_time(1.5)
         waiting.restore()
         self.leader.node.cluster_version.propose_increase()
@@ -304,17 +309,6 @@ class UpgradeTests(RenewalTestCase):
         current = self.leader.node.cluster_version.current
         self.assertEqual((current, self.is_alive()), (VERSION, True))
         self.pass_time(1)
-        self.assertFalse(self.is_alive())
-
-    def test_earlier_cluster_version(self):
-        """Renewals go through the log, and leases end, until the cluster version is raised."""
-        self.patch(bootstrap, "VERSION", 3)
-        self.patch(ClusterVersion, "propose_increase", lambda *arguments: None)
-        self.begin(1)
-        answer = self.leader.submit(KeepAlive(1))
-        self.pass_time(1)
-        self.assertEqual(answer, [Lease(1, 2000, True, renewals=1)])
-        self.pass_time(1.5)
         self.assertFalse(self.is_alive())
 
 

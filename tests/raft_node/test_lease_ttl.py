@@ -35,12 +35,6 @@ class RemainingTimeTests(RenewalTestCase):
         self.follower.pass_time(0.1)
         self.failureResultOf(waiting, NoLeader)
 
-    def test_an_old_cluster_without_a_leader_gives_no_estimate(self):
-        self.patch(lease_ttl, "SINCE_VERSION", self.follower.directory.state.cluster_version + 1)
-        self.assertGreater(self.successResultOf(self.ask()), 1)
-        self.follower.node.raft.forget_leader()
-        self.failureResultOf(self.ask(), NoLeader)
-
     @slow
     def test_a_question_that_the_leader_never_answers_times_out(self):
         self.patch(lease_ttl, "REPEAT_SECONDS", 1000)

@@ -79,6 +79,8 @@ def read_releases(path=LIST):
 
 RELEASES = read_releases()
 BY_NAME = {release.name: release for release in RELEASES}
+LATEST = RELEASES[-1]
+"""The only release whose processes must work beside those of this checkout."""
 FORMAT_1 = RELEASES[0]
 FORMAT_2 = RELEASES[1]
 """The first release of each storage format."""

@@ -55,11 +55,8 @@ class ConfigurationTests(SynchronousTestCase):
         self.assertEqual(Path(options.settings.data_dir), literal)
         self.assertIn("stop the node and move the data", options.warnings[0])
 
-    def test_quoted_secret_matches_the_plain_one_and_that_of_an_older_node(self) -> None:
-        written = '"' + "s" * 32 + '"\r'
-        for other in (Secret(b"s" * 32), Secret(written.encode())):
-            proof = other.prove("dialled", b"a", b"b")
-            self.assertTrue(Secret.in_variable(written).proven_by(proof, "dialled", b"a", b"b"))
+    def test_quoted_secret_matches_the_plain_one(self) -> None:
+        self.assertEqual(Secret.in_variable('"' + "s" * 32 + '"\r'), Secret(b"s" * 32))
 
     def test_file(self) -> None:
         """Every kind of option can stand in a file, in either spelling."""

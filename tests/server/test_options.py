@@ -71,15 +71,6 @@ class AddressTests(SynchronousTestCase):
                 error = self.assertRaises(UsageError, parse, option, address)
                 self.assertIn("use 127.0.0.1:", str(error))
 
-    def test_options_of_the_first_release(self) -> None:
-        settings = parse(
-            *("--snapshot-bytes=8192", "--limit=json_depth=8"),
-            *("--peer=tcp:a:1", "--peer=tcp:host=b:port=2"),
-        )
-        self.assertEqual((settings.snapshot_bytes, settings.peers), (8192, ("a:1", "b:2")))
-        (warning,) = self.flushWarnings()
-        self.assertIn("json_depth has no effect", warning["message"])
-
     def test_same_peer_twice(self) -> None:
         """A peer named twice is one peer."""
         self.assertEqual(parse("-p", "a:1", "-p", "a:1").peers, ("a:1",))

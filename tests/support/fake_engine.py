@@ -26,7 +26,6 @@ from uring.core.watch.recent_changes import History
 from uring.errors import Conflict, DiskFull, NotFound, Unavailable, UringError
 from uring.raft_node.maintenance import headroom
 from uring.raft_node.maintenance.disk_space import grows
-from uring.raft_node.members.cluster_version import VERSION
 
 
 def at_once(job: Callable[[], Any], done: Callable[[Any], None]) -> None:
@@ -94,8 +93,6 @@ class FakeEngine:
     known: dict[int, str] = field(factory=lambda: {1: "127.0.0.1:8081"})
     joined: dict[int, int] = field(factory=dict)
     leader: int = 1
-    cluster_version: int = VERSION
-    """What ``has_cluster_version`` compares with.  Commands always follow the newest rules."""
     silent_elections: int = 1
     """The time since the last contact with a leader, unless the state is current."""
     applied: int = 0
@@ -261,9 +258,6 @@ class FakeEngine:
             "cluster_version": 1,
             "cluster_version_supported": 1,
             "cluster_version_waits_for": [],
-            "feature_level": 1,
-            "feature_level_supported": 1,
-            "feature_level_waits_for": [],
             "protocol_versions": [1, 1],
             "instance": "",
             "peer_problems": [],
@@ -311,9 +305,6 @@ class FakeEngine:
 
     def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
         return succeed(15.5)
-
-    def has_cluster_version(self, version: int) -> bool:
-        return self.cluster_version >= version
 
     def stamp(self) -> int | None:
         return idempotency.stamp(self.state)

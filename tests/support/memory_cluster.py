@@ -17,6 +17,7 @@ from twisted.internet.task import Clock, LoopingCall
 
 from tests.support.fake_engine import FakeEngine
 from tests.support.rest import Response, as_command, as_message, as_response
+from tests.support.watch_sockets import ObservedSession, use_sockets
 from uring.client import Client
 from uring.client.websocket_session import WebSocketSession
 from uring.core.keyspace import leases
@@ -78,7 +79,7 @@ class MemoryCluster:
     def client(self, **options: Any) -> Client:
         """Return a client that reaches this cluster."""
         client = Client(ADDRESS, reactor=self.clock, http=self, **options)
-        client._context.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
+        use_sockets(client, self.connect_websocket)
         return client
 
     def leave(self) -> None:
@@ -147,7 +148,7 @@ class MemoryCluster:
             if here._close_reason is None:
                 here.text_received(text)
 
-        here = WebSocketSession(reactor, send, hang_up, 5.0)
+        here = ObservedSession(reactor, send, hang_up, 5.0)
         there = Session(self.engine, Limits(), "0", receive, lambda busy: None)
         self._sockets.append(here)
         return here

@@ -1,15 +1,15 @@
-"""The source of a release, by default 0.5.1, for tests that run it beside the current code."""
+"""The source of a release, by default the latest, for tests that run it beside the current code."""
 
 import subprocess
 
 from twisted.trial.unittest import SkipTest
 
 from contrib import ROOT
-from tests.releases.catalog import BY_NAME
+from tests.releases.catalog import BY_NAME, LATEST
 from tests.support.shared_folders import built_once
 
 
-def older_source(version="0.5.1"):
+def older_source(version=LATEST.version):
     """Return a directory for PYTHONPATH.  Tests share it, so that it is compiled only once."""
 
     def extract(folder):

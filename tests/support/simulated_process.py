@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import Clock
 
 from tests.support.memory_cluster import ADDRESS, MemoryCluster
+from tests.support.watch_sockets import use_sockets
 from uring.client import Client
 from uring.client.leases.session import Session
 from uring.errors import Unavailable
@@ -26,7 +27,7 @@ class Process:
         self._postponed = None
         self._sockets = []
         self.client = Client(ADDRESS, reactor=self, http=self)
-        self.client._context.connect_websocket = self._connect_websocket
+        use_sockets(self.client, self._connect_websocket)
         self.now = self.client._context.runtime.wall_time = lambda: self.seconds() + self.skew
 
     # -- faults ----------------------------------------------------------------------------------

@@ -151,7 +151,7 @@ def read_workers(client: Client, set_name: str, prefix: str) -> Workers:
 
 
 def read_calls(client: Client, set_name: str, timer: str) -> list[dict[str, Any]]:
-    """Return the calls that have not succeeded yet.  Nodes up to 0.7 report none."""
+    """Return the calls that have not succeeded yet."""
     fields = {"name": set_name, "timer": timer}
     try:
         found = threaded.run(requester_of(client)("GetTimer", fields))

@@ -4,7 +4,7 @@ A *service* is a ``uring up -- COMMAND``.  Its folder identifies its node, and h
 of its address.  A *record* leads there from the directory that the service was started in.
 
 Every cluster is also announced in a per-user directory under /tmp, or in URING_UP_DIR.  Three-node
-clusters and releases up to 0.13.0 use nothing else.
+clusters use nothing else.
 
 ``cli/one_machine`` writes these files, and takes their names from here.
 """
@@ -45,7 +45,7 @@ class LocalCluster(NamedTuple):
     ca: str | None = None
     token_file: str | None = None
     directory: Path | None = None
-    """Where ``uring up`` was started.  Releases up to 0.12.0 do not announce it."""
+    """Where ``uring up`` was started, unless that directory had been deleted."""
     started: float = 0
 
     @property
@@ -63,7 +63,7 @@ def published(path: Path, cluster: LocalCluster) -> Iterator[None]:
     }
     if cluster.directory is not None:
         content["directory"] = _quote(cluster.directory)
-    # Clients of 0.13.0 know the folder as it was spelled, but a deployment can change its links.
+    # A deployment can change the links in the path, and "data" cannot express every name.
     if (resolved := os.path.realpath(cluster.data)) != content["data"]:
         content["resolved"] = _quote(resolved)
     with path.with_suffix(".new").open("wb") as file:
@@ -427,7 +427,7 @@ def choose(directory: Path | None) -> Choice:
         if place == directory:
             own += [it for it in found if it.directory is None and Path(it.data).parent == place]
         folders = folders_of(place)
-        # The service may have been restarted from elsewhere, or by an earlier release.
+        # The service may have been restarted from elsewhere.
         own = own or list(filter(None, map(cluster_in, folders)))
         if own:
             services = [each for each in own if each.is_service]

@@ -52,8 +52,6 @@ class WebSocketSession:
     _timeout: float
     _abort: Callable[[], None] | None = None
     _close_waiters: list[Future[None]] = field(factory=list, init=False)
-    observer: Callable[[dict[str, Any]], None] | None = field(default=None, init=False)
-    """If set, this callback receives all incoming messages, and the session ignores them."""
     _rids: Iterator[int] = field(factory=lambda: itertools.count(1), init=False)
     _waiting: dict[int, Callable[[Reply | UringError], None]] = field(factory=dict, init=False)
     _listeners: dict[str, list[EventListener]] = field(factory=dict, init=False)
@@ -199,8 +197,6 @@ class WebSocketSession:
         found = json_or_text(payload)
         for message in found if isinstance(found, list) else [found]:
             match message:
-                case dict() if self.observer is not None:
-                    self.observer(message)
                 case {"Msg": {"channel": str(channel), "msg": dict(event)}}:
                     self._publish(channel, event)
                 case {"Selected": {"rid": int(rid)}} if rid in self._waiting:

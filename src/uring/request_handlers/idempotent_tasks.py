@@ -91,7 +91,7 @@ async def _claim(engine: Engine, task: Task, call: Call) -> bool:
     for a different task.
 
     Return False if a request with this key has already finished, but left no digest to compare.
-    Either its digest has expired, or it never stored one, as with a key-value write or a 0.4 node.
+    Either its digest has expired, or it never stored one, as with a key-value write.
     """
     await engine.catch_up()
     fields = msgspec.to_builtins(task, order="sorted")

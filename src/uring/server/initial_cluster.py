@@ -118,9 +118,8 @@ class InitialMembers:
         if self._is_adding or not self.node.raft.is_leader or not engine.is_current():
             return
         missing = (self.ids - context.members.keys()).intersection(context.mesh.connected())
-        # Only add members if the cluster version is new enough to record past members.  Without
-        # that record, a removed node would look like a new node and be added again.
-        if missing and context.directory.state.cluster_version >= join_history.SINCE_VERSION:
+        if missing:
+            # A removed node must not be taken for a new one.
             new = missing - join_history.load(context.directory.state).keys()
             if new:
                 Deferred.fromCoroutine(self._add(min(new)))

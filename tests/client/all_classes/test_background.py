@@ -74,7 +74,6 @@ class BackgroundTests:
 
     def test_wrong_arguments_are_refused_immediately(self):
         work = self.flavour.work(print)
-        self.assertRaises(ValueError, self.client.partitions, "jobs", worker="a", name="b")
         self.assertRaises(ValueError, self.client.partitions("jobs", 1).start, work, -1)
         self.assertRaises(ValueError, self.client.assignments("bots").start, work, max_items=0)
 

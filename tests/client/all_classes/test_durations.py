@@ -68,7 +68,7 @@ class DurationTests:
             started.put(held)
             held.wait_lost(LONG)
 
-        items = self.client.assignments("a", 1, name="w", ttl=LONG, grace=LONG, silent_for=LONG)
+        items = self.client.assignments("a", 1, worker="w", ttl=LONG, grace=LONG, silent_for=LONG)
         items.add("x")
         running = self.in_thread(items.run, self.flavour.work(work), LONG)
         started.get(timeout=WAIT_SECONDS)

@@ -46,9 +46,9 @@ class KeyTests:
                 self.assertFalse(each.txn([compare("k", "value", "2")], [get_op("k")]))
 
     def test_store_look_and_remove_still_work(self):
-        revision = self.client.store("k", b"\xff", absent=True)
-        self.assertEqual(self.client.look("k").revision, revision)
-        self.assertEqual(self.client.remove("k", revision=revision), b"\xff")
+        revision = self.client.put("k", b"\xff", absent=True)
+        self.assertEqual(self.client.get("k", detail=True).revision, revision)
+        self.assertEqual(self.client.delete("k", revision=revision), b"\xff")
 
     def test_transactions_and_pages(self):
         client = self.client

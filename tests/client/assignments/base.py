@@ -35,7 +35,7 @@ class AssignmentsTestCase(MemoryClusterTestCase):
 
     def begin(self, worker, client=None, count=4, settle=SETTLED, named=False, **options):
         bots = (client or self.cluster.client()).assignments(
-            "bots", count, ttl=TTL, value=worker, name=worker if named else None
+            "bots", count, ttl=TTL, value=worker, worker=worker if named else None
         )
         self.workers[worker] = bots, self.start(bots.run(partial(self.serve, worker), **options))
         self.pass_time(settle)

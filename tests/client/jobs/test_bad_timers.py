@@ -4,7 +4,6 @@ import os
 
 from freezegun import freeze_time
 from msgspec import Raw
-from msgspec.structs import replace
 from time_machine import travel
 from twisted.internet.defer import CancelledError, Deferred
 
@@ -238,16 +237,6 @@ class SetAgainTests(LoggingTestCase):
         self.set("a", every=10, data=2)
         self.clock.run_for(10)
         self.assertEqual([(it.run.data, it.at // 1) for it in self.starts], [(1, 10), (2, 20)])
-
-    def test_timer_that_a_worker_of_0_4_runs_is_replaced_from_the_next_due_time(self):
-        record = Record("id", 10_000, 10_000, Timetable(None, 10_000, "UTC"), "all")
-        self.store("a", record, ClaimInfo("id", 99, "old", 35_000))
-        self.clock.run_for(35)
-        self.set("a", every=10, missed="all", data=2)
-        stored = Record.decode(self.done(self.admin.client.get(KEYS.timer + "a")))
-        expected = replace(record, id=stored.id, due=20_000, start=20_000, data=Raw(b"2"))
-        self.assertEqual(stored, expected)
-        self.assertNotEqual(stored.id, "id")
 
     def test_other_timetable_starts_from_now(self):
         self.set("a", every=10, missed="all")

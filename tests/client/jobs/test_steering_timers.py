@@ -12,7 +12,7 @@ from uring.client import NO_KEY, GiveUp, Overloaded, Unavailable, put_op
 from uring.client.calls.keys import KeyCalls
 from uring.client.jobs.store import ClientStore, as_operations
 from uring.client.jobs.timers.pausing import PauseFollower
-from uring.core.recipes.timers import Record, WorkerInfo
+from uring.core.recipes.timers import Record
 
 
 class PauseTests(TimersTestCase):
@@ -66,18 +66,6 @@ class PauseTests(TimersTestCase):
             self.done(self.timers.pause())
             self.done(self.admin.client.timers("ste").pause())
         self.assertEqual([each["name"] for each in events if "name" in each], ["ste"])
-
-    def test_pause_warns_only_about_older_workers(self):
-        self.worker()
-        self.clock.run_for(1)
-        for value in (WorkerInfo("old:7").encode(), "unreadable"):
-            lease = self.done(self.admin.client.grant(60))
-            self.done(self.admin.client.txn(then=[put_op(KEYS.worker_key(lease), value, lease)]))
-        self.put(KEYS.worker + "note", "a key without a lease is no worker")
-        with capturedLogs() as events:
-            self.done(self.timers.pause())
-        warned = [each["workers"] for each in events if "workers" in each]
-        self.assertEqual(warned, ["an unknown process, old:7"])
 
 
 class CancelManyTests(TimersTestCase):

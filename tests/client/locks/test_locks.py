@@ -23,7 +23,7 @@ class LockTests(MemoryClusterTestCase):
 
         async def work() -> None:
             async with self.lock("jobs", TTL, value="me") as lock:
-                item = await self.client.look(lock.key)
+                item = await self.client.get(lock.key, detail=True)
                 assert item is not None
                 self.assertEqual((item.value, item.created, item.lease), ("me", lock.token, 1))
                 self.assertTrue(lock.is_held)
@@ -326,7 +326,7 @@ class LossTests(MemoryClusterTestCase):
         self.assertFalse(self.done(self.client.txn([fence], [put_op("a", "5")])).succeeded)
         self.done(lock.release())
         self.failureResultOf(self.start(lock.put("a", "6")), LockLost)
-        item = self.done(self.client.look("a"))
+        item = self.done(self.client.get("a", detail=True))
         self.assertEqual((item.value, item.revision), ("1", revision))
 
     def test_run(self) -> None:

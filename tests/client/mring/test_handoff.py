@@ -125,7 +125,7 @@ class ReceiverTests(TestCase):
     def test_out_of_order(self) -> None:
         """Chunks and ends of transfers that did not begin are refused."""
         data = b'{"HandoffData":{"vnode":1,"chunk":0,"data":"eA=="}}'
-        start = b'{"HandoffStart":{"src":"n","vnode":1,"began":2}}'
+        start = b'{"HandoffStart":{"src":"n","dst":"n2","vnode":1,"began":2}}'
         finish = b'{"HandoffFinish":{"vnode":1}}'
         self.assertIn("error", self.answer(data))
         self.assertIn("error", self.answer(finish))

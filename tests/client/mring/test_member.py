@@ -60,7 +60,7 @@ class ConnectionTests(SynchronousTestCase):
         self.member.stop()
         self.reply = Reply(1, status, None, {"code": code, "detail": detail})
         for _ in range(2):
-            asking = Deferred.fromCoroutine(self.member._ask("BeginHandoff", vnode=1))
+            asking = Deferred.fromCoroutine(self.member._ask("FinishHandoff", vnode=1))
             self.assertEqual(str(self.failureResultOf(asking, UringError).value), detail)
         return self.asked
 
@@ -89,7 +89,9 @@ class LeaseTests(SynchronousTestCase):
 
     async def connect_websocket(self) -> Any:
         nodes = [{"id": "n1", "ranges": [[4, 4]], "node": "n1", "address": "host:9001"}]
-        return Socket(Reply(1, 200, {"lease": 7, "revision": 3, "nodes": nodes, "handoffs": []}))
+        return Socket(
+            Reply(1, 200, {"lease": 7, "revision": 3, "nodes": nodes, "handoffs": [], "hold": True})
+        )
 
     def test_wall_clock_is_set_back(self) -> None:
         """A member stops serving when its lease may be over, whatever the wall clock says."""
@@ -138,7 +140,14 @@ class OwnershipTests(SynchronousTestCase):
             status, self.owner = self.after_finish
         about = {"node": self.owner, "address": "host:9001"}
         nodes = [{"id": self.owner, "ranges": [[4, self.last]], **about}]
-        data = {"lease": 7, "revision": 3, "nodes": nodes, "handoffs": [], "owner": self.owner}
+        data = {
+            "lease": 7,
+            "revision": 3,
+            "nodes": nodes,
+            "handoffs": [],
+            "hold": True,
+            "owner": self.owner,
+        }
         return succeed(Reply(1, status, data, {"detail": "refused"}))
 
     def done(self, work: Any) -> None:

@@ -112,7 +112,9 @@ class MemberTests(SynchronousTestCase):
     def test_transfer_is_refused_once_the_vnode_has_arrived_by_another(self) -> None:
         member = self.receiver_of_pending_handoffs()
         late = self.connect()
-        self.assertNotIn("error", self.answer(late, "HandoffStart", src="a", vnode=15, began=1))
+        self.assertNotIn(
+            "error", self.answer(late, "HandoffStart", src="a", dst="b", vnode=15, began=1)
+        )
         self.failing.clear()
         self.advance(3)
         self.assertTrue(member.serves(15))
@@ -134,21 +136,15 @@ class MemberTests(SynchronousTestCase):
         for host in "127.0.0.2", "::1", "localhost":
             RingMember(client, "a", host, 0, "i", vnodes)
 
-    def test_deprecated_signature_takes_plaintext(self) -> None:
-        arguments = self.clock, ["127.0.0.1:1"], "a", "10.0.0.1", 0, "i", Storage()
-        self.assertRaises(ValueError, RingMember, *arguments)
-        self.assertTrue(RingMember(*arguments, plaintext=True).plaintext)
-        self.assertEqual(len(self.flushWarnings()), 2)
-
     def test_transfer_for_another_member_is_refused(self) -> None:
         self.started("a")
         answer = self.start_transfer(src="a", dst="b", vnode=15)
         self.assertIn("leads to 'a' instead of 'b'", answer["error"])
 
-    def test_transfer_from_an_older_release_is_checked_with_the_cluster(self) -> None:
+    def test_transfer_that_names_no_cluster_is_checked_with_the_own_one(self) -> None:
         self.receiver_of_pending_handoffs()
-        self.assertIn("error", self.start_transfer(src="c", vnode=0))
-        self.assertNotIn("error", self.start_transfer(src="a", vnode=15))
+        self.assertIn("error", self.start_transfer(src="c", dst="b", vnode=0))
+        self.assertNotIn("error", self.start_transfer(src="a", dst="b", vnode=15))
 
     @slow
     def test_failing_handoffs_back_off_and_hold_up_no_others(self) -> None:

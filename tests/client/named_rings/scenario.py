@@ -36,6 +36,7 @@ class QuietWorld(RingWorld):
     def __init__(self, hold, size):
         super().__init__(0, Options(layer="rings", nodes=1, trace=True))
         self.hold = hold
+        self.stores_format_1 = False
         self.ring_size = size
         self.key_options = None
         self.machines = [Machine(self, name) for name in "abc"]

@@ -15,9 +15,7 @@ from uring.client.named_rings.stored_state import StoredState
 from uring.client.workers.errors import StepFailed
 from uring.core.named_rings.store import NamedRing
 from uring.core.recipes.rings import CopyState
-from uring.errors import BadRequest, Conflict, Forbidden, NotFound, PreconditionFailed, Unavailable
-from uring.raft_node.engine import NodeEngine
-from uring.request_handlers import kv
+from uring.errors import Conflict, Forbidden, NotFound, Unavailable
 from uring.request_handlers.rings import named_rings as requests
 
 ALL = set(range(SIZE))
@@ -318,17 +316,6 @@ class LeaseTests(CopyScenario):
         self.replace_cluster()
         self.assertNotIn(lease, [self.result(self.operator.client.grant(5)) for _ in range(5)])
 
-    def test_a_worker_joins_if_an_older_node_rejects_its_lease_id(self):
-        command = kv.Grant.command
-
-        def reject_id(grant):
-            if grant.id:
-                raise BadRequest("unknown field id")
-            return command(grant)
-
-        self.patch(kv.Grant, "command", reject_id)
-        self.assertEqual(self.enter(self.a).vnodes, ALL)
-
 
 class UnknownDataTests(CopyScenario):
     def test_only_the_first_worker_can_bring_data(self):
@@ -378,7 +365,7 @@ class DisposableDataTests(CopyScenario):
 class UpgradeTests(CopyScenario):
     def setUp(self):
         super().setUp()
-        self.old_nodes = self.patch(NodeEngine, "has_cluster_version", lambda _, it: it <= 5)
+        self.format_1 = self.store_format_1()
 
     @slow
     def test_running_workers_are_upgraded_without_losing_their_leases(self):
@@ -387,8 +374,7 @@ class UpgradeTests(CopyScenario):
         self.settle()
         leases = [each.lease for each in self.state().processes.values()]
         backup = self.back_up(self.a)
-        self.assert_fails(PreconditionFailed, "0.11.0", self.ring.upgrade())
-        self.old_nodes.restore()
+        self.format_1.restore()
         self.result(self.ring.upgrade())
         self.until(lambda: self.directory(self.a)["format"] == 2)
         self.assertEqual([each.lease for each in self.state().processes.values()], leases)
@@ -402,7 +388,7 @@ class UpgradeTests(CopyScenario):
         self.enter(self.a)
         self.enter(self.b)
         self.settle()
-        self.old_nodes.restore()
+        self.format_1.restore()
         self.patch(membership.Joining, "record", lambda *_: Deferred())
         self.result(self.ring.upgrade())
         self.b.process.crash(loses_power=False)
@@ -419,27 +405,10 @@ class UpgradeTests(CopyScenario):
         self.assertEqual(self.result(self.ring.kept_copies("b")), {})
         self.assertEqual(self.b.disk.copy_states[0].kind, "dropped")
 
-    def test_no_new_request_is_sent_to_older_nodes(self):
-        self.patch(RingCalls, "change", None)
-        for call in (
-            self.ring.recover(force=True, prefer="a"),
-            self.ring.accept("a", "0" * 16),
-            self.ring.discard("a", {}),
-            self.ring.delete(),
-        ):
-            self.assert_fails(PreconditionFailed, "0.11.0", call)
-
-    def test_an_upgraded_directory_waits_for_upgraded_nodes(self):
-        self.old_nodes.restore()
-        self.enter(self.a)
-        self.exit(self.a)
-        self.old_nodes.patch()
-        self.assertIn("0.11.0", str(self.assertRaises(PreconditionFailed, self.enter, self.a)))
-
     def test_a_directory_of_format_1_joins_a_ring_that_was_created_after_its_read(self):
         self.enter(self.a)
         self.exit(self.a)
-        self.old_nodes.restore()
+        self.format_1.restore()
         self.replace_cluster()
         self.result(self.ring.create(SIZE))
         self.enter(self.b)
@@ -452,7 +421,7 @@ class UpgradeTests(CopyScenario):
         self.assertIn("a", self.state().processes)
 
     def test_a_worker_that_races_with_the_creation_does_not_give_the_ring_the_old_format(self):
-        self.old_nodes.restore()
+        self.format_1.restore()
 
         async def not_found(calls):
             raise NotFound("there is no ring")
@@ -481,12 +450,12 @@ class UnexpectedUpgradeTests(CopyScenario):
         self.fill(self.a, 1)
         self.exit(self.a)
         self.replace_cluster()
-        old_nodes = self.patch(NodeEngine, "has_cluster_version", lambda _, it: it <= 5)
+        format_1 = self.store_format_1()
         self.result(self.ring.create(SIZE))
         self.enter(self.b)
         self.fill(self.b, 2)
         self.last_copies = self.hand_over_until_received(self.b, self.c)
-        old_nodes.restore()
+        format_1.restore()
         self.enter(self.a)
 
     def assert_kept(self):
@@ -524,12 +493,12 @@ class ForkedUpgradeTests(CopyScenario):
 
     def setUp(self):
         super().setUp()
-        old_nodes = self.patch(NodeEngine, "has_cluster_version", lambda _, it: it <= 5)
+        format_1 = self.store_format_1()
         self.enter(self.b)
         self.fill(self.b, 1)
         self.settle()
         before_the_upgrade = self.back_up(self.b)
-        old_nodes.restore()
+        format_1.restore()
         self.run_for(1.0)
         self.result(self.ring.upgrade())
         self.enter(self.a)

@@ -1,6 +1,5 @@
 """Data without a state is a copy of unknown age, which only an operator can serve or delete."""
 
-from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from tests.client.named_rings.copy_scenario import CopyScenario
@@ -10,9 +9,7 @@ from tests.selection import slow
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.membership import Joining
 from uring.core.named_rings import recovery
-from uring.core.named_rings.store import NamedRing
 from uring.errors import NotFound, Unavailable
-from uring.raft_node.engine import NodeEngine
 
 LEFTOVERS = (9,)
 
@@ -54,14 +51,6 @@ class FoundScenario(CopyScenario):
 
     def kept(self, machine):
         return self.result(self.ring.kept_copies(machine.name))
-
-    def pretend_old_nodes(self):
-        read = NamedRing.read
-
-        async def read_as_old(ring, stale=False):
-            return replace(await read(ring, stale), knows_found=False)
-
-        return self.patch(NamedRing, "read", read_as_old)
 
 
 class NewDirectoryTests(FoundScenario):
@@ -132,11 +121,6 @@ class NewDirectoryTests(FoundScenario):
         self.bring_back(self.b, {})
         self.force()
         self.assertEqual((self.b.vnodes, self.stored(self.b)), ({2, 3}, {2: (1,), 3: (1,)}))
-
-    def test_older_nodes_are_named_as_the_obstacle(self):
-        self.put(self.b, self.lose(self.b))
-        self.pretend_old_nodes()
-        self.assertIn("0.12.0 on all nodes", self.refusal(self.b))
 
     @slow
     def test_earlier_releases_refuse_the_directory_only_while_it_has_found_data(self):
@@ -259,9 +243,9 @@ class LeftoverTests(FoundScenario):
 
 class OldFormatTests(FoundScenario):
     def setUp(self):
-        old_nodes = self.patch(NodeEngine, "has_cluster_version", lambda _, it: it <= 5)
+        format_1 = self.store_format_1()
         super().setUp()
-        old_nodes.restore()
+        format_1.restore()
 
     def test_a_move_that_leftovers_block_does_not_prevent_the_upgrade_and_their_discard(self):
         self.put(self.a, {2: LEFTOVERS})
@@ -272,6 +256,10 @@ class OldFormatTests(FoundScenario):
         self.assertEqual(self.result(self.ring.discard("a", self.kept(self.a))), [])
         self.until(lambda: len(self.a.vnodes) == SIZE)
         self.assertEqual(self.stored(self.a), dict.fromkeys(range(SIZE), (1,)))
+
+    def test_a_new_directory_with_restored_files_needs_an_upgraded_ring(self):
+        self.put(self.b, self.lose(self.b))
+        self.assertIn("it needs an upgraded ring", self.refusal(self.b))
 
 
 class AbandonTests(FoundScenario):
@@ -295,16 +283,6 @@ class AbandonTests(FoundScenario):
         self.until(lambda: self.state().missing("b") == [0, 1])
         self.force()
         self.assertEqual((len(self.b.vnodes), len(self.stored(self.b))), (SIZE, SIZE))
-
-    @slow
-    def test_restored_files_are_kept_beside_older_nodes_and_listed_after_their_upgrade(self):
-        old_nodes = self.pretend_old_nodes()
-        self.abandon_a_after_restoring_on_b()
-        self.run_for(2.0)
-        self.assertEqual((self.kept(self.b), len(self.stored(self.b))), ({}, SIZE))
-        old_nodes.restore()
-        self.result(self.b.worker._resources.follower.read())
-        self.until(lambda: self.kept(self.b))
 
     def test_a_storage_without_has_data_starts_the_vnodes_empty(self):
         self.patch(Storage, "has_data", property())

@@ -1,7 +1,7 @@
 """What a worker refuses to serve, to drop and to join."""
 
 import json
-from unittest.mock import Mock, patch
+from unittest.mock import Mock
 
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
@@ -14,11 +14,10 @@ from uring.client.named_rings import state_file
 from uring.client.named_rings.calls import RingCalls
 from uring.client.named_rings.gates import Gates
 from uring.client.named_rings.stored_state import StoredState
-from uring.client.transport.rest_operations import ROUTES
 from uring.client.workers.channel import Channel
 from uring.client.workers.errors import StepFailed
 from uring.core.recipes.rings import CopyState
-from uring.errors import Conflict, NotFound, PreconditionFailed, Unavailable
+from uring.errors import Conflict, NotFound, Unavailable
 from uring.utils.runtime.errors import Unreachable
 
 LAST = SIZE - 1
@@ -214,11 +213,6 @@ class LifecycleTests(Scenario):
         self.assertRaises(RuntimeError, getattr, ring, "size")
         self.assert_fails(NotFound, "there is no ring", ring.read_size())
         self.assert_fails(NotFound, "there is no ring", ring.recover())
-
-    def test_nodes_that_know_no_rings_are_told_apart_from_a_missing_ring(self):
-        routes = {"GetRingState": "GET /unknown/:ring", "GetRings": "GET /unknown"}
-        self.enterContext(patch.dict(ROUTES, routes))
-        self.assert_fails(PreconditionFailed, "upgrade them first", self.ring.read_size())
 
     def test_a_read_that_the_replacement_of_the_cluster_overtakes_fails(self):
         follower = self.ring._follower

@@ -44,17 +44,17 @@ class PartitionsTestCase(MemoryClusterTestCase):
     def jobs(self, count: int | None = 8, **options: Any) -> Partitions:
         return self.cluster.client().partitions("jobs", count, ttl=TTL, **options)
 
-    def begin(self, worker: str, settle: float = SETTLE_SECONDS + 0.2, **options: Any) -> None:
+    def begin(self, label: str, settle: float = SETTLE_SECONDS + 0.2, **options: Any) -> None:
         """Run a worker that notes what it works on."""
         jobs = self.jobs(**options)
-        self.running[worker] = jobs, self.start(jobs.run(partial(self.work, worker)))
+        self.running[label] = jobs, self.start(jobs.run(partial(self.work, label)))
         self.pass_time(settle)
 
-    async def work(self, worker: str, part: Partition) -> None:
-        """Work until it is cancelled.  No other worker may work on the partition meanwhile."""
+    async def work(self, label: str, part: Partition) -> None:
+        """Work until it is cancelled.  No other label may work on the partition meanwhile."""
         self.assertNotIn(part.number, self.working)
-        self.working[part.number] = worker, part
-        self.began.append((worker, part.number))
+        self.working[part.number] = label, part
+        self.began.append((label, part.number))
         try:
             await Deferred()
         finally:

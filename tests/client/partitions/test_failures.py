@@ -71,8 +71,8 @@ class LossTests(PartitionsTestCase):
 
     def test_no_majority(self) -> None:
         """Workers that join again do not wait for their old leases, which a new leader renews."""
-        self.begin("a", name="one")
-        self.begin("b", name="two")
+        self.begin("a", worker="one")
+        self.begin("b", worker="two")
         before = self.owners()
         self.patch(self.cluster.lessor, "step", 0.0)  # no lease ends
         self.cluster.leave()
@@ -83,7 +83,7 @@ class LossTests(PartitionsTestCase):
 
     def test_stop_without_nodes(self) -> None:
         """Without nodes, a worker with a name stops its work at once."""
-        self.begin("a", name="one")
+        self.begin("a", worker="one")
         self.cluster.leave()
         self.running["a"][0].stop()
         self.assertEqual(self.loads(), {})

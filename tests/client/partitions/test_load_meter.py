@@ -81,7 +81,7 @@ class WorkerTests(PartitionsTestCase):
                 raise SystemExit(1)
             await Deferred()
 
-        running = self.start(self.jobs(name="b").run(work))
+        running = self.start(self.jobs(worker="b").run(work))
         self.pass_time(1.0)
         self.failureResultOf(running, SystemExit)
         self.assertEqual(self.loads(), {"a": 8})

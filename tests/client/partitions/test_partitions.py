@@ -141,29 +141,29 @@ class NameTests(PartitionsTestCase):
 
     def test_restart(self) -> None:
         """Partitions wait for a worker that has stopped, and no other partition moves."""
-        self.begin("a", name="one")
-        self.begin("b", name="two")
+        self.begin("a", worker="one")
+        self.begin("b", worker="two")
         before = self.owners()
         self.stop("a")
         self.pass_time(5.0)
         self.assertEqual(self.owners(), {"b": before["b"]})
         self.began.clear()
-        self.begin("a", settle=0.1, name="one")
+        self.begin("a", settle=0.1, worker="one")
         self.assertEqual(self.owners(), before)
         self.assertEqual(len(self.began), 4)
 
     def test_grace_is_over(self) -> None:
         """Others get the partitions of a worker that does not return in time."""
-        self.begin("a", name="one", grace=5.0)
-        self.begin("b", name="two")
+        self.begin("a", worker="one", grace=5.0)
+        self.begin("b", worker="two")
         self.stop("a")
         self.pass_time(5.5)
         self.assertEqual(self.loads(), {"b": 8})
 
     def test_slow_end(self) -> None:
         """Partitions do not wait longer because the work on another one has not ended."""
-        self.begin("a", name="one", grace=5.0)
-        self.begin("b", name="two")
+        self.begin("a", worker="one", grace=5.0)
+        self.begin("b", worker="two")
         slow, *_ = self.owners()["a"]
         ending = self.end_slowly(slow)
         jobs, running = self.running["a"]
@@ -179,8 +179,8 @@ class NameTests(PartitionsTestCase):
 
     def test_killed_while_it_stops(self) -> None:
         """Partitions also wait for a worker that was killed because it stopped slowly."""
-        self.begin("a", name="one")
-        self.begin("b", name="two")
+        self.begin("a", worker="one")
+        self.begin("b", worker="two")
         before = self.owners()
         slow, *_ = before["a"]
         ending = self.end_slowly(slow)
@@ -189,25 +189,25 @@ class NameTests(PartitionsTestCase):
         self.kill("a")
         self.pass_time(TTL + 0.3)
         self.assertEqual(self.owners(), {"b": before["b"]})
-        self.begin("c", settle=0.1, name="one")
+        self.begin("c", settle=0.1, worker="one")
         self.assertEqual(self.owners(), {"b": before["b"], "c": before["a"]})
         ending.callback(None)
 
     def test_crash(self) -> None:
         """After a crash, partitions do not wait."""
-        self.begin("a", name="one")
-        self.begin("b", name="two")
+        self.begin("a", worker="one")
+        self.begin("b", worker="two")
         self.kill("a")
         self.pass_time(TTL + 0.3)
         self.assertEqual(self.loads(), {"b": 8})
 
     def test_same_name(self) -> None:
         """A newer worker with the same name replaces the older one, and nothing else moves."""
-        self.begin("a", name="one")
-        self.begin("b", name="two")
+        self.begin("a", worker="one")
+        self.begin("b", worker="two")
         before = self.owners()
         self.began.clear()
-        self.begin("c", settle=0.1, name="one")
+        self.begin("c", settle=0.1, worker="one")
         self.assertEqual(self.owners(), {"c": before["a"], "b": before["b"]})
         self.stop("a")
         self.assertEqual(self.owners(), {"c": before["a"], "b": before["b"]})

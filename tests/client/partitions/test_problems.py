@@ -125,9 +125,9 @@ class NamesakeTests(PartitionsTestCase):
         return check_health(self.running[worker][0]._context).notices
 
     def test_older_worker_reports_its_namesake_until_that_one_stops(self):
-        self.begin("old", name="one")
+        self.begin("old", worker="one")
         with capturedLogs() as events:
-            self.begin("new", name="one", grace=0, settle=4)
+            self.begin("new", worker="one", grace=0, settle=4)
         (line,) = [line for line in map(formatEvent, events) if "the same name 'one'" in line]
         self.assertEqual((self.notices("old"), self.notices("new")), ([line], []))
         self.stop("new")
@@ -135,17 +135,17 @@ class NamesakeTests(PartitionsTestCase):
         self.assertEqual((self.loads(), self.notices("old")), ({"old": 8}, []))
 
     def test_standby_reports_only_a_newer_worker_of_its_own_name(self):
-        self.begin("busy", count=1, name="one")
-        self.begin("old", count=1, name="two")
-        self.begin("other", count=1, name="three", settle=4)
+        self.begin("busy", count=1, worker="one")
+        self.begin("old", count=1, worker="two")
+        self.begin("other", count=1, worker="three", settle=4)
         self.assertEqual(self.notices("old"), [])
-        self.begin("new", count=1, name="two", settle=4)
+        self.begin("new", count=1, worker="two", settle=4)
         self.assertEqual((len(self.notices("old")), self.notices("new")), (1, []))
 
     def test_drained_namesake_replaces_nobody(self):
-        self.begin("busy", count=1, name="one")
-        self.begin("old", count=1, name="two")
-        self.begin("new", count=1, name="two", settle=4)
+        self.begin("busy", count=1, worker="one")
+        self.begin("old", count=1, worker="two")
+        self.begin("new", count=1, worker="two", settle=4)
         self.done(self.running["new"][0].drain())
         self.assertEqual(self.notices("old"), [])
 
@@ -177,7 +177,7 @@ class OutageTests(PartitionsTestCase):
     def test_workers_that_outlive_an_outage_have_not_crashed(self):
         self.begin("a")
         self.begin("b")
-        self.begin("c", name="named")
+        self.begin("c", worker="named")
         self.patch(self.cluster.lessor, "step", 0.0)  # a new leader renews all leases
         self.cluster.leave()
         self.pass_time(2 * TTL)

@@ -45,7 +45,7 @@ class ViewTests(PartitionsTestCase):
 
     def test_workers(self) -> None:
         """Workers are listed with their partitions; all is well."""
-        self.begin("a", name="one", value="host-a", zone="z")
+        self.begin("a", worker="one", value="host-a", zone="z")
         self.begin("b", weight=3)
         found = self.look()
         one, two = found["workers"]
@@ -66,7 +66,7 @@ class ViewTests(PartitionsTestCase):
 
     def test_waiting(self) -> None:
         """Partitions that wait for a worker are reported with its name."""
-        self.begin("a", name="one")
+        self.begin("a", worker="one")
         self.begin("b")
         self.stop("a")
         found = self.look()
@@ -81,9 +81,9 @@ class ViewTests(PartitionsTestCase):
         async def clean_up(part: Partition) -> None:
             await ending
 
-        self.begin("a", name="one", count=2)
+        self.begin("a", worker="one", count=2)
         self.patch(self, "clean_up", clean_up)
-        self.begin("b", name="two")
+        self.begin("b", worker="two")
         found = self.look()
         ((late,), unserved) = found["stopping"], found["unserved"]
         self.assertEqual((late["worker"], late["next"], unserved), ("one", "two", []))

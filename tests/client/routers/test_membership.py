@@ -8,11 +8,10 @@ from uring.client import problems
 from uring.client.routers import recorded_owners
 from uring.client.routers.calls import RouterCalls
 from uring.client.transactions import put_op
-from uring.client.transport.rest_operations import ROUTES
 from uring.client.workers.joining import REFUSED_SECONDS
 from uring.client.workers.port_options import PortOptions
 from uring.core.recipes.routers import workers_prefix
-from uring.errors import Forbidden, PreconditionFailed, Unavailable
+from uring.errors import Forbidden, Unavailable
 
 
 class JoinTests(Scenario):
@@ -67,17 +66,6 @@ class JoinTests(Scenario):
             self.until(lambda: workers[-1].has_joined, within=1)
         self.pass_time(0.5)
         self.assertEqual([each.has_joined for each in workers], [True] * 3)
-
-    def test_a_worker_asks_for_an_upgrade_until_the_nodes_have_the_route_for_the_secret(self):
-        with patch.dict(ROUTES, {"GetRouterSecret": "POST /unknown/:router"}):
-            process = self.start("a")
-            self.assert_cannot_join(process, "upgrade them")
-        self.assert_recovers(process)
-
-    def test_an_operator_is_asked_for_an_upgrade_if_the_nodes_know_no_routers(self):
-        calls = RouterCalls(self.create("a").client._context, self.world.router_name)
-        with patch.dict(ROUTES, {"GetRouters": "GET /unknown"}):
-            self.failureResultOf(self.finished(calls.summary()), PreconditionFailed)
 
     def test_a_worker_reports_a_missing_permission_until_it_is_granted(self):
         refusal = Forbidden("this token may not write routers/chats/")

@@ -13,7 +13,6 @@ from websockets.streams import StreamReader
 
 from uring.client import Client
 from uring.client.leases.renewal import HeldLease
-from uring.client.transport.websocket_connection import UNREAD_FROM
 from uring.errors import OutcomeUnknown
 
 GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
@@ -70,6 +69,8 @@ class Socket:
         if self.reader is None:
             self.respond(data)
             return None
+        if self.unread:  # as a node does while it cannot get to the client's pings
+            self.send(Frame(Opcode.PONG, b"").serialize(mask=False))
         self.reader.feed_data(data)
         while True:
             self.parser = self.parser or Frame.parse(self.reader.read_exact, mask=True)
@@ -89,6 +90,8 @@ class Socket:
             accepted = b64encode(sha1(key[1] + GUID).digest()), self.node.subprotocol.encode()
             lines = b"Sec-WebSocket-Accept: %b\r\nSec-WebSocket-Protocol: %b" % accepted
             self.send(b"HTTP/1.1 101 Switching\r\n%b\r\n\r\n" % lines)
+        elif request.startswith(b"GET /watch"):
+            self.node.commands.append("GET /watch")
         elif request.startswith(b"GET"):
             self.send(head % (400 if key else 200, 13, b'{"value":"v"}'))
         else:
@@ -111,7 +114,7 @@ class Socket:
             delay = self.node.commit_seconds if name in ("Put", "KeepAlive") else 0
             reply = {"rid": rid, "code": 200, "data": REPLIES[name]}
             self.node.clock.callLater(delay, self.say, reply)
-        elif name in ("Watch", "Subscribe"):
+        elif name == "Watch":
             self.say({"Subscribed": {"rid": rid, "revision": 1}})
 
     def say(self, message):
@@ -189,16 +192,21 @@ class SilenceTests(LivenessTestCase):
 
     def test_quiet_watch(self):
         """A watch is pinged every few seconds, and moves when its node is silent."""
-        for subprotocol, command in (("uring.3", "Watch"), ("0.1", "Subscribe")):
-            self.setUp()
-            self.a.subprotocol = self.b.subprotocol = subprotocol
-            self.watch(self.client())
-            self.wait(35)
-            self.assertIn(self.a.pings, range(9, 12))
-            self.assertEqual(self.b.sockets, [])
-            self.a.is_stopped = True
-            self.wait(4.9)
-            self.assertIn(command, self.b.commands)
+        self.watch(self.client())
+        self.wait(35)
+        self.assertIn(self.a.pings, range(9, 12))
+        self.assertEqual(self.b.sockets, [])
+        self.a.is_stopped = True
+        self.wait(4.9)
+        self.assertIn("Watch", self.b.commands)
+
+    def test_a_watch_uses_server_sent_events_if_a_proxy_drops_the_subprotocol(self):
+        self.a.subprotocol = "none"
+        watch = self.client("a:1").watch()
+        watch.start()
+        self.wait(0.5)
+        self.assertEqual(self.a.commands, ["GET /watch"])
+        self.within(1, watch.close())
 
     def test_idle(self):
         """Nothing is pinged if nobody waits."""
@@ -317,15 +325,13 @@ class SlownessTests(LivenessTestCase):
         self.assertEqual((lease.is_lost, client._context.transport.moves), (False, 0))
 
     def test_upload(self):
-        """A node of an earlier release answers the pings within a large message."""
-        self.a.subprotocol = "uring.2"
+        """A node that sends pongs while it reads a large message is not left."""
         client = self.connected()
         self.a.bytes_a_tick = 2500
         self.within(5, client.put("k", "v" * 200_000))
         self.assert_stayed(client)
 
     def test_renewal_behind_an_upload(self):
-        self.a.subprotocol = "uring.2"
         client = self.connected("a:1")
         self.a.bytes_a_tick = 2500
         putting = Deferred.fromCoroutine(client.put("k", "v" * 200_000))
@@ -337,7 +343,7 @@ class SlownessTests(LivenessTestCase):
     def test_renewal_while_connecting(self):
         """The upload gets the new connection first."""
         client = self.connected()
-        self.b.subprotocol, self.b.bytes_a_tick = "uring.2", 2500
+        self.b.bytes_a_tick = 2500
         client._context.transport.move_on()
         Deferred.fromCoroutine(client.put("k", "v" * 200_000))
         self.within(0.5, client._context.lease_calls(2.0).keep_alive(5))
@@ -354,16 +360,6 @@ class SlownessTests(LivenessTestCase):
             self.clock.advance(8)
             self.within(0.1, putting)
             self.assert_stayed(client)
-
-    def test_earlier_release_reads_nothing(self):
-        """Such a node does not answer pings while thousands of calls wait for their commit."""
-        self.a.subprotocol = "uring.2"
-        client = self.connected()
-        self.a.is_stopped = True
-        for _ in range(UNREAD_FROM):
-            Deferred.fromCoroutine(client.get("k"))
-        self.wait(4)
-        self.assert_stayed(client, puts=1)
 
     def test_busy_only_node(self):
         """The connection stays if its node answers before a new one is open."""

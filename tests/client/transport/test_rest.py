@@ -93,7 +93,7 @@ class TokenTests(ClientTestCase):
         made = {"id": "i", "token": "i.s"}
         self.answered(201, made)
         self.assertEqual(self.result(self.client.add_token("read", "app", ["p/"])), made)
-        body = {"role": "read", "name": "app", "prefixes": ["p/"]}
+        body = {"role": "read", "name": "app", "prefixes": ["p/"], "certificate": False}
         self.assertEqual(self.seen[-1], ("POST", f"http://{ADDRESS}/tokens", body))
         self.answered(200, [made])
         self.assertEqual(self.result(self.client.tokens()), [made])
@@ -113,7 +113,7 @@ class KeyTests(ClientTestCase):
         self.answered(200, item)
         self.assertEqual(self.result(self.client.get("k", revision=7)), "v")
         self.assertEqual(self.params, {b"revision": [b"7"]})
-        self.result(self.client.look("k", revision=8))
+        self.result(self.client.get("k", revision=8, detail=True))
         self.assertEqual(self.params, {b"revision": [b"8"], b"detail": [b"true"]})
         self.answered(200, {"revision": 9, "items": [item]})
 

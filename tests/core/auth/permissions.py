@@ -150,7 +150,6 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("POST", "/timers/reminders/cancel-many", {"prefix": "a"}, WRITE, False),
     ("POST", "/mring/plan", {"add": ["n1"]}, READ, True),
     ("POST", "/mring/commit", {"plan": PLAN}, WRITE, False),
-    ("POST", "/mring/handoff/limits", {"per_node": 4, "in_all": 64}, ADMIN, False),
     ("POST", "/mring/abandon", {"node": "n9"}, ADMIN, False),
     ("GET", "/rings", None, READ, True),
     ("POST", "/rings/users", {"size": 8}, WRITE, False),
@@ -254,9 +253,6 @@ COMMANDS: list[tuple[str, str, dict[str, Any], str, bool]] = [
     ("MRing", "RecoverRing", {"ring": "users"}, ADMIN, False),
     ("MRing", "Join", {"node": "n3", "instance": "i", "address": "h:1"}, WRITE, False),
     ("MRing", "Renew", {"lease": 1}, WRITE, True),
-    ("MRing", "Limit", {"per_node": 4, "in_all": 64}, ADMIN, False),
-    ("MRing", "BeginHandoff", {"vnode": 0, "lease": 1}, WRITE, False),
-    ("MRing", "CancelHandoff", {"vnode": 0, "lease": 1, "began": 1}, WRITE, False),
     ("MRing", "FinishHandoff", {"vnode": 0, "lease": 1, "joined": 1}, WRITE, False),
 ]
 

@@ -32,7 +32,6 @@ from uring.core.keyspace.commands import (
     Txn,
 )
 from uring.core.keyspace.keys import after
-from uring.core.mring.model import NAMED_RINGS_VERSION
 from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import BadRequest, Conflict, FutureRevision, InternalError, UringError
 from uring.request_handlers.kv import found
@@ -95,9 +94,6 @@ class EngineContract:
     async def names(self, query: Range) -> list[bytes]:
         (found,) = await read(self.engine, query)
         return [item.name for item in found.items]
-
-    def test_new_cluster_has_the_version_for_named_rings(self) -> None:
-        self.assertTrue(self.engine.has_cluster_version(NAMED_RINGS_VERSION))
 
     # -- keys ------------------------------------------------------------------------------------
 

@@ -12,7 +12,6 @@ from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import Range, Revoke
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import SYSTEM
-from uring.core.mring.model import NAMED_RINGS_VERSION
 from uring.core.mring.plans import NewNode
 from uring.core.mring.rings import Rings
 from uring.errors import PreconditionFailed
@@ -67,12 +66,6 @@ class InstanceTests(SynchronousTestCase):
         self.do(self.rings.create(8, "minimal", 1, hold=False))
         self.join_and_exit("a", "first")
         self.join_and_exit("a", "second")
-
-    def test_nothing_is_remembered_beside_older_nodes(self) -> None:
-        self.engine.cluster_version = NAMED_RINGS_VERSION - 1
-        self.join_and_exit("a", "first")
-        self.join_and_exit("a", "second")
-        self.assertEqual(self.remembered(), [])
 
     def test_former_nodes_are_forgotten(self) -> None:
         for name in "abcd":

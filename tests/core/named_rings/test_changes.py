@@ -170,7 +170,7 @@ class RefusalTests(Refusals):
         fields = {"force": True, "prefer": "a"}
         self.assert_refused(Conflict, "not running", self.send, requests.RecoverRing, **fields)
 
-    def test_the_new_requests_need_upgraded_nodes_and_an_upgraded_ring(self):
+    def test_the_new_requests_need_an_upgraded_ring(self):
         for request, fields in (
             (requests.AcceptDirectory, {"id": ID}),
             (requests.DiscardCopies, {}),
@@ -178,13 +178,9 @@ class RefusalTests(Refusals):
             self.assert_refused(
                 PreconditionFailed, "upgrade", self.send, request, worker="a", **fields
             )
-        self.patch(type(self.engine), "has_cluster_version", lambda engine, version: version <= 5)
-        for request in (requests.UpgradeRing, requests.DeleteRing):
-            self.assert_refused(PreconditionFailed, "0.11.0", self.send, request)
-        self.assert_refused(PreconditionFailed, "0.11.0", self.join, "c", attempt=FIRST_ATTEMPT)
 
-    def test_an_upgrade_needs_upgraded_workers_that_are_running_and_idle(self):
-        self.assert_refused(Conflict, "upgrade: a, b", self.send, requests.UpgradeRing)
+    def test_an_upgrade_needs_running_and_idle_workers_that_have_listed_their_copies(self):
+        self.assert_refused(Conflict, "wait for: a, b", self.send, requests.UpgradeRing)
         self.announce(settled=0)
         self.assert_refused(Conflict, "nothing moves", self.send, requests.UpgradeRing)
         self.announce()
@@ -222,8 +218,8 @@ class UpgradedRingTests(Refusals):
     def test_the_upgrade_lists_rivals_as_kept(self):
         self.assertEqual(self.state().kept_copies("a"), {1: ID})
 
-    def test_an_older_worker_cannot_join_or_commit(self):
-        self.assert_refused(Conflict, "upgrade this worker", self.join, "c")
+    def test_a_join_or_commit_without_ids_is_refused(self):
+        self.assert_refused(Conflict, "needs the IDs", self.join, "c")
         fields = {"parties": self.parties, "vnodes": [(0, self.state().vnodes[0].generation)]}
         self.assert_refused(Conflict, "with its ID", self.send, requests.CommitHandoffs, **fields)
 

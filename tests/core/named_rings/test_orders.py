@@ -3,8 +3,8 @@
 from tests.core.named_rings.fixture import FIRST_ATTEMPT, NONE, Refusals
 from tests.support.fake_engine import FakeEngine
 from uring.core.auth.permissions import ADMIN
-from uring.core.recipes.rings import ORDERS_VERSION, PROVISIONAL, CopyState, compress
-from uring.errors import Conflict, Forbidden, PreconditionFailed
+from uring.core.recipes.rings import PROVISIONAL, CopyState, compress
+from uring.errors import Conflict, Forbidden
 from uring.request_handlers.rings import named_rings as requests
 from uring.request_handlers.rings.ring_orders import (
     CancelRollback,
@@ -70,10 +70,6 @@ class OrderTests(Refusals):
 
         self.patch(FakeEngine, "require", require)
         self.assert_all_refused(Forbidden, "admin")
-
-    def test_orders_need_upgraded_nodes(self):
-        self.patch(FakeEngine, "has_cluster_version", lambda _, version: version < ORDERS_VERSION)
-        self.assert_all_refused(PreconditionFailed, "0.14.0")
 
     def test_refusals_change_nothing(self):
         self.assert_refused(Conflict, "cannot load", self.roll_back, 1)

@@ -20,7 +20,7 @@ from uring.core.recipes.rings import (
     base_generation,
     is_first,
 )
-from uring.errors import Conflict, PreconditionFailed
+from uring.errors import Conflict
 from uring.request_handlers.rings import mring as ring
 from uring.request_handlers.rings import named_rings as requests
 
@@ -241,14 +241,6 @@ class ReplacedClusterTests(TwoWorkers):
         stored = b"".join(each.value for each in found.items)
         self.assertNotIn(bytes.fromhex(secret), stored)
         self.assertNotIn(secret.encode(), stored)
-
-    def test_no_ring_is_created_until_all_nodes_are_upgraded(self):
-        self.empty()
-        self.patch(FakeEngine, "has_cluster_version", lambda engine, version: version <= 4)
-        self.assertIn(
-            "upgrade",
-            str(self.assertRaises(PreconditionFailed, self.send, requests.CreateRing, size=2)),
-        )
 
     def test_a_suspended_ring_refuses_a_known_name_with_an_empty_disk(self):
         self.restore()

@@ -1,7 +1,5 @@
 """The ring remembers which workers keep files that a load has set aside."""
 
-from msgspec.structs import replace
-
 from tests.core.named_rings.fixture import FIRST_ATTEMPT, Refusals
 from uring.core.mring.plans import RingChange
 from uring.core.named_rings import plans
@@ -56,12 +54,6 @@ class ReplacedFilesTests(Refusals):
     def test_a_worker_that_has_left_is_reported(self):
         self.assertTrue(self.leave("c"))
         self.assertRegex(self.advice(), "discard.*\n.*remove.*\n.*abandon")
-
-    def test_a_worker_that_leaves_is_reported_although_an_older_node_has_erased_the_field(self):
-        self.change(lambda it: it.members.update(c=replace(it.members["c"], replaced=())))
-        self.assertIn("discard", self.advice())
-        self.assertTrue(self.leave("c"))
-        self.assertIn("discard", self.advice())
 
     def test_a_worker_that_was_removed_while_it_was_down_stays_when_it_starts(self):
         self.stop("c")

@@ -154,7 +154,7 @@ class Fleet:
 
     def start_many(self, number, is_named=False, **options):
         for label in (f"w{each}" for each in range(number)):
-            self.start(label, name=label if is_named else None, **options)
+            self.start(label, worker=label if is_named else None, **options)
 
     async def _work(self, process):
         async with process.jobs as jobs:

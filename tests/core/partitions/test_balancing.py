@@ -97,7 +97,7 @@ class BalancingTests(SynchronousTestCase):
         before = {label: each.numbers() for label, each in fleet.running.items()}
         fleet.stop("w1")
         fleet.run(12)
-        fleet.start("w1", name="w1", balance="load")
+        fleet.start("w1", worker="w1", balance="load")
         fleet.run(30)
         self.assertEqual({label: each.numbers() for label, each in fleet.running.items()}, before)
 

@@ -91,7 +91,7 @@ class BadPartitionTests(SynchronousTestCase):
         fleet = Fleet(16)
         fleet.start("stays")
         for number in range(6):
-            fleet.start("stops", name="stops" if number % 2 else None, grace=1)
+            fleet.start("stops", worker="stops" if number % 2 else None, grace=1)
             fleet.run(1)
             self.assertEqual(set(fleet.sizes().values()), {8})
             fleet.stop("stops")
@@ -114,7 +114,7 @@ class BadPartitionTests(SynchronousTestCase):
             fleet = with_bad(5, delay=delay)
             while not aside(fleet):
                 self.assertLess(len(fleet.crashes), 30)
-                fleet.start("crashing", name="crashing")
+                fleet.start("crashing", worker="crashing")
                 fleet.run(2)
                 if "crashing" in fleet.running:
                     fleet.kill("crashing")
@@ -145,8 +145,8 @@ class CrashingWorkerTests(SynchronousTestCase):
 
     def test_named(self):
         """After its repair, it gets partitions when it has stayed up."""
-        fleet = self.check(name="crashing")
-        fleet.start("repaired", name="crashing")
+        fleet = self.check(worker="crashing")
+        fleet.start("repaired", worker="crashing")
         fleet.run(5)
         (finding,) = findings(fleet)
         self.assertIn("worker crashing (process", finding.evidence[0])
@@ -160,21 +160,21 @@ class CrashingWorkerTests(SynchronousTestCase):
         """Each process would inherit the partitions of the last one, and nobody would work."""
         fleet = with_bad(count=32)
         fleet.run(40)
-        self.crash(fleet, 20, has_witness=False, name="crashing")
+        self.crash(fleet, 20, has_witness=False, worker="crashing")
         self.assertEqual(len(fleet.served()), 32)
         self.assertEqual([each for each in fleet.interruptions if each[2] != "crashing"][8:], [])
 
     def test_only_worker(self):
         """Work is never withheld from all workers."""
         fleet = Fleet(8)
-        for began in self.crash(fleet, 10, name="crashing"):
+        for began in self.crash(fleet, 10, worker="crashing"):
             self.assertTrue(any(0 < at - began < 1 for at, _, _ in fleet.starts))
 
     def test_last_healthy_worker_ends(self):
         fleet = with_bad(workers=1)
         fleet.run(40)
-        self.crash(fleet, 3, name="crashing")
-        fleet.start("crashing", name="crashing")
+        self.crash(fleet, 3, worker="crashing")
+        fleet.start("crashing", worker="crashing")
         fleet.run(1)
         self.assertEqual(fleet.sizes()["crashing"], 0)
         fleet.stop("w0")
@@ -184,8 +184,8 @@ class CrashingWorkerTests(SynchronousTestCase):
     def test_undrain_ends_the_probation(self):
         fleet = with_bad(workers=1)
         fleet.run(40)
-        self.crash(fleet, 3, name="crashing")
-        fleet.start("crashing", name="crashing")
+        self.crash(fleet, 3, worker="crashing")
+        fleet.start("crashing", worker="crashing")
         fleet.run(1)
         fleet.act(operator_actions.undrain, "crashing", fleet.now)
         fleet.run(0.5)

@@ -1,4 +1,4 @@
-"""Runs the code of 0.5.1 on a test's database and node."""
+"""Runs the code of the latest release on a test's database and node."""
 
 import os
 import subprocess

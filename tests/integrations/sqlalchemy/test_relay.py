@@ -105,7 +105,7 @@ class SqliteTests(OutboxTestCase):
         key = guard_of("a")
         self.client.txn(then=[Guard(key, {}, (foreign(8), foreign(6))).store()])
         self.commit(self.timers.set, "a", after=60)
-        receipts = Guard.of(key, self.client.look(key)).receipts
+        receipts = Guard.of(key, self.client.get(key, detail=True)).receipts
         self.assertEqual(receipts[:-1], (foreign(6),))
 
     def test_change_waits_while_its_guard_has_no_room_for_a_receipt(self):

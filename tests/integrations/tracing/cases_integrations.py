@@ -60,7 +60,7 @@ class OutboxTests(OlderReleaseTestCase):
         self.assertEqual(later[0].links[0].context.span_id, first.context.span_id)
         self.assertEqual(len({it["trace_id"] for it in self.sdks.sentry_spans("reminders")}), 3)
 
-    def test_older_release_relays_and_runs_traced_timers(self):
+    def test_the_latest_release_relays_and_runs_traced_timers(self):
         self.source = older_source()
         with request():
             self.commit(self.timers.set, "a", after=0)

@@ -133,7 +133,7 @@ class Faults:
 def _partitions(client: Any, options: Options, member: int) -> Any:
     name = f"{options.name}-{member}" if options.is_named else None
     return client.partitions(
-        "jobs", options.count, ttl=options.ttl, name=name, balance=options.balance
+        "jobs", options.count, ttl=options.ttl, worker=name, balance=options.balance
     )
 
 

@@ -43,7 +43,7 @@ include-path-regex = "^/routers/"
 parameters = { name = "chats" }
 
 [[operations]]
-include-path-regex = "^/mring(?!/handoff/limits)"
+include-path-regex = "^/mring"
 parameters = { ring = "mring" }
 """
 """A schema cannot say that a name must be printable, and the bodies of the steps are internal.

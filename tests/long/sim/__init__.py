@@ -12,8 +12,8 @@ The simulator injects these faults:
   partitioned in one or both directions.
 - Nodes are killed, paused or stopped, even during disk access.
 - Power failures lose unsynced writes. Disks slow down, hang, fill up or fail.
-- Nodes are added, removed or replaced, or lose their disks, sometimes several at once. Old and new
-  versions run in one cluster.
+- Nodes are added, removed or replaced, or lose their disks, sometimes several at once. Two cluster
+  versions run side by side, or the stored data has an old one.
 - Clients disconnect, retry requests, use deleted tokens and renew leases at the last moment. They
   also compete for one lock through all three APIs. Workers are killed, paused and disconnected.
 - A request reaches a node up to four seconds after the client retried it on another node. Disable
@@ -32,8 +32,7 @@ After every step, the simulator checks these invariants:
 - Nodes that have applied the same entries have the same data.
 - No lock or partition has two holders, and a released lock never reappears.
 - Fencing tokens increase, even across a migration.
-- A call takes effect at most once, and a successful call takes effect before it returns. With
-  earlier cluster versions, this invariant covers only writes to keys.
+- A call takes effect at most once, and a successful call takes effect before it returns.
 - A node's batches take effect in order, and ``Unlock`` never overtakes earlier writes on its
   connection.
 - After a successful renewal, a lease lasts at least its TTL, counted from when the renewal was

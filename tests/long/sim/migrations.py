@@ -24,7 +24,6 @@ from tests.long.sim.properties import Properties, Violation
 from tests.long.sim.remote import Remote
 from tests.long.sim.replicas import Replicas
 from tests.long.sim.stores import open_files
-from tests.long.sim.versions import NEWER
 from tests.support.commands import single
 from uring.cli.commands.copy import Copy
 from uring.cli.commands.export import Export
@@ -129,10 +128,10 @@ class Operator:
             world.turn_off(node)
         world.run_until(world.now + self.random.choice((0.05, 0.05, 1.0, TTL_MAX)))
 
-    def _start_node(self, node, files, version=NEWER):
+    def _start_node(self, node, files):
         world = self.world
         host = world.hosts[node] = Host(
-            node, files, lives=world.hosts[node].lives, cluster_version=version
+            node, files, lives=world.hosts[node].lives, cluster_version=world.upgrade.newest
         )
         world.begin(host)
         self._until(lambda: world.leader() is not None, "the new cluster has no leader")
@@ -178,7 +177,8 @@ class Migrations(Operator):
         changes = (self._add_worker, self._add_worker, self._stop_worker, self._delete_worker)
         self._add_worker()
         with (
-            patch.object(recover, "VERSION", NEWER),
+            patch.object(recover, "VERSION", world.upgrade.newest),
+            patch.object(restore, "VERSION", world.upgrade.newest),
             patch.object(new_cluster, "time", SimpleNamespace(time=self._wall_time)),
             patch.object(new_cluster, "os", SimpleNamespace(urandom=self.random.randbytes)),
         ):
@@ -207,7 +207,7 @@ class Migrations(Operator):
         process = Remote(self.world, self.random)
         self.world.remotes.append(process)
         options = {
-            "name": self.random.choice((None, f"worker {len(self.world.remotes)}")),
+            "worker": self.random.choice((None, f"worker {len(self.world.remotes)}")),
             "grace": 0.0,
             "ttl": self.random.uniform(3.0, TTL_MAX),
             "keep_on": self.random.random() < 0.4,
@@ -344,7 +344,7 @@ class Migrations(Operator):
         self.exclusive_from = self.world.now + TTL_MAX
         self._stop_cluster()
         files = old.host.files.empty()
-        self.world.bootstrap({1: files}, NEWER)
+        self.world.bootstrap({1: files}, self.world.upgrade.newest)
         host = self._start_node(1, files)
 
         def submit(command):

@@ -106,7 +106,7 @@ class PartitionWorker(Actor):
         jobs = self.process.client.partitions(
             NAME,
             COUNT,
-            name=chance.choice((None, "one", f"worker {self.id}")),
+            worker=chance.choice((None, "one", f"worker {self.id}")),
             grace=chance.choice((0.0, 1.0, 3.0)),
             ttl=chance.uniform(1.2, 3.0),
             weight=chance.choice((1, 1, 3)),

@@ -13,6 +13,7 @@ from twisted.internet.task import deferLater
 
 from tests.long.sim.clock import Call
 from tests.support.rest import as_command, as_message, as_response
+from tests.support.watch_sockets import ObservedSession, use_sockets
 from uring.client import Client
 from uring.client.websocket_session import WebSocketSession
 from uring.errors import Unavailable
@@ -118,7 +119,7 @@ class Remote(Process):
 
     def __attrs_post_init__(self) -> None:
         self.client = Client(*self.endpoints(), reactor=self.clock, http=self, timeout=1.0)
-        self.client._context.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
+        use_sockets(self.client, self.connect_websocket)
 
     def cut_off(self, seconds: float) -> None:
         super().cut_off(seconds)
@@ -171,7 +172,7 @@ class Remote(Process):
 
             self.schedule(DELAY, arrive)
 
-        here = WebSocketSession(self.clock, send, hang_up, 2.0)
+        here = ObservedSession(self.clock, send, hang_up, 2.0)
         there = Session(life.node.engine, Limits(), "sim", receive, lambda busy: None)
         self._sockets = [each for each in self._sockets if each[1]._close_reason is None]
         self._sockets.append((life, here))

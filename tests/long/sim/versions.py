@@ -1,4 +1,8 @@
-"""Worlds of two versions: nodes are upgraded one by one, and now and then one goes back."""
+"""Worlds whose cluster version changes.
+
+In some, the nodes are upgraded one by one to an imagined next release, and now and then one goes
+back.  Others begin with the stored data of a version below the floor.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.members.cluster_version import FLOOR, VERSION
 from uring.raft_node.members.member import decode_member
 from uring.raft_node.raft.membership import decode_conf_change
 from uring.raft_node.raft.types import Entry
@@ -15,9 +19,9 @@ if TYPE_CHECKING:
     from tests.long.sim.process import Host
     from tests.long.sim.world import World
 
-NEWER = VERSION
 SHARE = 0.3
 """Of the worlds, those in which not all nodes have the newest program from the beginning."""
+OLD_DATA_SHARE = 0.15
 
 
 class Upgrade:
@@ -27,15 +31,21 @@ class Upgrade:
         self.world = world
         self.random = world.random("versions")
         self.is_mixed = self.random.random() < SHARE
-        self.older = self.random.randrange(1, NEWER)
+        self.has_old_data = self.random.random() < OLD_DATA_SHARE
         self._chance: dict[int, Random] = {}
+
+    @property
+    def newest(self) -> int:
+        """The version that all nodes support in the end."""
+        return VERSION + self.is_mixed
 
     def first_versions(self, hosts: dict[int, Host], members: int) -> int:
         """Give each host its program, and return the version that the cluster begins with."""
         for host in hosts.values():
-            host.cluster_version = (
-                self.random.choice((self.older, self.older, NEWER)) if self.is_mixed else NEWER
-            )
+            host.cluster_version = self.random.choice((VERSION, VERSION, self.newest))
+        if self.has_old_data:
+            self.world.faults.counts["old data"] += 1
+            return self.random.randrange(1, FLOOR)
         return min(host.cluster_version for host in hosts.values() if host.id <= members)
 
     def begin(self) -> None:
@@ -52,17 +62,17 @@ class Upgrade:
         self._later()
         host = self.world.hosts[self.random.choice(self.world.nodes())]
         back = self.random.random() < 0.2
-        if not back and host.cluster_version < NEWER:
-            self._change(host, NEWER, "upgraded")
+        if not back and host.cluster_version < self.newest:
+            self._change(host, self.newest, "upgraded")
         elif back and self._may_go_back(host):
-            self._change(host, self.older, "downgraded")
+            self._change(host, VERSION, "downgraded")
 
     def _may_go_back(self, host: Host) -> bool:
         """As far as an operator can see: the cluster may be about to be at the next version."""
         node = None if host.life is None else host.life.node
         return (
             node is not None
-            and node.context.directory.state.cluster_version < NEWER == host.cluster_version
+            and node.context.directory.state.cluster_version < self.newest == host.cluster_version
         )
 
     def _change(self, host: Host, version: int, what: str) -> None:
@@ -80,7 +90,7 @@ class Upgrade:
         if not host.went_back:
             return False
         self.world.faults.counts["too old"] += 1
-        host.cluster_version = NEWER
+        host.cluster_version = self.newest
         return True
 
     def changed(self, entry: Entry, members: Iterable[int]) -> None:
@@ -97,10 +107,10 @@ class Upgrade:
     def end(self) -> None:
         """Upgrade whoever is left."""
         for host in self.world.hosts.values():
-            if host.cluster_version < NEWER:
-                self._change(host, NEWER, "upgraded")
+            if host.cluster_version < self.newest:
+                self._change(host, self.newest, "upgraded")
 
     def unrest(self, leader: Any) -> str | None:
         """Say if the cluster has not come to the version that all nodes support."""
         version = leader.directory.state.cluster_version
-        return None if version == NEWER else f"the cluster version is still {version}"
+        return None if version == self.newest else f"the cluster version is still {version}"

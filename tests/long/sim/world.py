@@ -141,6 +141,7 @@ class World:
         self.network = Network(self, self.random("network"))
         self.upgrade = Upgrade(self)
         self.upgrade.is_mixed &= self.has_key_users
+        self.upgrade.has_old_data &= self.has_key_users
         self._choose_calls(self.random("calls"))
         self.late_copies = LateCopies(self)
         self.effects = Effects(self)
@@ -200,8 +201,7 @@ class World:
         impossible = {"members": self.scripts.is_open, "tokens": not self.has_tokens}
         possible = [each for each in SUBJECTS if not impossible.get(each)]
         self.subjects = random.sample(possible, 3) if has_callers else []
-        forgets = has_callers and not self.upgrade.is_mixed
-        self.remembered_calls = random.choice((0, 2, 10)) if forgets else 0
+        self.remembered_calls = random.choice((0, 2, 10)) if has_callers else 0
         """A small limit of the idempotency keys that the cluster remembers, or 0."""
 
     def random(self, name: str) -> Random:

@@ -71,18 +71,14 @@ class PairTests(SynchronousTestCase):
             self.assertTrue(self.is_connected(Secret.in_file(data), plain), name)
             self.assertFalse(self.is_connected(Secret.in_file(data), OTHER), name)
 
-    def test_earlier_release(self) -> None:
-        """A node that takes the same file as bytes is accepted, and reached by a second attempt."""
-        random_bytes = (b"\xff\xfe" + bytes(range(40, 70)), bytes(range(128, 160)))
-        short = "eight...".encode("utf-16")
-        for data in (
-            *saved_forms("a secret of\ntwo lines of text\n").values(),
-            *random_bytes,
-            short,
-        ):
-            earlier, secret = Secret(data.strip()), Secret.in_file(data)
-            self.assertTrue(self.is_connected(secret, earlier), data)
-            self.assertTrue(any(self.is_connected(earlier, secret) for _ in range(2)), data)
+    def test_a_text_file_gives_the_same_secret_however_it_was_saved(self) -> None:
+        plain = Secret(b"a secret of\ntwo lines of text")
+        for data in saved_forms("a secret of\ntwo lines of text\n").values():
+            self.assertTrue(self.is_connected(plain, Secret.in_file(data)), data)
+
+    def test_random_bytes_are_taken_as_they_are(self) -> None:
+        for data in (bytes(range(128, 160)), "eight...".encode("utf-16")):
+            self.assertTrue(self.is_connected(Secret(data), Secret.in_file(data)), data)
 
     def test_only_one_has_one(self) -> None:
         """A node with a secret and one without refuse each other, whichever dialled."""
@@ -181,7 +177,7 @@ class PairTests(SynchronousTestCase):
             SECRET.prove("dialled", b"ab", b""),
         ):
             self.assertNotEqual(proof, other)
-        self.assertIs(SECRET.proven_by(proof, "dialled", b"a", b"b"), SECRET)
+        self.assertTrue(SECRET.is_proven_by(proof, "dialled", b"a", b"b"))
 
     def test_secret_that_can_be_guessed(self) -> None:
         """Short secrets are refused, and the representation contains no secret."""

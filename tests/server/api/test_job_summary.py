@@ -11,9 +11,9 @@ from tests.server.api.job_support import JobsTestCase
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from tests.support.job_keys import schedule_keys, timer_keys
-from uring.client.calls.job_summary import read_sets, read_summary
+from uring.client.calls.job_summary import read_sets
 from uring.core.engine.timer_activity import TimerActivity
-from uring.errors import Forbidden, NotFound, Overloaded, Unavailable
+from uring.errors import Overloaded, Unavailable
 from uring.request_handlers import named_sets, pacing
 from uring.request_handlers.job_summary import passes as job_passes
 from uring.request_handlers.job_summary.all_jobs import GetJobs
@@ -126,15 +126,6 @@ class PassTests(SynchronousTestCase):
         for each in asking:
             self.failureResultOf(each, Unavailable)
         self.assertEqual(self.clock.getDelayedCalls(), [])
-
-    def test_refusals_of_an_older_node_are_reported(self):
-        async def do(operation, fields=None, stale=False):
-            if operation == "GetSchedules":
-                return []
-            raise NotFound("no route") if operation == "GetJobs" else Forbidden("prefixes")
-
-        gaps = self.finish(read_summary(do))["left_out"]
-        self.assertEqual([each["kind"] for each in gaps], ["timers", "assignments"])
 
 
 class RouteTests(JobsTestCase):

@@ -75,12 +75,6 @@ class ScheduleTests(JobsTestCase):
         await self.store(schedule_keys("a", 5, count=4) | {CRASHES + "a": encode(Crashes(3, 3))})
         self.assertEqual(await self.findings(), set())
 
-    async def test_node_of_an_older_release(self):
-        await self.store(schedule_keys("a", -60, last=ended("OSError")))
-        (found,) = await self.read("/schedules")
-        old = dict(list(found.items())[: list(found).index("last") + 1])
-        self.assertEqual([it.kind for it in check_schedules([old])], ["overdue run", "failed run"])
-
     async def test_actions_pause_resume_and_trigger_a_schedule(self):
         async def steer(action):
             response = await self.request("POST", f"/schedules/a%2F%2541/{action}")

@@ -60,7 +60,7 @@ class CountTests(KeyedTestCase):
             {"key": ODD, "due": 3, "running": 2, "limited": True},
             {"key": "b", "due": 2, "running": 2, "limited": False},
         ]
-        await self.assert_counts(limited=3, late=2, overdue=30, unserved=0, backlogs=backlogs)
+        await self.assert_counts(limited=3, late=2, overdue=30, backlogs=backlogs)
         self.assertEqual(await self.names(state="late"), ["b/0", "None/0"])
 
     async def test_largest_per_key_holds(self):
@@ -118,13 +118,6 @@ class CountTests(KeyedTestCase):
         self.assertRegex(str(finding), "'long': it has been running .* without a time limit")
         await self.store({KEYS.paused: ""})
         await self.assert_counts(hanging=0)
-
-    async def test_doctor_reports_that_the_workers_cannot_run_keyed_timers(self):
-        await self.worker(is_full=False, runs_keyed=False)
-        await self.fill("a", -60)
-        await self.assert_counts(late=1, unserved=1, overdue=60)
-        (finding,) = await self.findings()
-        self.assertIn("uring timers remove-keys mail", str(finding))
 
     @slow
     async def test_timers_beyond_the_examined_entries_are_counted(self):

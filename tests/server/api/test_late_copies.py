@@ -46,7 +46,6 @@ class LateCopyTests(SessionTestCase):
             ("AddNode", {"node": "a", "weight": 2}),
             ("RemoveNode", {"node": "a"}),
             ("Abandon", {"node": "a"}),
-            ("Limit", {"per_node": 1, "in_all": 1}),
         ):
             self.assertEqual(self.send(name, **fields, **self.call)["code"], 422, name)
         self.assertEqual(self.nodes(), ["a"])

@@ -61,7 +61,6 @@ class OperationTests(SiteTestCase):
             ("DELETE", "/mring/node/n?ring=", None, 400),
             ("POST", "/mring/commit?ring=users", {"plan": plan}, 409),
             ("POST", "/mring/abandon?ring=users", {"node": "n"}, 404),
-            ("POST", "/mring/handoff/limits?ring=users", {"per_node": 1, "in_all": 1}, 400),
         ):
             await self.ask(method, path, body, code)
         self.assertEqual(await self.ask("GET", "/mring/node"), before)

@@ -275,9 +275,6 @@ CASES: dict[tuple[str, str], list[Case]] = {
     ],
     ("get", "/mring/vnode/{vnode}"): [case(200, "/mring/vnode/1"), case(404, "/mring/vnode/99")],
     ("get", "/mring/handoff"): [case(200, "/mring/handoff")],
-    ("post", "/mring/handoff/limits"): [
-        case(200, "/mring/handoff/limits", {"per_node": 4, "in_all": 64})
-    ],
     ("post", "/mring/abandon"): [
         case(200, "/mring/abandon", {"node": "n1"}),
         case(404, "/mring/abandon", {"node": "n9"}),

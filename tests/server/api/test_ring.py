@@ -126,7 +126,6 @@ class RingRestTests(SiteTestCase):
         """A node without a process has no vnodes to hand off."""
         await self.begin("n1")
         found = (await self.request("GET", "/mring/handoff")).json()
-        self.assertEqual(found.pop("limits"), {"per_node": 4, "in_all": 64})
         self.assertEqual(found, {"revision": 3, "nodes": [], "waiting": 0, "handoffs": []})
         self.assertEqual((await self.post("/mring/abandon", {"node": "n9"})).code, 404)
         self.assertEqual((await self.post("/mring/abandon", {"node": "n1"})).json(), {"vnodes": 0})

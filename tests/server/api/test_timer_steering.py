@@ -7,7 +7,7 @@ from uring.core.diagnosis.jobs import check_timers
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
-from uring.core.recipes.timers import ClaimInfo, Record, WorkerInfo
+from uring.core.recipes.timers import ClaimInfo, Record
 from uring.request_handlers.timers import actions as timer_actions
 from uring.request_handlers.timers import store as timer_store
 
@@ -115,11 +115,6 @@ class PauseTests(SteeringTestCase):
         await self.post("resume")
         self.assertEqual(await self.counts(*fields), [False, 3, 0, 0, 4])
         self.assertEqual([*(await self.statuses()).values()], ["late"] * 3 + ["waiting"])
-
-    async def test_pause_names_the_workers_that_ignore_it(self):
-        await self.add_worker(WorkerInfo("old 1"))
-        await self.add_worker(WorkerInfo("new 2", obeys_pause=True))
-        self.assertEqual(await self.post("pause"), {"ignored_by": ["old 1"]})
 
     async def test_an_empty_set_stays_listed_while_it_is_paused(self):
         await self.post("pause")

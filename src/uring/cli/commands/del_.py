@@ -48,7 +48,7 @@ def del_(
         if not removed:
             raise Stop(exit_codes.NOT_FOUND, f"no key begins with {key!r}")
         return
-    old = client.remove(key, revision=if_revision)
+    old = client.delete(key, revision=if_revision)
     if old is None:
         raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")
     show_json({"key": key, "value": to_json(old)}) if settings.json else show_text(old)

@@ -41,7 +41,7 @@ def item_json(item: Item) -> dict[str, Any]:
 @with_client
 def get(client: Client, settings: Settings, key: str, stale: bool, revision: int) -> None:
     """Print the value of KEY.  JSON output includes the key's revisions and lease."""
-    item = client.look(key, stale=stale, revision=revision)
+    item = client.get(key, stale=stale, revision=revision, detail=True)
     if item is None:
         raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")
     show_json(item_json(item)) if settings.json else show_text(item.value)

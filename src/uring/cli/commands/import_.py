@@ -112,7 +112,7 @@ def _raise_revision_if_new(client: Client) -> str:
     except Conflict as error:
         return str(error)
     except NotFound:
-        return "the node's release is too old"
+        return "a node of 0.19.1 cannot do that"
     return ""
 
 

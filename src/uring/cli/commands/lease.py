@@ -29,7 +29,7 @@ def list_(client: Client, settings: Settings) -> None:
             each["id"],
             f"{each['ttl']:.10g}",
             age(each),
-            each.get("purpose"),  # 0.2.0 nodes omit this field
+            each["purpose"],
             each["key_count"],
             key_text(each["keys"][0]) if each["keys"] else each["node"],
         )

@@ -58,7 +58,7 @@ def put(
         data = os.fsencode(value)
     attached = lease or 0 if ttl is None else client.grant(ttl)
     try:
-        revision = client.store(key, data, revision=if_revision, absent=if_absent, lease=attached)
+        revision = client.put(key, data, revision=if_revision, absent=if_absent, lease=attached)
     except UringError as error:
         if ttl is not None and error.definite:
             client.revoke(attached)

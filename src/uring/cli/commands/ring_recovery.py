@@ -258,7 +258,7 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
             reply = change_ring(ring, "DiscardCopies", worker=worker, replaced=folders)
             refused += reply["refused"]
         refused = sorted(set(refused))
-    elif summary["hold"] and summary.get("format") != FORMAT:
+    elif summary["hold"] and summary["format"] != FORMAT:
         warn(f"this ring lists kept copies only after: {ring_command('upgrade', name)}")
     discarded = sorted(copies.difference(refused))
     text = None if copies or stranded else f"the ring lists no kept copies on {worker}"
@@ -284,20 +284,17 @@ def discard(client: Client, settings: Settings, name: str, worker: str, yes: boo
 
 
 def _replaced_vnodes(ring: Mapping[str, Any], worker: str) -> list[int]:
-    found = (each.get("replaced", ()) for each in ring["workers"] if each["name"] == worker)
+    found = (each["replaced"] for each in ring["workers"] if each["name"] == worker)
     return [number for first, last in next(found, ()) for number in range(first, last + 1)]
 
 
 @click.command()
 @with_named_ring
 def upgrade(client: Client, settings: Settings, name: str) -> None:
-    """Make a ring from before 0.11.0 keep every copy that may be the last.
+    """Make a ring of format 1 keep every copy that may be the last.
 
-    Upgrade all nodes and workers first.  All workers must be running, and no vnode may be moving.
-    Afterwards, workers of earlier releases cannot join.
-
-    No worker has to restart, and earlier backups still open.  The upgrade cannot be undone, and on
-    etcd, clients of 0.10 can then no longer read the ring.
+    All workers must be running, and no vnode may be moving.  No worker has to restart, and earlier
+    backups still open.  The upgrade cannot be undone.
     """
     client.ring(name).upgrade()
     summary = read_summary(client, name)
@@ -396,8 +393,7 @@ def _abandon_in_default_ring(client: Client, node: str, yes: bool) -> int:
     if not yes:
         confirm(f"abandon {node}, and give up the data of its vnodes", "nothing was changed")
     # Abandon the node before removing it.  If the node is still running, abandon_ring_node() fails,
-    # and the ring is left unchanged.  The removal is for a node that never had a process, and for
-    # servers up to 0.8.0, which do not remove an abandoned worker themselves.
+    # and the ring is left unchanged.  The removal is for a node that never had a process.
     taken = client.abandon_ring_node(node)
     with suppress(NotFound):  # The node may already be removed, or have no vnodes left.
         client.remove_ring_node(node)

@@ -89,14 +89,13 @@ def remove(client: Client, settings: Settings, name: str) -> None:
 
 
 def _condition(found: dict[str, Any]) -> str:
-    """Describe a schedule's state.  Nodes running 0.3 omit some of the fields."""
-    retry_at = found.get("retry_at")
+    retry_at = found["retry_at"]
     conditions = {
         "paused": found["paused"],
         "running": found["running"],
-        "triggered": found.get("triggered"),
-        f"crashing ({found.get('crashes')} times in a row)": found.get("crashing"),
-        "hanging": found.get("hanging"),
+        "triggered": found["triggered"],
+        f"crashing ({found['crashes']} times in a row)": found["crashing"],
+        "hanging": found["hanging"],
         f"overdue by {found['overdue']} s": found["overdue"],
         "failed": found["last"] and found["last"]["error"],
         f"next attempt at {local_time(retry_at)}": retry_at,

@@ -134,7 +134,7 @@ class Import:
         workers = partitions.workers_that_use(record.key.encode())
         if workers is None or not (await self._client.page(workers.decode(), limit=1)).items:
             return None
-        return await self._client.look(record.key)
+        return await self._client.get(record.key, detail=True)
 
     async def _store_running(self, record: KeyRecord) -> bool:
         """Store a key that belongs to a running process, and return whether it was stored.
@@ -237,7 +237,7 @@ class Import:
         if puts and _size(batch[0]) > BATCH_BYTES_MAX:
             ((key, value, lease),) = puts
             if isinstance(key_to_json(key), str):
-                await self._client.store(key, value, lease=lease)
+                await self._client.put(key, value, lease=lease)
             # store() cannot send a non-UTF-8 key, so use a transaction.  Pass the value as bytes,
             # because bytes are sent as base64, which stays within the request size limit.
             else:

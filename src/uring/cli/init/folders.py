@@ -161,7 +161,7 @@ class ClusterFolder:
         names = [*self.shared_names(), *names]
         files = self._node_files(authority, node_id, address, names, lifetime, joining)
         with new_folder(self.node(node_id), 0o755) as new:
-            keep_out_of_git(self.path)  # Folders from earlier releases have no .gitignore.
+            keep_out_of_git(self.path)  # the folder may have no .gitignore yet
             write_files(new, files)
         return node_id
 

@@ -88,7 +88,7 @@ def behind_spelling(folder: NodeFolder, spelled: Path) -> list[Path]:
     found = set()
     for path in _linked_spellings(spelled):
         found.update(other_nodes(folder, [NodeFolder(path).data]))
-        # Releases up to 0.15.1 recorded only the directory in which the service was started.
+        # A stored record may name only the directory in which the service was started.
         for link in filter(os.path.islink, path.parents):
             releases = Path(os.path.realpath(link)).parent
             below = path.relative_to(link).parts

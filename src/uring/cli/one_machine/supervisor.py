@@ -146,7 +146,7 @@ class Supervisor:
         path = self._folder.path
         access = Access(token_file=str(self._folder.token_file))
         cluster = LocalCluster((address,), str(path), *access, self._directory)
-        with suppress(OSError):  # only earlier releases depend on this
+        with suppress(OSError):  # needed only where the service's record cannot be written
             keep(announced([address], self._spelled, access, self._directory))
         try:
             keep(published(path / ANNOUNCEMENT, cluster))

@@ -31,8 +31,7 @@ class Owner:
         """The number of the last progress record that it has reported."""
         report = self._poll(state, lambda report: report.backup, REPORT_SECONDS)
         rollbacks = report.rollbacks
-        self.is_old = rollbacks is None
-        """Whether it may have a release before 0.17.0."""
+        self.has_reported = rollbacks is not None
         self.groups = (
             Patterns(rollbacks.exclude, rollbacks.independent) if rollbacks else Patterns()
         )
@@ -45,7 +44,7 @@ class Owner:
             outcome = self._find(report)
             return None if outcome is None or outcome.refusal else outcome
 
-        return find_swap(self._poll(state, find_swap, 0 if self.is_old else REPORT_SECONDS))
+        return find_swap(self._poll(state, find_swap, REPORT_SECONDS if self.has_reported else 0))
 
     def _find(self, report: WorkerReport) -> RollbackOutcome | None:
         outcomes = report.rollbacks.outcomes if report.rollbacks else ()

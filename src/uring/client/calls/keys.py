@@ -139,29 +139,6 @@ class KeyCalls:
             return Swap(stored=True)
         return Swap(stored=False, current=None if answer.data is None else from_json(answer.data))
 
-    async def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """Return the :class:`Item` for ``key``, or None if the key does not exist.
-
-        This is an alias for ``get(key, detail=True)``.
-        """
-        return await self.get(key, stale=stale, revision=revision, detail=True)
-
-    async def store(
-        self,
-        key: str,
-        value: Value,
-        *,
-        revision: int | None = None,
-        absent: bool = False,
-        lease: int = 0,
-    ) -> int:
-        """Store ``value`` under ``key``, and return the new revision; an alias for :meth:`put`."""
-        return await self.put(key, value, revision=revision, absent=absent, lease=lease)
-
-    async def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Delete ``key``, and return its previous value.  This is an alias for :meth:`delete`."""
-        return await self.delete(key, revision=revision)
-
     async def page(
         self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
     ) -> Page:

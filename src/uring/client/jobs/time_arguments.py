@@ -98,7 +98,7 @@ def make_timetable(
 
 
 def _normalize_cron(cron: str) -> str:
-    """Rewrite ``cron`` as an equivalent expression that older uring releases also understand."""
+    """Expand a nickname such as ``@daily``, and let a range of weekdays end with Sunday."""
     *others, weekdays = cron.split() or [""]
     expression = " ".join([*others, _RANGE_TO_SUNDAY.sub(r"\1-7", weekdays)])
     return _NICKNAMES.get(expression.lower(), expression)

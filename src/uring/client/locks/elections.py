@@ -63,10 +63,7 @@ class Leadership(Lock):
         return (await self.txn(then=[put])).revision
 
     async def resign(self) -> None:
-        """Give up leadership, so that the next candidate is elected.
-
-        This is an alias for :meth:`release`.
-        """
+        """Give up leadership, as :meth:`release` does, so that the next candidate is elected."""
         await self.release()
 
     async def _leave(self, place: Place, was_held: bool, valid_for: float) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from uring.client.calls.values import Value
-from uring.errors import Conflict, OutcomeUnknown, Unavailable
+from uring.errors import Conflict, Unavailable
 
 
 class LockTimeout(Conflict):
@@ -22,15 +22,6 @@ class LockUnavailable(Unavailable, LockTimeout):
     The client raises this two seconds after ``wait`` has run out.  With ``wait=0``, an outage
     raises plain ``Unavailable``.
     """
-
-
-class Unanswered(Unavailable, OutcomeUnknown):
-    """No node responded to a lock request.  The client deletes any key that the request created.
-
-    For backward compatibility, this error is also a subclass of OutcomeUnknown.
-    """
-
-    definite = True
 
 
 class SelfDeadlock(LockTimeout):

@@ -16,12 +16,12 @@ from uring.client.context_managers import InLoop, end_block
 from uring.client.leases.fencing import FencedKey, LockLost
 from uring.client.leases.renewal import RELEASE_SECONDS, HeldLease
 from uring.client.locks.deadlock_detection import Block, begin_block, enclosing_locks
-from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock, Unanswered
+from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock
 from uring.client.locks.holders import describe, read_holders, value_of
 from uring.client.locks.queue import Place, check_name
 from uring.client.locks.semaphores import SharedPlace
 from uring.core.recipes.locks import count_holders, lock_key
-from uring.errors import OutcomeUnknown, UringError
+from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
@@ -203,7 +203,8 @@ class Lock(FencedKey):
             raise await self._give_up(refusal) from None
         except OutcomeUnknown as error:
             await self._release(NAMING_SECONDS)
-            raise Unanswered(
+            # The outcome is known after all, because any key of this request gets deleted.
+            raise Unavailable(
                 f"no node responded to the request for {self.title}: {error}"
             ) from error
         except BaseException:

@@ -10,8 +10,8 @@ Each message is a JSON object with a four-byte length prefix, and the receiver a
     <- {"ack":"HandoffFinish"}
 
 ``data`` is base64-encoded.  ``next`` is the first chunk that the receiver is missing, so an
-interrupted transfer resumes there.  Releases up to 0.8.0 neither send nor check ``dst``, and those
-up to 0.19.1 do the same with ``cluster``, the ID of the sender's cluster.
+interrupted transfer resumes there.  ``cluster`` is the ID of the sender's cluster, which workers of
+0.19.1 neither send nor check.
 """
 
 from __future__ import annotations
@@ -84,12 +84,12 @@ class Vnodes(Protocol):
 
 
 class Transfer(NamedTuple):
-    """What the sender says about a transfer.  An older sender leaves the last fields empty."""
+    """What the sender says about a transfer."""
 
     vnode: int
     began: int
     source: str
-    target: str = ""
+    target: str
     cluster: str = ""
 
 
@@ -133,12 +133,13 @@ class Receiver(Int32StringReceiver):
             case {
                 "HandoffStart": {
                     "src": str(source),
+                    "dst": str(target),
                     "vnode": int(vnode),
                     "began": int(began),
                     **rest,
                 }
             }:
-                target, cluster = (str(rest.get(name) or "") for name in ("dst", "cluster"))
+                cluster = str(rest.get("cluster") or "")
                 transfer = Transfer(vnode, began, source, target, cluster)
                 await self._check(transfer)
                 missing = await self._vnodes.begin(vnode, source, began)

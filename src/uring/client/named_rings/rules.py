@@ -10,9 +10,9 @@ only if the cluster lists it as spare, and a "received" one only once no commit 
 A served copy that is not listed shows that the cluster has lost some history, so its worker
 disputes the vnode.  So does the owner of a new vnode whose copy has reached that generation.
 
-A ring of format 1 lists nothing, because nodes of 0.10 would erase the list.  There, a "sent" copy
-from an earlier generation counts as spare, and every other served copy as kept.  A copy that was
-received there may be the last, even after the upgrade.
+A ring of format 1 lists nothing.  There, a "sent" copy from an earlier generation counts as spare,
+and every other served copy as kept.  A copy that was received there may be the last, even after
+the upgrade.
 
 With ``hold=False``, a worker starts empty instead of reporting missing data, and drops every other
 copy.

@@ -3,7 +3,7 @@
 A worker must be able to change its copy states on a full disk, or it could neither hand data over
 nor drop it.  So a write allocates nothing: it overwrites a spare file, which then swaps names with
 the current one.  Both are padded with spaces, which JSON ignores.  ``ring.json`` is always complete
-and current, so that earlier releases can read it.
+and current, so a reader needs to know nothing of the spare.
 """
 
 from __future__ import annotations

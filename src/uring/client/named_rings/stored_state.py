@@ -89,7 +89,7 @@ class StoredState:
         """The copy state of each vnode.  The list is empty until the worker has joined once."""
         self.joins = JoinIds()
         self.is_paired = False
-        """Whether the storage has recorded :attr:`instance`.  Releases up to 0.16.0 erase this."""
+        """Whether the storage has recorded :attr:`instance`."""
         self.endpoints: tuple[str, ...] = ()
         """Those of the last join.  Releases up to 0.19.1 record none, and erase these."""
         self._runtime = runtime
@@ -245,10 +245,10 @@ class StoredState:
 
     def _encode(self) -> tuple[bytes, int]:
         """Return the file's content, and the size that later changes could make it reach."""
-        # Earlier releases must refuse the file once it has a join, which they would erase.
+        # The lowest format that can express the content, so that no reader drops a part of it.
         file_format = FORMAT if self.joins.count else 1
         copy_states = compress(self.copy_states)
-        if any(copy_state.found for _, copy_state in copy_states):  # 0.11.0 would delete that data
+        if any(copy_state.found for _, copy_state in copy_states):
             file_format = _FORMAT_WITH_FOUND
         identity = self._ring, self._worker, self.instance
         content = _Content(

@@ -72,7 +72,7 @@ class Request(_Frame):
     """How long the owner may wait for the key."""
     scope: ForwardedScope
     may_evict: bool = False
-    """See :attr:`Use.may_evict`.  Workers of 0.11.0 neither send nor read it."""
+    """See :attr:`Use.may_evict`."""
 
 
 class Event(_Frame):

@@ -32,7 +32,7 @@ class Refusal(msgspec.Struct, frozen=True, array_like=True, tag=True):
     owner: int = 0
     """For "moved", the lease to which the key's record is attached."""
     can_evict: bool = False
-    """For "full", whether the worker would make room if asked.  One of 0.11.0 never does."""
+    """For "full", whether the worker would make room if asked."""
 
 
 STOPPING = Refusal("busy", "the worker is stopping")

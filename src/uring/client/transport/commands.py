@@ -56,8 +56,7 @@ class Command:
         self.is_read = name in _READS
         self.accepts = _ACCEPTS.get(name, 0)
         self.stamp: dict[str, Any] = {}
-        """The extra fields that let nodes detect late duplicates.  Older nodes are not
-        sent them."""
+        """The extra fields that let nodes detect late duplicates."""
         self.was_sent = False
         """Whether the command has been written to a WebSocket."""
 

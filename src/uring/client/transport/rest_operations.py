@@ -99,7 +99,6 @@ class Operation(Command):
     def for_http(self) -> Request:
         method, route = ROUTES[self.name].split()
         if route.startswith("/mring/") and "ring" in self.fields:
-            # An older node would ignore ?ring=NAME, and change "mring" instead.
             route = route.replace("/mring/", "/rings/:ring/")
         names = _PARAMETER.findall(route)
         target = _PARAMETER.sub(lambda found: path(str(self.fields[found[1]])), route)

@@ -1,4 +1,4 @@
-"""Opens a watch over the shared WebSocket, a dedicated WebSocket, or server-sent events."""
+"""Opens a watch over the shared WebSocket, or else with server-sent events."""
 
 from __future__ import annotations
 
@@ -23,36 +23,11 @@ STREAM_SILENCE_SECONDS = 4.5
 
 
 async def open_watch(context: Context, fields: dict[str, Any], feed: Feed) -> None:
-    transport = context.transport
-    connection = await transport.connection()
+    connection = await context.transport.connection()
     if connection is not None:
         connection.subscribe("Watch", fields, feed)
-    elif transport.has_websocket:
-        await _open_socket(context, fields, feed)
     else:
         _open_event_stream(context, fields | {"progress": STREAM_PROGRESS_SECONDS}, feed)
-
-
-async def _open_socket(context: Context, fields: dict[str, Any], feed: Feed) -> None:
-    """Open a dedicated WebSocket for one watch.
-
-    Version 0.1 nodes need this, because their events do not say which watch they belong to.
-    """
-    session = await context.connect_websocket()
-
-    def stop() -> None:
-        session.observer = None
-        session.drop()
-
-    def closed(future: object) -> None:
-        if session.observer is not None:  # if None, the feed was stopped and may have a new source
-            feed.end()
-
-    session.observer = feed.on_message
-    feed.open(stop)
-    session._drop_when_dead()
-    session.closed.add_done_callback(closed)
-    session.send({"Subscribe": {"rid": 1, **fields}})
 
 
 def _open_event_stream(context: Context, fields: dict[str, Any], feed: Feed) -> None:

@@ -12,7 +12,7 @@ unsafe, because those releases drop unknown fields when they rewrite AUTH.
 Each batch in the Raft log records the revision of AUTH that its commands were authorized against.
 If the tokens have changed since that revision, the batch has no effect.
 
-Release 0.1.0 allowed clients to overwrite AUTH, so its value may be undecodable.  Such a value is
+In cluster version 1, clients could overwrite AUTH, so its value may be undecodable.  That value is
 ignored, and the previous tokens stay valid.  If the previous tokens are no longer in the change
 history, nobody has access until ``uring recover --admin-token`` adds a token.
 """

@@ -77,7 +77,6 @@ def _state_of_headroom(used: float) -> tuple[str, list[str]]:
     if used < 1:
         work = "the headroom is used up: jobs wait to add more timers, and can occupy all workers"
         return work, [_FREE_QUOTA, _DRAIN, _BLOCKED]
-    # Only nodes up to release 0.9 report this for their quota.
     return "locks and jobs stop, too", [_FREE_QUOTA]
 
 

@@ -38,7 +38,7 @@ def check_etcd_without_token(failed: Mapping[str, str]) -> Iterator[Finding]:
 
 def _check_status(status: Mapping[str, Any], process: str) -> Iterator[Finding]:
     faults = dict(zip(status.get("fault_codes", ()), status.get("faults", ()), strict=False))
-    members = status.get("etcd_members", ())  # release 0.2 does not report this field
+    members = status["etcd_members"]
     silent = [each for each in members if each["problem"]]
     if "space" in faults:
         yield _no_space(

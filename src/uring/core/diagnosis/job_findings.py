@@ -63,7 +63,7 @@ def _without_failed_loads(result: ProbeResult) -> Iterator[ProcessProblems]:
     explained = {
         (ring_worker_subject(ring["name"], order["worker"]), order["cause"])
         for ring in result.rings
-        for order in ring.get("orders", ())
+        for order in ring["orders"]
     }
     for process in result.processes:
         others = (it for it in process.reports if (it.subject, it.text) not in explained)

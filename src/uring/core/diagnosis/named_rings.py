@@ -10,13 +10,13 @@ from uring.core.diagnosis.ring_backups import backup_notices, check_backups
 from uring.core.diagnosis.ring_orders import check_orders, describe_ranges, order_notices
 from uring.core.recipes.partitions import count_in
 from uring.core.recipes.problems import ring_worker_subject
-from uring.core.recipes.rings import FORMAT, FROM_ANOTHER_RING, load_command, ring_command
+from uring.core.recipes.rings import FROM_ANOTHER_RING, load_command, ring_command
 
 _RESTORE = "restore its data from a backup, and start it under the same name"
 
 
 def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
-    """Yield a ring's findings.  Older nodes omit the fields that are read with ``get``."""
+    """Yield a ring's findings."""
     subject = f"ring {ring['name']!r}"
     if ring.get("error"):
         advice = (
@@ -31,7 +31,7 @@ def check_named_ring(ring: Mapping[str, Any]) -> Iterator[Finding]:
     yield from _check_handoffs(ring)
     yield from _check_kept_copies(ring)
     yield from check_backups(ring)
-    if ring.get("unchecked") and ring["pending"]:
+    if ring["unchecked"] and ring["pending"]:
         yield Finding(
             Kind.NOT_CHECKED,
             subject,
@@ -46,7 +46,7 @@ def ring_notices(ring: Mapping[str, Any]) -> Iterator[Finding]:
     yield from order_notices(ring)
     yield from backup_notices(ring)
     # A ring that nobody has joined yet takes the format of its first worker.
-    if ring.get("format") == 1 and ring["hold"] and ring["workers"]:
+    if ring["format"] == 1 and ring["hold"] and ring["workers"]:
         yield Finding(
             Kind.NOTICE,
             f"ring {ring['name']!r}",
@@ -98,7 +98,7 @@ def _check_workers(ring: Mapping[str, Any]) -> Iterator[Finding]:
         elif not worker["alive"] and worker["vnodes"]:
             text = f"its {worker['vnodes']} vnodes are not served: their process has exited"
             yield Finding(Kind.UNSERVED, subject, text, next=restart)
-        elif not worker["alive"] and worker.get("target", worker["weight"]) and ring["pending"]:
+        elif not worker["alive"] and worker["target"] and ring["pending"]:
             text = "vnodes cannot move to it, because its process has exited"
             advice = ["start it again", ring_command("remove", ring["name"], worker["name"])]
             yield Finding(Kind.NO_PROGRESS, subject, text, next=advice)
@@ -108,8 +108,8 @@ def _check_handoffs(ring: Mapping[str, Any]) -> Iterator[Finding]:
     """Yield a finding for each running worker that is stuck.  Dead ones have their own findings."""
     running = {each["name"] for each in ring["workers"] if each["alive"]}
     texts: dict[str, list[str]] = {}
-    explained = {(each["worker"], each["cause"]) for each in ring.get("orders", ())}
-    for each in ring.get("stuck", ()):
+    explained = {(each["worker"], each["cause"]) for each in ring["orders"]}
+    for each in ring["stuck"]:
         if each["worker"] in running and (each["worker"], each["text"]) not in explained:
             texts.setdefault(each["worker"], []).append(each["text"])
     advice = [
@@ -124,7 +124,7 @@ def _check_handoffs(ring: Mapping[str, Any]) -> Iterator[Finding]:
 
 def _check_kept_copies(ring: Mapping[str, Any]) -> Iterator[Finding]:
     for worker in ring["workers"]:
-        if not (kept := worker.get("kept")):
+        if not (kept := worker["kept"]):
             continue
         name = worker["name"]
         count = count_in(kept)
@@ -153,7 +153,7 @@ def _suspended(ring: Mapping[str, Any]) -> Finding:
     cause = ring.get("cause") or (
         "the cluster was restored or replaced, and does not know which worker has their data"
     )
-    disputed = ring.get("disputed", 0)
+    disputed = ring["disputed"]
     return Finding(
         Kind.UNSERVED,
         f"ring {ring['name']!r}",
@@ -192,8 +192,7 @@ def _recovery_advice(ring: Mapping[str, Any], disputed: int) -> Iterator[str]:
         yield dry_run
         yield f"{_force(ring)}  # keeps the losing copies; add --prefer WORKER to choose"
     elif not absent:
-        if ring.get("format", 1) >= FORMAT:  # otherwise, some nodes may lack the dry run
-            yield dry_run
+        yield dry_run
         yield f"{_force(ring)}  # only if that leaves vnodes suspended; this can give up writes"
 
 

@@ -49,7 +49,7 @@ def _unprotected_files(ring: Mapping[str, Any]) -> Iterator[Finding]:
         text = "they are on the same file system as their backup, so a lost disk loses both"
         advice = f"move the backup to a bucket, or a shared mount; see {GUIDE}#move-the-backup"
     else:
-        names = [each["name"] for each in ring["workers"] if each.get("lacks_backup")]
+        names = [each["name"] for each in ring["workers"] if each["lacks_backup"]]
         text = "they have no backup, so a lost disk loses them"
         advice = f"pass backup= to the FolderStorage; see {GUIDE}#back-up"
     if names:
@@ -92,7 +92,7 @@ def _without_backup(peer: str) -> tuple[str, str, str]:
     return (
         f"reports no backup, although the worker {peer!r} makes one",
         "the writes to its vnodes are lost with its disk",
-        "pass the same backup= to its FolderStorage, which needs uring 0.13.0, and restart it",
+        "pass the same backup= to its FolderStorage, and restart it",
     )
 
 

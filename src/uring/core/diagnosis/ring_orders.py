@@ -18,7 +18,7 @@ def describe_ranges(ranges: Sequence[Sequence[int]]) -> str:
 
 
 def orders_in(ring: Mapping[str, Any], state: str) -> list[Mapping[str, Any]]:
-    return [each for each in ring.get("orders", ()) if each["state"] == state]
+    return [each for each in ring["orders"] if each["state"] == state]
 
 
 def check_orders(ring: Mapping[str, Any]) -> Iterator[Finding]:
@@ -28,7 +28,7 @@ def check_orders(ring: Mapping[str, Any]) -> Iterator[Finding]:
         evidence = [describe_ranges(order["ranges"])]
         yield Finding(Kind.UNSERVED, _subject(ring, order), text, evidence, _ways_out(ring, order))
     for worker in ring["workers"]:
-        if replaced := worker.get("replaced"):
+        if replaced := worker["replaced"]:
             yield Finding(
                 Kind.KEPT_COPIES,
                 f"the storage of {ring_worker_subject(ring['name'], worker['name'])}",
@@ -86,7 +86,7 @@ def _ways_out(ring: Mapping[str, Any], order: Mapping[str, Any]) -> list[str]:
     if not worker["alive"]:
         return ["start it again", f"{load_command(name, worker['name'])}  # if its disk is lost"]
     if not worker["can_load"]:
-        return ["upgrade it to uring 0.14.0, pass backup= to its FolderStorage, and restart it"]
+        return ["pass backup= to its FolderStorage, and restart it"]
     retry = "fix the cause, and the worker continues by itself"
     if order["rollback"]:
         return [retry, f"{ring_command('recover', name, '--force')}  # cancels the rollback"]

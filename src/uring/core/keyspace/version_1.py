@@ -1,8 +1,7 @@
 """The rules for applying log entries that were proposed under cluster version 1.
 
-Replaying a log entry must always have the same effect, so this module must keep producing the same
-results as release 0.1.0.  That release limited each operation separately, but not the transaction
-as a whole.
+Replaying a log entry must always have the same effect, so these results must never change.
+These rules limit each operation separately, but not the transaction as a whole.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ UNLIMITED = Budget(maxsize, maxsize)
 UNKEPT_READS = Budget(2_000_000, 1 << 30)
 """The work budget for range reads in a transaction that has no idempotency key.
 
-Release 0.1.0 had no such budget, so its logs may contain reads that are too large to replay.
+Cluster version 1 had no such budget, so a log may contain reads that are too large to replay.
 Cutting these reads short cannot make replicas diverge, because their results are not stored.
 Current nodes never propose reads this large.
 """

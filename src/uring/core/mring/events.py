@@ -33,9 +33,7 @@ def events(changes: Sequence[Change]) -> Iterator[dict[str, Any]]:
         yield from _definition_changed(kinds["definition"][""], kinds.get("target", {}))
     for name, change in kinds.get("worker", {}).items():
         if change.kv is None:
-            # "vnodes" is always empty.  The field exists only because clients of the first release
-            # expect it.
-            yield {"NodeGone": {"node": name, "vnodes": []}}
+            yield {"NodeGone": {"node": name}}
         else:
             yield {"NodeJoined": {"node": name, "address": decode_worker(change.kv.value).address}}
     for vnode, change in kinds.get("moved", {}).items():

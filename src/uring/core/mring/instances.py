@@ -2,7 +2,7 @@
 
 A worker's key expires with its lease, so it cannot show that a worker has returned without its
 data.  The keys ``instance/RING/NODE`` have no lease.  They are stored outside the ring's prefix,
-because releases up to 0.8.0 fail to load a ring that has unknown keys.
+which has only the keys that ``model.load`` knows.
 """
 
 from __future__ import annotations

@@ -128,7 +128,6 @@ def leave(draft: Draft, name: str, instance: str, lease: int) -> bool:
     has_leftovers = any(each.status != "kept" for each in draft.copies_of(member).values())
     if has_leftovers or recovery.may_need(draft, name):
         return False
-    draft.remember_replaced(name)  # an older node may have taken its last announcement
     del draft.processes[name]
     draft.forget_departed()
     return True
@@ -164,14 +163,14 @@ def abandon(draft: Draft, name: str) -> int:
 
 
 def upgrade(draft: Draft) -> None:
-    """Let the ring list copies and joins, which shuts out the workers of earlier releases."""
+    """Let the ring list copies and joins."""
     if draft.lists_copies or not draft.hold:
         return
     state = replace(draft.state, record=draft.record())
     if absent := state.absent:
         raise Conflict(f"all workers must be running; start or abandon: {', '.join(absent)}")
-    if outdated := [name for name, each in state.processes.items() if each.rivals is None]:
-        raise Conflict(f"all workers must run uring 0.11.0; upgrade: {', '.join(outdated)}")
+    if silent := [name for name, each in state.processes.items() if each.rivals is None]:
+        raise Conflict(f"not all workers have listed their copies; wait for: {', '.join(silent)}")
     if state.members and not state.is_at_rest:
         command = ring_command("wait", state.name)
         raise Conflict(f"the ring can be upgraded only while nothing moves; first run: {command}")

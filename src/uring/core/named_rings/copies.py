@@ -58,9 +58,9 @@ def dispute(draft: Draft, name: str, vnodes: Iterable[tuple[int, int]]) -> None:
     ]
     if not draft.processes[name].can_load:
         own = draft.members[name].slot
-        # A worker of 0.13.0 takes its own files for a rival, and a swap may have left half of them.
+        # A swap may have left half of its own files, which must not count as a rival.
         if any(draft.vnodes[it].owner == own and draft.vnodes[it].order for it in numbers):
-            raise Conflict("it must load a vnode from the backup, with uring 0.14.0 and backup=")
+            raise Conflict("it must load a vnode from the backup, so pass backup= to its storage")
     if numbers:
         draft.dispute(numbers, f"the worker {name!r} has copies that the cluster does not know of")
         draft.wait_for_unknown_leases()  # the cluster may have forgotten other workers, too

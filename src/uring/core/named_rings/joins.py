@@ -48,7 +48,7 @@ class JoinRequest:
     held: Sequence[int]
     """The vnodes whose copies its directory records as held."""
     attempt: JoinAttempt | None = None
-    """None if the worker or a node is older than 0.11.0, or the ring has no ``hold``."""
+    """None if the ring has no ``hold``, or a directory of format 1 has not found the ring."""
     copy_states: Sequence[CopyState] = ()
     """All of its copy states, if it has sent an ``attempt``.  A new directory may have none."""
 
@@ -143,17 +143,17 @@ def _check_copy_states(draft: Draft, request: JoinRequest) -> None:
 
 
 def _choose_format(draft: Draft, request: JoinRequest) -> None:
-    """Give an unused ring the format of its first worker.  Raise Refused for a worker too old."""
+    """Give an unused ring the format of its first worker.  Raise Refused if a join lacks IDs."""
     attempt = request.attempt
     if draft.lists_copies and attempt is None:
-        raise Refused(f"the ring {draft.state.name!r} needs uring 0.11.0; upgrade this worker")
+        raise Refused(f"the ring {draft.state.name!r} needs the IDs of a worker's joins")
     if draft.lists_copies or attempt is None or not draft.hold:
         return
     is_used = draft.members or any(has_had_owner(each.generation) for each in draft.vnodes)
     # A directory with a count has outlived the upgrade that this cluster has forgotten.
     if attempt.count or not (is_used or request.memory):
         draft.format = FORMAT
-        draft.processes = {}  # they must join again, which only upgraded workers can do
+        draft.processes = {}  # they must join again, with their IDs
 
 
 # -- copies of a directory -------------------------------------------------------------------------

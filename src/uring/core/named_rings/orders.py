@@ -191,8 +191,8 @@ def _require_loader(draft: Draft, number: int) -> str:
         )
     if not draft.processes[name].can_load:
         raise Conflict(
-            f"vnode {number} belongs to {name!r}, which cannot load from a backup; upgrade it to "
-            "uring 0.14.0, and pass backup= to its FolderStorage"
+            f"vnode {number} belongs to {name!r}, which cannot load from a backup; pass backup= "
+            "to its FolderStorage"
         )
     return name
 

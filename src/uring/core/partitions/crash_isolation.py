@@ -214,8 +214,7 @@ class Suspects:
                     self.retry(part)
             elif part not in ages:
                 continue
-            # The partition should be waiting but has an owner, because a partition keeper of an
-            # older release assigned it.  Treat this as the start of its trial.
+            # A stored suspect can be waiting although it has an owner.  Its trial starts now.
             elif each.state == "waiting":
                 self.parts[part] = replace(each, state="trial", since=0.0)
             elif each.crashes <= 1:

@@ -23,7 +23,7 @@ NAMES_SHOWN = 10
 def drain(found: Partitions, worker: str) -> Txn:
     """Make a worker hand over all of its partitions and receive no new ones.
 
-    Draining is stored as a weight of 0, so that partition keepers of older releases honor it too.
+    Draining is stored as a weight of 0.
     """
     compares = list[Compare]()
     ops = list[Op]()

@@ -69,7 +69,7 @@ def rearrange(
     removed.  Adding a ring's first nodes, or removing its last nodes, returns no moves.
 
     :mod:`uring.raft_node.format1.placement` calls this function with its own ``search``, and needs
-    exactly the results of release 0.1.0.  So before you make a change that affects the results,
+    exactly the results of storage format 1.  So before you make a change that affects the results,
     copy the current algorithm to that module.
     """
     size = len(owners)

@@ -12,7 +12,6 @@ DELAYED_TASKS = "delayed-tasks"
 # The following keys are below schedules/, because the access token of every Celery beat process can
 # write to that prefix.
 ELECTION = "schedules/beats/election/"
-SENT = "schedules/beats/sent/"
 UNRECORDED = "schedules/beats/unrecorded/"
 
 

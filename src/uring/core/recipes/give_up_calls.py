@@ -1,8 +1,8 @@
 """The stored calls of a timer set's ``on_give_up`` callback.
 
-A call is a one-off timer in a nested set, below ``timers/SET/give_up/``, where releases up to 0.7
-do not look.  It is therefore claimed, retried and recovered from crashes like any other timer.  Its
-name is the name of the given-up timer, a slash, and its own ID.
+A call is a one-off timer in a nested set, below ``timers/SET/give_up/``.  It is therefore claimed,
+retried and recovered from crashes like any other timer.  Its name is the name of the given-up
+timer, a slash, and its own ID.
 
 Whoever retries, replaces or cancels the timer does not touch its calls.  A worker finds out that a
 call is withdrawn when it is about to claim it.

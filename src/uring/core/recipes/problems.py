@@ -19,7 +19,7 @@ STUCK_HANDOFF = "has a stuck handoff"
 FAILING_STEP = "keeps failing"
 """How a ring worker's report begins if it cannot send a vnode, or cannot open or drop one."""
 _STUCK_WITHOUT_TOPIC = ("has a stuck handoff", "keeps failing")
-"""The same for workers up to 0.10, whose reports have no topic.  These texts can never change."""
+"""The same for a ``RingMember``, whose reports have no topic.  These texts can never change."""
 Topic: TypeAlias = Literal["", "stuck", "kept", "backup", "disk"]
 """The topic of a ring worker's report: a stuck handoff or step, a kept copy, its backup or disk."""
 ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
@@ -31,7 +31,7 @@ class ProblemReport(Stored, frozen=True):
     subject: str
     text: str
     kind: str = "worker"
-    """A :data:`ProblemKind`, or a kind of a later release.  0.6.0 neither writes nor reads it."""
+    """A :data:`ProblemKind`, or a kind of a later release."""
     topic: str = ""
     """A :data:`Topic`, or a topic of a later release."""
 

@@ -1,7 +1,7 @@
 """The hints by which a transaction tells a node how to treat it above the quota.
 
-A hint is a read of a key that never exists, so it has no effect on etcd and on older nodes.  The
-key is beside those that the transaction writes, so the same access token covers it.
+A hint is a read of a key that never exists, so it has no effect on etcd.  The key is beside those
+that the transaction writes, so the same access token covers it.
 """
 
 from __future__ import annotations

@@ -49,11 +49,7 @@ class Event(Stored, frozen=True):
     traceback: str | None = None
     data: msgspec.Raw = msgspec.Raw(b"null")
     is_skipped: bool = False
-    """Whether the run was skipped.
-
-    This is a separate flag rather than a value of ``outcome``, because release 0.5.1 cannot read a
-    history that contains an unknown outcome.
-    """
+    """Whether the run was skipped.  ``outcome`` has no value for that."""
 
     @property
     def shown_outcome(self) -> Outcome:

@@ -183,7 +183,7 @@ class WorkerReport(Stored, frozen=True):
     lacks_backup: bool = False
     """Whether the worker has a ``FolderStorage`` without ``backup=``, in a ring with ``hold``."""
     rollbacks: RollbackReport | None = None
-    """Workers with a ``backup`` report this too, unless they are older than 0.17.0."""
+    """Every worker with a ``backup`` reports this too."""
 
 
 class StoredKey(HasValue, Protocol):

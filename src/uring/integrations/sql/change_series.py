@@ -6,9 +6,8 @@ If the new change's effect depends on that, as with ``replace=False``, the chang
 another step.  The relay then skips the steps that were already applied, according to their receipt
 (see ``outbox_guards.py``).
 
-For compatibility with release 0.5, the row's columns hold only the *main* step, which is all that a
-0.5 relay applies.  The other steps are in an extra JSON field of the record, which a 0.5 relay
-ignores.  A 0.5 writer replaces the whole record, so it never leaves stale steps behind.
+The row's columns hold only the *main* step.  The other steps are in an extra JSON field of the
+record.
 """
 
 from __future__ import annotations
@@ -97,7 +96,7 @@ class Series:
 
     @property
     def main(self) -> Step:
-        """The step to store in the row's columns.  Relays from release 0.5 apply only this step.
+        """The step to store in the row's columns.
 
         It is the last ``set`` that can replace a timer (``replace=True`` or "unless_waiting"), or
         else the first ``set``.  It is a cancellation only if the series contains no ``set``.

@@ -160,7 +160,7 @@ def _closed_after_loss(connection: Connection, holder: Holder) -> Iterator[None]
 
 
 async def look(backend: Backend, key: str) -> Item | None:
-    return await backend.context.calls.look(key)
+    return await backend.context.calls.get(key, detail=True)
 
 
 @frozen

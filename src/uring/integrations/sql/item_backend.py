@@ -1,7 +1,6 @@
 """Makes the outbox code use the outbox table for assignment items instead of the one for timers.
 
-Item changes follow the same rules as timer changes, and both tables have the same columns.  Items
-need their own table because a relay from release 0.5 would mistake their rows for timers.
+Item changes follow the same rules as timer changes, and both tables have the same columns.
 """
 
 from __future__ import annotations

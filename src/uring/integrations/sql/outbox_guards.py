@@ -74,7 +74,7 @@ class Guard:
     def of(cls, key: str, item: Item | None) -> Self:
         if item is None:
             return cls(key, (compare(key, "revision", 0),))
-        # Release 0.5 stores a plain token in the key.  Treat that as a guard with no receipts,
+        # The key may hold only a plain token.  Treat that as a guard with no receipts,
         # whose writer may still have more rows to apply.
         value = _Value.of(item) or _Value((), continues=True)
         is_unchanged = compare(key, "revision", item.revision)
@@ -134,7 +134,7 @@ def guard_key(keys: Keys, digest: str) -> str:
 
 async def read_guards(keys: Keys, wanted: Collection[str], calls: KeyCalls) -> dict[str, Guard]:
     if len(wanted) == 1:
-        items = [item for key in wanted if (item := await calls.look(key))]
+        items = [item for key in wanted if (item := await calls.get(key, detail=True))]
     else:
         items = [item async for item in calls.keys(keys.outbox)]
     found = {item.key: item for item in items}
@@ -145,8 +145,7 @@ async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCall
     """Rewrite these timers' guard keys, so that the cluster rejects any relay still in flight.
 
     Call this before a change that bypasses the outbox.  Otherwise, a slow relay could still apply a
-    row that another relay has already applied and deleted, and so undo the change.  Receipts cannot
-    prevent that, because relays from release 0.5 neither read nor write them.
+    row that another relay has already applied and deleted, and so undo the change.
     """
     wanted = sorted({guard_key(keys, digest) for digest in digests})
     guards = list((await read_guards(keys, wanted, calls)).values())

@@ -233,7 +233,7 @@ class Sweeper:
 
     def _probe(self, keys: Keys) -> None:
         try:
-            self._ask(lambda calls: calls.look(keys.outbox))
+            self._ask(lambda calls: calls.get(keys.outbox, detail=True))
         except UringError as error:
             if is_transient(error):
                 raise

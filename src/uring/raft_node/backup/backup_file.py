@@ -50,7 +50,7 @@ class Manifest(Struct, frozen=True):
     cluster_version: int = msgspec.field(default=1, name="level")
     """The cluster version.  A release that does not support it cannot restore the backup."""
     instance: str = ""
-    """The instance ID of the node's data directory.  Releases before 0.16 leave it out."""
+    """The instance ID of the node's data directory.  A stored backup may lack it."""
     succession: Succession = Succession()
     """A copy of the state's record, so that backups can be compared without reading them."""
 

@@ -57,7 +57,7 @@ class BackupNote:
                 return True  # It was pruned long ago, and somebody has put it back.
             if not is_first:
                 return False
-            # Earlier releases name no instance and keep no note.  A lost disk had another instance.
+            # A stored backup may name no instance.  A lost disk had another instance.
             if instance_of(backup) != self.instance:
                 return True
             return not is_complete and backup.index <= self.last_index

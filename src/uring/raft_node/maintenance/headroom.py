@@ -149,7 +149,7 @@ def _of_timer(
         return RESULTS
     if Hint.SUCCESSOR in branch.hints or _fits(value, _stored(keys.timer + name, state)):
         return ALL
-    # Workers up to release 0.9 cannot shorten a result.
+    # The result of a run that ends.  If there is no room for it either, the worker shortens it.
     return RESULTS if keys.run + name in branch.deleted else NONE
 
 

@@ -1,6 +1,6 @@
 """Repairs the stored access tokens if a client has overwritten them with an invalid value.
 
-A 0.1.0 node may have accepted such a write.  Nodes then keep using the previous tokens, which they
+Cluster version 1 accepted such a write.  Nodes then keep using the previous tokens, which they
 read from the change history.  Compaction would eventually delete that copy, so the leader writes
 the previous tokens back.
 """

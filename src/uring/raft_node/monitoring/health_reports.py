@@ -24,7 +24,7 @@ _MICROSECONDS = 1_000_000
 
 
 class Health(Struct, frozen=True):
-    """The health of one node.  New fields need defaults, because older nodes do not send them.
+    """The health of one node.  New fields need defaults, because the previous release lacks them.
 
     Counters and totals start at 0 when the process starts.  "Recent" means the last minute or two.
     Sizes in bytes are -1 if they are unknown.
@@ -54,10 +54,7 @@ class Health(Struct, frozen=True):
     """The free disk space, in bytes, below which the node rejects new data."""
     disk_free: int = -1
     feature_level_supported: int = 1
-    """The highest cluster version that the node supports.
-
-    The field keeps its old name ("feature level") because peers and clients rely on it.
-    """
+    """The highest cluster version that the node supports.  Peers of 0.19.1 use this name."""
     wall_time: float = 0.0
     """The node's clock as a Unix timestamp.  Clients use it to compute the cluster's time."""
     commands: int = 0

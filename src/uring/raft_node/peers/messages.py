@@ -121,8 +121,8 @@ class SnapshotAck(_Addressed, frozen=True, kw_only=True):
     """A follower's response to a SnapshotChunk.
 
     ``status`` is "next" (send the chunk at ``position``), "done" or "refused".  ``offset`` is how
-    many bytes of that chunk the follower already has.  ``accepts_parts`` is False if the follower
-    runs uring 0.1, which needs each chunk in a single message.
+    many bytes of that chunk the follower already has.  ``accepts_parts`` is always true, or a
+    leader of 0.19.1 would send each chunk in a single message.
     """
 
     index: int

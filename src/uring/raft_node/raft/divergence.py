@@ -92,8 +92,7 @@ def dispute(state: State, peer: Progress, index: int) -> None:
     """Tell a follower that the entry it committed at ``index`` is not in the leader's log.
 
     The follower raises :exc:`LogDiverged` when it receives the message.  Replication to it is also
-    paused, because a follower of an earlier release ignores the message, and every further Append
-    would trigger the same dispute again.
+    paused, because every further Append would trigger the same dispute again.
     """
     peer.paused = True
     state.send(Heartbeat(to=peer.id, from_=state.id, term=state.term, disputed=index))

@@ -94,7 +94,7 @@ def final_state(events: Sequence[Event]) -> str:
         return "succeeded"
     # A cancellation may be the second most recent event, because a run in progress can still fail
     # after the timer is cancelled.  "gone" means that the history does not say why the timer was
-    # deleted, as happens when a 0.4 process deletes it.
+    # deleted.
     return "cancelled" if "cancelled" in outcomes else "gone"
 
 

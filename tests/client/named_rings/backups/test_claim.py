@@ -159,12 +159,3 @@ class ClaimTests(BackupTestCase):
         self.remove_the_claim()
         self.b.open(peer_ids={self.reader().backup.header.id})
         self.assertEqual(self.reader().backup.header.cluster, "copy")
-
-    def test_a_clusters_own_workers_of_0_13_do_not_prevent_its_takeover(self):
-        self.clone_the_disk()
-        self.b.opening = replace(self.b.opening, peer_ids={self.reader().backup.header.id})
-        self.assert_refused()
-        self.clock.advance(60)
-        self.store_progress_of_0_13()
-        self.b.open()
-        self.assertEqual(self.reader().backup.header.cluster, "copy")

@@ -7,6 +7,7 @@ import sys
 from contrib import SOURCE
 from tests.client.named_rings.backups.support import notes
 from tests.client.named_rings.backups.worker_support import WorkerTestCase
+from tests.releases.catalog import LATEST
 from tests.support.older_release import older_source
 from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS
@@ -36,9 +37,9 @@ with Client(sys.argv[1], timeout=60) as client:
 
 
 class UpgradedPackageTests(WorkerTestCase):
-    def assert_new_child_stores_the_last_write(self, release):
+    def test_a_worker_of_the_latest_release_starts_the_current_child(self):
         installed = self.base / "site-packages"
-        shutil.copytree(older_source(release), installed)
+        shutil.copytree(older_source(), installed)
         process = subprocess.Popen(
             [sys.executable, "-c", WORKER, self.endpoint],
             cwd=self.base,
@@ -48,16 +49,10 @@ class UpgradedPackageTests(WorkerTestCase):
             text=True,
         )
         self.addCleanup(self.enterContext(process).kill)
-        self.assertEqual(process.stdout.readline().strip(), release)
+        self.assertEqual(process.stdout.readline().strip(), LATEST.version)
         shutil.rmtree(installed / "uring")
         shutil.copytree(SOURCE / "uring", installed / "uring")
         process.communicate("\n", timeout=WAIT_SECONDS)
         self.assertEqual(process.returncode, 0)
         self.restore("all")
         self.assertEqual(notes(self.base / "all/1/db"), ["late"])
-
-    def test_a_worker_of_0_15_1_starts_the_current_child(self):
-        self.assert_new_child_stores_the_last_write("0.15.1")
-
-    def test_a_worker_of_0_18_0_starts_the_current_child(self):
-        self.assert_new_child_stores_the_last_write("0.18.0")

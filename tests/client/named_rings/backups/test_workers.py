@@ -25,7 +25,6 @@ from tests.client.named_rings.backups.worker_support import WorkerTestCase
 from tests.client.named_rings.folders import worker_program
 from tests.client.named_rings.folders.support import fill
 from tests.support.buckets.faults import refusal
-from tests.support.older_release import older_source
 from tests.support.programs import environment
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli import exit_codes
@@ -139,21 +138,20 @@ class LifetimeTests(WorkerTestCase):
         self.assert_fails(ValueError, "cannot have a backup", self.join("a", ring=cache).__enter__)
         self.assertEqual(os.listdir(self.backup), [])
 
-    def test_vnodes_move_to_a_worker_of_0_12_and_are_backed_up_after_their_return(self):
+    def test_vnodes_move_to_a_worker_without_a_backup_and_are_backed_up_after_their_return(self):
         with self.join("a") as a:
             self.write(a, 3, "one")
             wait_until(lambda: any(self.backup.glob("3/*-*")), "the backup's copy")
-            older = subprocess.Popen(
+            other = subprocess.Popen(
                 [sys.executable, worker_program.__file__, self.endpoint, self.base, "60"],
-                env=os.environ | {"PYTHONPATH": older_source("0.12.0")},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
             )
-            self.addCleanup(self.enterContext(older).kill)
+            self.addCleanup(self.enterContext(other).kill)
             wait_until(lambda: not (self.base / "a/vnodes/3/db").exists(), "the move")
             self.assertIn("'b' of the ring 'files'", str(self.client.all_rings()[0]["findings"]))
             add_note(self.base / "target/3/db", "two", "wal")
-            older.communicate(timeout=WAIT_SECONDS)
+            other.communicate(timeout=WAIT_SECONDS)
             self.write(a, 3, "three")
         self.restore("all")
         self.assertEqual(notes(self.base / "all/3/db"), ["one", "two", "three"])

@@ -4,12 +4,12 @@ import stat
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.disk import directory_in_memory
 from uring.client.named_rings import storage
 from uring.client.named_rings.folders import space
+from uring.client.named_rings.folders.pieces import BLOCK_BYTES, Header, Part, encode
 from uring.client.named_rings.storage import StorageLink
 from uring.client.sync import FolderStorage
 
@@ -32,7 +32,9 @@ def fill(folder, files):
 
 
 def piece_of(*names):
-    return msgspec.msgpack.encode([[name, stat.S_IFREG | 0o644, 0, 0, b"x"] for name in names])
+    """Return the first piece of a dump, with a small file for each name."""
+    parts = [Part(name, stat.S_IFREG | 0o644, 0, data=memoryview(b"x")) for name in names]
+    return encode(Header(True, False, BLOCK_BYTES * len(names), len(names)), parts)
 
 
 class FolderTestCase(SynchronousTestCase):

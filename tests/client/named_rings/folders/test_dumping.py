@@ -16,7 +16,6 @@ from unittest.mock import Mock
 
 from twisted.trial.unittest import SkipTest
 
-from tests.client.named_rings.folders import release_0_11
 from tests.client.named_rings.folders.support import (
     FolderTestCase,
     content,
@@ -209,15 +208,6 @@ class HoleTests(FolderTestCase):
 
     def test_holes_are_neither_sent_nor_written(self):
         self.assertLess(sum(map(len, self.move({}))), 5 * BLOCK_BYTES)
-        self.check_arrived(blocks=4)
-
-    def test_a_receiver_of_0_11_gets_the_holes_and_the_full_length(self):
-        for piece in self.source.dump(1):
-            release_0_11.load(self.target.path(1), piece)
-        self.check_arrived(blocks=7)
-
-    def test_the_zeros_of_a_sender_of_0_11_become_holes(self):
-        self.load(release_0_11.dump(self.source.path(1)))
         self.check_arrived(blocks=4)
 
     def test_a_file_without_holes_is_not_searched_to_learn_its_size(self):

@@ -3,7 +3,6 @@
 import os
 from types import SimpleNamespace
 
-from tests.client.named_rings.folders import release_0_11
 from tests.client.named_rings.folders.support import (
     FolderTestCase,
     content,
@@ -12,7 +11,6 @@ from tests.client.named_rings.folders.support import (
     write_sparse,
 )
 from uring.client.named_rings.errors import StorageRefused
-from uring.client.named_rings.folders import loading
 from uring.client.named_rings.folders.pieces import PIECE_BYTES
 from uring.client.named_rings.folders.space import NoSpace
 from uring.client.named_rings.storage import Binding
@@ -29,7 +27,6 @@ class LoadingTestCase(FolderTestCase):
         self.root = self.base / "target"
         fill(self.source.path(1), FILES)
         self.pieces = list(self.source.dump(1))
-        self.old_pieces = list(release_0_11.dump(self.source.path(1)))
 
 
 class StagingTests(LoadingTestCase):
@@ -95,20 +92,6 @@ class StagingTests(LoadingTestCase):
         self.load(self.pieces[-1:])
         finish()
 
-    def test_pieces_of_0_11_stay_hidden_until_their_worker_has_all_of_them(self):
-        self.open_link({1: "dump", 2: "load"})
-        link = self.open_link({1: "load"})
-        self.load(self.old_pieces)
-        self.check_hidden()
-        (finish,) = link.last_steps[1].values()
-        finish()
-        self.check_published()
-
-    def test_pieces_of_0_11_are_refused_while_their_worker_is_ambiguous(self):
-        for _ in range(2):
-            self.open_link({1: "load"})
-        self.assert_fails(StorageRefused, "another ring", self.load, self.old_pieces)
-
 
 class SpaceTests(LoadingTestCase):
     def limit_disk(self, free, total=100 * MB, free_inodes=0, inodes=0):
@@ -163,18 +146,3 @@ class SpaceTests(LoadingTestCase):
         self.load(self.pieces[:1])
         self.limit_disk(7 * MB)
         self.check_refused("needs 2.1 MB", self.pieces[1:2])
-
-    def test_a_vnode_of_0_11_stops_at_the_limit_and_is_then_refused_immediately(self):
-        self.open_link({1: "load"})
-        self.limit_disk(7 * MB)
-        self.check_refused("needs at least 2.1 MB", self.old_pieces)
-        self.check_refused("needs at least 2.1 MB", self.old_pieces[:1])
-        self.limit_disk(8 * MB)
-        self.load(self.old_pieces)
-
-    def test_a_vnode_of_0_11_that_has_shrunk_is_accepted_later(self):
-        self.patch(loading, "REFUSAL_SECONDS", 0)
-        self.open_link({1: "load"})
-        self.limit_disk(7 * MB)
-        self.check_refused("needs at least", self.old_pieces)
-        self.load([piece_of(b"small")])

@@ -7,14 +7,13 @@ import zlib
 
 import msgspec
 
-from tests.client.named_rings.folders import release_0_11
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill, piece_of
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.named_rings import state_file, storage_watch
 from uring.client.named_rings.folders import loading
 from uring.client.named_rings.folders.files import UnsupportedFile
 from uring.client.named_rings.folders.pieces import PARTS_MAX, PIECE_BYTES
-from uring.client.named_rings.storage import Binding, StorageLink, open_links
+from uring.client.named_rings.storage import Binding, StorageLink
 from uring.client.sync import Client, FolderStorage
 from uring.errors import Conflict
 from uring.testing import fresh_node
@@ -197,12 +196,6 @@ class SyncTests(FolderTestCase):
         self.target.drop(1)
         self.assertEqual(self.synced[folder.stat().st_ino], {".a-litestream"})
 
-    def test_pieces_of_0_11_that_a_program_loads_are_synced_in_place(self):
-        fill(self.source.path(1), {"a/b": b"x", "c": bytes(PIECE_BYTES)})
-        self.load(release_0_11.dump(self.source.path(1)))
-        self.assertEqual(content(self.base / "target"), content(self.base / "source"))
-        self.check_durable(self.base / "target")
-
     def test_the_record_of_the_worker_is_synced(self):
         self.target._bind_to_ring_worker(Binding("ring", "a", None, False, StorageLink({}, True)))
         self.check_durable(self.base / "target")
@@ -285,15 +278,6 @@ class JoinTests(FolderTestCase):
         fill(self.source.path(1), {"a": b"x"})
         with self.join(self.target, "a"):
             self.assertIn("has data in vnode 1", self.refusal(Conflict, self.source, "b"))
-
-    def test_files_of_0_11_are_in_place_before_their_first_use_through_a_wrapper(self):
-        files = {"a.db": os.urandom(PIECE_BYTES + 1), "a.db-wal": b"log"}
-        fill(self.source.path(1), files)
-        self.source.dump = lambda vnode: release_0_11.dump(self.source.path(vnode))
-        with self.join(Compressing(self.source), "a"), self.join(Compressing(self.target), "b"):
-            self.assertTrue(self.ring.wait(WAIT_SECONDS))
-        self.assertEqual(content(self.base / "target/1"), files)
-        wait_until(lambda: not open_links(), "the workers' exits")
 
     def test_a_lost_root_of_disposable_data_is_reported_until_it_returns(self):
         self.patch(storage_watch, "CHECK_SECONDS", 0.01)

@@ -10,7 +10,6 @@ from unittest.mock import Mock, patch
 import msgspec
 from msgspec.structs import replace
 
-from tests.client.named_rings.folders import release_0_11
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill, write_sparse
 from uring.client.named_rings.errors import StorageRefused
 from uring.client.named_rings.folders import dumping, loading
@@ -34,13 +33,6 @@ FAULTS = {
 }
 
 
-def as_of_0_12(piece):
-    """Remove the fields that 0.12 does not send."""
-    parts = [each[:7] for each in msgspec.msgpack.decode(piece)]
-    del parts[0][6][4:]
-    return msgspec.msgpack.encode(parts)
-
-
 class VerificationTestCase(FolderTestCase):
     def setUp(self):
         super().setUp()
@@ -62,9 +54,9 @@ class VerificationTestCase(FolderTestCase):
     def change_written_parts(self, change):
         write = loading._write_part
 
-        def write_changed(path, part, ranges):
+        def write_changed(path, part):
             for each in change([part]):
-                write(path, each, [(0, len(each.data))])
+                write(path, each)
 
         return patch.object(loading, "_write_part", write_changed)
 
@@ -180,48 +172,12 @@ class RefusalTests(VerificationTestCase):
 
         self.victim.write_bytes(b"x")
         self.patch(loading, "decode", decode_like_msgspec_0_19)
-        self.check_refused("victim was decoded wrongly, as by msgspec 0.19")
+        self.check_refused("victim was decoded wrongly")
 
     def test_a_full_disk_is_not_reported_as_damage(self):
         self.victim.touch()
         self.patch(loading, "_write_part", Mock(side_effect=OSError(errno.ENOSPC, "full")))
         self.assertEqual(self.assertRaises(OSError, self.move, {}).errno, errno.ENOSPC)
-
-
-class OlderWorkerTests(VerificationTestCase):
-    def test_the_receivers_own_faults_are_noticed_without_a_manifest(self):
-        self.victim.write_bytes(b"x" * (PIECE_BYTES + 10))
-        self.open_link({1: "load"})
-        for pieces in (map(as_of_0_12, self.source.dump(1)), release_0_11.dump(self.folder)):
-            pieces = list(pieces)
-            for place in (self.change_decoded_parts, self.change_written_parts):
-                for fault in ("wrong byte", "extra zero", "shorter", "later"):
-                    self.target.drop(1)
-                    with place(lambda parts, fault=fault: FAULTS[fault](*parts)):
-                        self.check_refused("victim", pieces)
-
-    def test_swapped_parts_of_0_12_do_not_pass_for_those_of_0_11(self):
-        fill(self.folder, {"victim": b"x", "z": b"x"})
-        with self.change_decoded_parts(lambda parts: parts[::-1]):
-            pieces = map(as_of_0_12, self.source.dump(1))
-            self.check_refused("victim has arrived out of order", pieces)
-
-    def test_zeros_of_0_11_pass_although_they_are_not_written(self):
-        self.victim.write_bytes(bytes(2 * PIECE_BYTES))
-        link = self.open_link({1: "load"})
-        self.load(release_0_11.dump(self.folder))
-        (finish,) = link.last_steps[1].values()
-        finish()
-        self.assertEqual(content(self.target.path(1)), content(self.folder))
-
-    def test_a_receiver_of_0_11_ignores_the_pages_after_any_kind_of_entry(self):
-        self.patch(pieces_module, "CHECKS_MAX", 1)
-        for last in ({"a": b"x"}, {"b": b""}, {"c": None}):
-            fill(self.folder, last)
-            self.target.drop(1)
-            for piece in self.source.dump(1):
-                release_0_11.load(self.target.path(1), piece)
-            self.assertEqual(content(self.target.path(1)), content(self.folder))
 
 
 class CostTests(VerificationTestCase):

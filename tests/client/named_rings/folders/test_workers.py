@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from tests.client.named_rings.folders import worker_program
 from tests.client.named_rings.folders.support import FolderTestCase, content, fill, write_sparse
+from tests.releases.catalog import LATEST
 from tests.selection import slow
 from tests.support.older_release import older_source
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -115,8 +116,5 @@ class ReleaseTests(WorkersTestCase):
         self.assertEqual(older.communicate(timeout=WAIT_SECONDS)[0].strip(), version)
         self.assertEqual(self.files_of(self.source), files)
 
-    def test_files_move_to_a_worker_of_0_12_and_back(self):
-        self.check_round_trip("0.12.0")
-
-    def test_files_move_to_a_worker_of_0_11_and_back(self):
-        self.check_round_trip("0.11.0")
+    def test_files_move_to_a_worker_of_the_latest_release_and_back(self):
+        self.check_round_trip(LATEST.version)

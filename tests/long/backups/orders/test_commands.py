@@ -21,11 +21,10 @@ from tests.support.disk import directory_in_memory
 from tests.support.waiting import wait_until
 from uring.cli.exit_codes import CONFLICT
 from uring.cli.main import main
-from uring.cli.ring_orders import old_releases, ordering, rolling_back, waiting
+from uring.cli.ring_orders import rolling_back, waiting
 from uring.client.internal import change_ring, ring_state_of
 from uring.client.named_rings.backups.shared import restoring
 from uring.core.recipes import problems
-from uring.errors import BadRequest
 
 
 def _run_here(*arguments):
@@ -245,21 +244,6 @@ class CommandTests(SynchronousTestCase):
             self.assertEqual(same_orders, orders)
         site.wait_until_balanced()
         site.restores.expect_every_write()
-
-    def test_a_load_succeeds_with_a_node_that_rejects_its_time(self):
-        def change_as_0_15(ring, operation, **fields):
-            if "complete_at" in fields:
-                raise BadRequest("Object contains unknown field `complete_at`")
-            return change_ring(ring, operation, **fields)
-
-        commands.begin(self.site, "a")
-        self.stop("a")
-        self.patch(ordering, "change_ring", change_as_0_15)
-        loss = commands.give_up(self.site, self.site.workers["a"])
-        self.patch(old_releases, "FIRST_RELEASE", (1000, 0))
-        done = self.site.uring("ring", *loss.arguments, "--ring", self.site.ring.name, "--yes")
-        self.assertIn("on a node, an older copy", done.stderr)
-        self.assertEqual(commands.open_orders(self.site), loss.vnodes)
 
     def test_one_command_recovers_a_tenant_a_machine_or_the_site(self):
         site = self.site

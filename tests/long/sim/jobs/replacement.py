@@ -15,7 +15,6 @@ from twisted.internet.defer import Deferred
 from tests.long.sim.jobs.process import JobProcess
 from tests.long.sim.migrations import Operator, UncheckedProperties, UncheckedReplicas
 from tests.long.sim.properties import Violation
-from tests.long.sim.versions import NEWER
 from tests.support.commands import single
 from uring.client.transport.commands import Command
 from uring.core.keyspace import leases
@@ -243,7 +242,7 @@ class Replacements(Operator):
 
     def _same_id(self):
         files = self.world.hosts[1].files.empty()
-        self.world.bootstrap({1: files}, NEWER)
+        self.world.bootstrap({1: files}, self.world.upgrade.newest)
         self.world.entrance = self._start_node(1, files)
         return [self._submit(Grant(600_000)).id for _ in range(STRANGERS)]
 

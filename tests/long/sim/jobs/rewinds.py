@@ -13,7 +13,6 @@ from attrs import evolve
 from tests.long.sim.faults import RATES
 from tests.long.sim.migrations import Operator, UncheckedProperties, UncheckedReplicas
 from tests.long.sim.sockets import KIND as LATE_COPY
-from tests.long.sim.versions import NEWER
 from uring.core.keyspace.changes import Change
 from uring.errors import Unavailable
 from uring.server import new_cluster
@@ -89,7 +88,7 @@ class Rewind(Operator):
             else:
                 world.cluster = self.random.randbytes(16)
                 files = world.hosts[1].files.empty()
-                world.bootstrap({1: files}, NEWER)
+                world.bootstrap({1: files}, world.upgrade.newest)
                 world.entrance = self._start_node(1, files)
         world.values = {it.key.decode(): it.value.decode() for it in self._keys("")}
         world.replicas = SingleReplica(world)

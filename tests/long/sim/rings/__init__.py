@@ -25,7 +25,7 @@ also suffer their usual faults, except changes of the members.
 - ``operator.py`` then abandons, accepts, recovers with or without force, and discards.
 
 The other runs may have one of ``strains.py``: a full disk, a block that stays open, or blocks that
-always overlap.  Some runs begin below cluster version 6, and upgrade their ring later.
+always overlap.  Some runs begin with a ring of format 1, and upgrade it later.
 
 In some runs, the workers are those of ``RingRouter`` (``routers.py``).  Their keys have lifespans
 that save at their end, and sockets, streams and tasks that never end by themselves.  All of these

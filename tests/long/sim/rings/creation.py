@@ -6,9 +6,8 @@ import math
 
 from tests.long.sim.rings.machine import TTL, Machine
 from tests.long.sim.rings.replacement import STEPS, Replacement
-from uring.core.recipes.rings import FORMAT_VERSION
 
-OLD_NODES_SHARE = 0.3
+FORMAT_1_SHARE = 0.3
 
 
 class Creation(Replacement):
@@ -25,9 +24,9 @@ class Creation(Replacement):
             machine.down_until = math.inf
             if machine.is_running:
                 machine.process.crash(loses_power=self.random.random() < 0.5)
-        has_old_nodes = self.random.random() < OLD_NODES_SHARE
-        if has_old_nodes:
-            self.version = FORMAT_VERSION - 1
+        has_format_1 = self.random.random() < FORMAT_1_SHARE
+        if has_format_1:
+            world.stores_format_1 = True
         self._replace("empty")
         world.guarantees.freshness.ring_created_again()
         world.operator.create()
@@ -36,7 +35,7 @@ class Creation(Replacement):
         while not newcomer.vnodes and world.now < deadline:
             world.step()
         world.run_until(world.now + self.random.uniform(0.0, 1.0))
-        if has_old_nodes:
+        if has_format_1:
             self._interrupt_old_handoff()
         for machine in earlier:
             machine.down_until = world.now + self.random.choice((0.0, 0.0, TTL))
@@ -50,11 +49,11 @@ class Creation(Replacement):
     def _interrupt_old_handoff(self):
         """Let a sender drop at its commit, before an earlier worker's return upgrades the ring."""
         world = self.world
-        self._count("with old nodes")
+        self._count("in format 1")
         receiver = self._add("o")
         if self._wait_for("commit") is not None and receiver.is_running:
             receiver.down_until = world.now + self.random.uniform(TTL, 5 * TTL)
             receiver.process.pause(TTL)
             world.run_until(world.now + 0.2)
             receiver.process.crash(loses_power=False)
-        world.upgrade.end()
+        world.stores_format_1 = False

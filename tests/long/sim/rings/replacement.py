@@ -10,7 +10,6 @@ from tests.long.sim.jobs.replacement import KIND
 from tests.long.sim.jobs.rewinds import SingleReplica
 from tests.long.sim.migrations import Operator, UncheckedReplicas
 from tests.long.sim.rings.machine import TTL
-from tests.long.sim.versions import NEWER
 from uring.errors import NoLeader
 from uring.server import new_cluster
 
@@ -21,8 +20,6 @@ PAUSE_SECONDS = 0.8
 
 class Replacement(Operator):
     kind = KIND
-    version = NEWER
-    """The cluster version of an empty cluster."""
 
     def __init__(self, world):
         super().__init__(world, world.random(self.kind))
@@ -101,8 +98,8 @@ class Replacement(Operator):
         world = self.world
         world.cluster = self.random.randbytes(16)
         files = world.hosts[1].files.empty()
-        world.bootstrap({1: files}, self.version)
-        world.entrance = self._start_node(1, files, self.version)
+        world.bootstrap({1: files}, world.upgrade.newest)
+        world.entrance = self._start_node(1, files)
 
     def _strike_a_worker(self, spared):
         """Often keep a worker down during the recovery, or keep the news from it."""

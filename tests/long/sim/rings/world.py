@@ -27,8 +27,8 @@ from tests.long.sim.syncs import patch_file_system
 from tests.long.sim.world import World
 from uring.client import context
 from uring.client.named_rings import handoff_sender, state_file
+from uring.client.named_rings.membership import Joining
 from uring.client.routers import endings
-from uring.core.recipes.rings import FORMAT_VERSION
 
 FAULT_SECONDS = 4.0
 CALM_SECONDS = 90.0
@@ -59,6 +59,7 @@ class RingWorld(World):
             evolve(options, nodes=nodes, without=without, amount=amount, seconds=FAULT_SECONDS),
         )
         self.hold = self.plot.hold
+        self.stores_format_1 = self.plot.has_old_format
         self.ring_size = choices.choice((2, 4, 4, 8))
         self.cuts_batches = seed % 8 == 7
         """Whether batches end early, as they do if their vnodes are unexpectedly large."""
@@ -112,13 +113,14 @@ class RingWorld(World):
         return next(twins, None)
 
     def run(self):
-        if self.plot.has_old_format:
-            self.upgrade.is_mixed = True
-            self.upgrade.older = FORMAT_VERSION - 1
         return evolve(super().run(), operations=self.operations)
 
     @contextmanager
     def _environment(self):
+        def sends_ids(joining, state, original=Joining._sends_ids):
+            """A ring stays in format 1 until a worker joins with IDs."""
+            return not self.stores_format_1 and original(joining, state)
+
         with ExitStack() as stack:
             stack.callback(random.setstate, random.getstate())
             random.seed(self.seed)
@@ -127,6 +129,7 @@ class RingWorld(World):
             host = SimpleNamespace(gethostname=lambda: "machine", getpid=lambda: 1)
             stack.enter_context(patch.multiple(context, socket=host, os=host))
             stack.enter_context(patch_file_system(state_file, self.files, fcntl=self.files))
+            stack.enter_context(patch.object(Joining, "_sends_ids", sends_ids))
             if self.key_options is not None:
                 stack.enter_context(patch.multiple(endings, **ENDING_TIMES))
             if self.cuts_batches:
@@ -164,7 +167,7 @@ class RingWorld(World):
     def _upgrade(self):
         if not self.ownership.lists_copies:
             self.faults.counts[OLD_FORMAT] += 1
-        self.upgrade.end()
+        self.stores_format_1 = False
         self.operator.upgrade()
 
     def _strike_rare_faults(self):

@@ -13,7 +13,6 @@ from tests.long.sim.jobs.rewinds import SingleReplica
 from tests.long.sim.migrations import Operator
 from tests.long.sim.routers.faults import OF_APPLICATIONS, RATES
 from tests.long.sim.sockets import KIND as LATE_COPY
-from tests.long.sim.versions import NEWER
 from uring.errors import Unavailable
 from uring.server import new_cluster
 
@@ -106,7 +105,7 @@ class Replacement(Plot):
         world = self.world
         world.cluster = self.random.randbytes(16)
         files = world.hosts[1].files.empty()
-        world.bootstrap({1: files}, NEWER)
+        world.bootstrap({1: files}, world.upgrade.newest)
         world.entrance = self._start_node(1, files)
 
 

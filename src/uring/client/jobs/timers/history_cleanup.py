@@ -100,10 +100,10 @@ class HistoryCleanup:
 
 
 async def count_histories(context: Context, name: str) -> int:
-    """Return how many timers in the set have a history, or 0 if the nodes are too old to tell."""
+    """Return how many timers in the set have a history, or 0 if there is no such set."""
     with suppress(NotFound):
         answer = await context.transport.ask(Operation("GetTimers", {"name": name}))
-        return int(answer.expect(200).data.get("histories", 0))
+        return int(answer.expect(200).data["histories"])
     return 0
 
 

@@ -1,6 +1,6 @@
 """Starts the backup's child process.
 
-Keep this module's name and arguments: a running worker of an earlier release starts it by name,
+Keep this module's name and arguments: a running worker of the previous release starts it by name,
 even after the package was upgraded.
 """
 

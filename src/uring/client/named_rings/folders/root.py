@@ -45,7 +45,7 @@ class Restored(Stored, frozen=True):
     activity: str | None = None
     """Identifies the last progress that the backup had at that time."""
     size: int = 0
-    """The size of the ring that the files are divided for.  0.13.0 did not record it."""
+    """The size of the ring that the files are divided for.  0 if that was not recorded."""
     vnodes: tuple[int, ...] = ()
     """The restored vnodes, including the empty ones, which have no folder."""
 
@@ -185,7 +185,7 @@ class Root:
                 f"the storage's root {root} belongs to {owner}; give each worker its own root.  To "
                 f"pass this one on, delete {path}"
             )
-        # A size without an instance is from an earlier release, and so from before the pairing.
+        # A size without an instance was stored before the pairing.
         if binding.instance not in ("", found.instance) and (found.instance or found.size):
             raise self._wrong_pair(binding)
         self._link = binding.link

@@ -219,11 +219,7 @@ class State:
         return evolve(self.postpone(), snoozes=self.snoozes + 1)
 
     def postpone(self) -> Self:
-        """Mark the current attempt to be started again later.
-
-        A process of release 0.4 does not know ``is_snoozed``.  It treats the attempt as
-        interrupted, so it also starts the job again.
-        """
+        """Mark the current attempt to be started again later."""
         return evolve(self, is_early=False, is_snoozed=True)
 
     def _unused(self, time: int) -> int:
@@ -248,16 +244,13 @@ def unknown_schedule(name: str) -> NotFound:
 class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
     """A schedule's crash counter and backoff.
 
-    These fields have their own key instead of being part of :class:`State`, because processes of
-    release 0.3 erase unknown fields when they rewrite the state.  The key exists from the first
-    crash until an attempt returns or raises.
+    They have their own key, which exists from the first crash until an attempt returns or raises.
     """
 
     count: int
     """The value of ``State.count`` when this record was written.
 
-    If ``State.count`` has changed since, this record is stale: a process of release 0.3, which does
-    not update the record, has run the job.
+    If ``State.count`` has changed since, this record is stale.
     """
     crashes: int = 0
     """The number of consecutive crashes."""

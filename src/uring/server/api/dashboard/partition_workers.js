@@ -16,7 +16,7 @@ const ORDERS = {
 };
 
 export function processText(worker, now) {
-  if (worker.host === null) return "earlier release";
+  if (worker.host === null) return "unknown process";
   const uptime = `up ${duration(now - worker.started_at)}`;
   return workerLabel(worker) === worker.name ? `${worker.host} · pid ${worker.pid} · ${uptime}` : uptime;
 }

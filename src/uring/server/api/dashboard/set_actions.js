@@ -1,7 +1,7 @@
 // The action buttons for a whole timer set.
 
 import { actionButton, post } from "./actions.js";
-import { counted, listed, shortened, whole } from "./formats.js";
+import { counted, shortened, whole } from "./formats.js";
 import { setPath } from "./job_actions.js";
 import { read } from "./requests.js";
 
@@ -16,20 +16,14 @@ const CANCELLABLE = {
   given_up: { noun: "given-up timer", scope: "Timers in other states stay." },
 };
 
-export const ignoredText = (processes) => `These workers are too old to pause, and continue to run timers: ${listed(processes)}. Stop or upgrade them.`;
-
 const setButton = (panel, set, action) => actionButton(panel, { prefix: `timers/${set}/`, ...action });
 const beginning = (prefix) => prefix && `whose names begin with “${shortened(prefix)}”`;
 
 export function pauseButton(panel, { name, paused }) {
   const subject = shortened(name);
   if (paused) return setButton(panel, name, { label: "Resume", subject, path: setPath(name, "resume"), done: `The timers of ${subject} run again.` });
-  async function send() {
-    const { ignored_by: processes } = await post(setPath(name, "pause"));
-    return processes.length ? { warning: `${subject} is paused. ${ignoredText(processes)}` } : `${subject} is paused.`;
-  }
   return setButton(panel, name, {
-    label: "Pause", subject, send, question: `Pause the timers of ${subject}?`,
+    label: "Pause", subject, path: setPath(name, "pause"), done: `${subject} is paused.`, question: `Pause the timers of ${subject}?`,
     effect: "Running jobs continue. No other run starts until you resume the set, and no timer is lost.",
   });
 }

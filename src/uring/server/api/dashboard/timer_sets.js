@@ -4,7 +4,7 @@ import { counted, shortened, timeOf, whole } from "./formats.js";
 import { jobsLink, route, view } from "./job_links.js";
 import { stateTag, table } from "./job_parts.js";
 import { $, button, element, having, icon, link, update, write } from "./page.js";
-import { ignoredText, pauseButton, retryFailedButton } from "./set_actions.js";
+import { pauseButton, retryFailedButton } from "./set_actions.js";
 import { sparkline, timerCharts } from "./timer_charts.js";
 import { byUrgency, callsOf, hasStuckCalls, latenessOf, timerPanel } from "./timers.js";
 
@@ -46,13 +46,11 @@ function callsNotice(set) {
 function drawChosen(set) {
   $("one-set").hidden = !set;
   if (!set) return;
-  const ignoredBy = set.pause?.ignored_by ?? [];
   write("h-set", set.name);
   update($("set-state"), set.paused && stateTag("paused"));
   update($("set-actions"), pauseButton(timerPanel, set));
   update($("set-notices"),
     notice(set.paused && pauseText(set), true),
-    notice(ignoredBy.length > 0 && ignoredText(ignoredBy)),
     notice(latenessOf(set)),
     callsNotice(set));
   update($("set-charts"), timerCharts(set.name, redraw));

@@ -15,8 +15,8 @@ const ERROR_CHARACTERS = 200;
 const VERBS = { crashing: "crashes", hanging: "hangs", failed: "failed in an earlier run" };
 const VERBS_OF_FAILED = { retrying: "is retrying", given_up: "was given up" };
 
-export function latenessOf({ late, overdue, workers, unserved }) {
-  const reason = !workers ? "no worker runs them" : unserved ? "the workers are too old for concurrency keys" : "the workers cannot keep up";
+export function latenessOf({ late, overdue, workers }) {
+  const reason = workers ? "the workers cannot keep up" : "no worker runs them";
   return late > 0 && `Late by up to ${duration(overdue)}: ${reason}.`;
 }
 

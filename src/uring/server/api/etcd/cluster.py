@@ -40,7 +40,7 @@ def _by_id(engine: Engine, prefix: bytes) -> dict[int, KeyValue]:
     named = {
         item.name.removeprefix(prefix): item for item in engine.peek(Range(prefix, after(prefix)))
     }
-    # Skip malformed names: release 0.1.0 let clients store arbitrary keys under this prefix.
+    # Skip malformed names: cluster version 1 let clients store any key under this prefix.
     return {int(name): item for name, item in named.items() if name.isdigit() and len(name) < 20}
 
 

@@ -68,10 +68,7 @@ class OrphanRecovery:
 
 
 class _AbandonedSlot(Step):
-    """The step that frees a concurrency slot whose claim no longer exists.
-
-    For example, a worker of release 0.5 leaves the slot behind when it recovers a crashed run.
-    """
+    """The step that frees a concurrency slot whose claim no longer exists."""
 
     def __init__(self, state: WorkerState, slot: Item, info: SlotInfo) -> None:
         self.name = info.timer

@@ -188,7 +188,7 @@ _GONE = (FileNotFoundError, NotADirectoryError)
 
 
 def status_text(status: os.stat_result) -> str:
-    # 0.13.0 uses spaces.  Its copies are unchecked, and can lack their log, so none may be reused.
+    # A stored status with spaces never matches.  Such a copy is unchecked, and can lack its log.
     return ":".join(map(str, version_of(status)))
 
 

@@ -272,7 +272,7 @@ class BackupClock:
     """
 
     def __init__(self, progress: Collection[Progress]) -> None:
-        # 0.13.0 has no such clock, so this one continues from its last pass.
+        # If no stored record has a reading, the clock continues from the last pass.
         passes = (each.began for worker in progress for each in worker.passes.values())
         start = min(time.time(), max(passes, default=time.time()))
         self._offset = max(_readings(progress), default=start) - time.monotonic()
@@ -295,4 +295,4 @@ class BackupClock:
 
 
 def _readings(progress: Collection[Progress]) -> list[float]:
-    return [each.time - each.lag for each in progress if not each.is_of_0_13]
+    return [each.time - each.lag for each in progress if each.has_clock]

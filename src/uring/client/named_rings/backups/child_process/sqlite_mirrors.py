@@ -11,8 +11,7 @@ A pass updates a mirror in one of two ways:
 Either way, only the chunks that were written to are hashed again.
 
 A state from the log alone is not checked, so its entry names the last checked state, which pruning
-keeps.  A comparison follows within ten minutes, even if nothing changes.  An owner with a release
-up to 0.18.0 ignores that field, and keeps only the tenure's last manifest.
+keeps.  A comparison follows within ten minutes, even if nothing changes.
 
 Mirrors are a cache.  After an error, a failed check, or another program's change to a mirror, the
 pass deletes it, and makes a new copy.  Only a write during one of this process's own goes

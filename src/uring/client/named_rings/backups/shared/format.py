@@ -59,7 +59,7 @@ class Header(Struct, frozen=True):
     size: RunLength
     lineages: frozenset[int]
     cluster: str = ""
-    """The *claim*: the ID of the only cluster that may write to the backup.  0.13.0 has none."""
+    """The *claim*: the ID of the only cluster that may write to the backup.  It can be empty."""
 
 
 class Chunk(Struct, frozen=True, array_like=True, gc=False):
@@ -184,13 +184,14 @@ class Progress(Struct, frozen=True):
     """When the record was written.  It shows that the worker runs, even if all passes fail."""
     lag: float = 0.0
     sequence: _Count = 0
-    """See ``child_process/identity.py``.  Releases before 0.16.0 have none."""
+    """See ``child_process/identity.py``.  0 if the record has none."""
     keeps_days: bool = False
     """Whether the worker has no ``backup_keep``, so that its daily states can make room."""
 
     @property
-    def is_of_0_13(self) -> bool:
-        return not self.interval
+    def has_clock(self) -> bool:
+        """Whether ``time`` and ``lag`` were stored.  The earliest records have only passes."""
+        return bool(self.interval)
 
 
 class DiskSequence(Struct, frozen=True):
@@ -292,9 +293,6 @@ class Fence(NamedTuple):
 
     So while it exists, no number above the highest in a later listing has been freed, and a
     conditional PUT that succeeds is no stray.  That saves a large vnode a listing after each pass.
-
-    Releases up to 0.18.0 delete a fence in parallel with manifests, but have already tried to
-    delete it in the pruning that retired those.
     """
 
     name: str

@@ -55,7 +55,6 @@ class WorkerBackup:
         self._options = options
         self._mirrors = os.path.join(resources.options.directory, MIRRORS_NAME)
         self._reports = resources.reports
-        # Nodes before 0.13.0 ignore the report, but their doctor shows this.
         self._problem = Problem(
             resources.context, resources.subject, fails_health=False, topic="backup"
         )
@@ -239,7 +238,7 @@ class WorkerBackup:
         self._log_steps(report.conflict)
 
     def _log_steps(self, conflict: BackupConflict | None) -> None:
-        """They are too long for a problem's text, and nodes before 0.16.0 do not show them."""
+        """They are too long for a problem's text."""
         resources = self._resources
         steps = () if conflict is None else conflict.steps
         if steps != self._logged_steps:
