@@ -164,16 +164,14 @@ class ConfigurationTests(SynchronousTestCase):
         self.assertRegex(self.refused(file="", URING_ID="x"), "^URING_ID: ")
 
     def test_home(self) -> None:
-        """~ is the home directory, unless an earlier release has put data in a folder named so."""
+        """~ is the home directory, and is refused if a folder that is named so has the data."""
         self.file.mkdir()
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.file)
         self.assertEqual(self.settings("--data-dir=~/x", HOME="/home/me").data_dir, "/home/me/x")
         Path("~/x/db").mkdir(parents=True)
-        options = Options()
-        options.parseOptions(["--data-dir=~/x"])
-        self.assertEqual(options.settings.data_dir, "./~/x")
-        self.assertIn("literally named ~", "".join(options.warnings))
+        self.assertIn(f"{Path('~/x').absolute()}, which has data", self.refused("--data-dir=~/x"))
+        self.assertEqual(self.settings("--data-dir=./~/x").data_dir, "./~/x")
 
     def test_twist(self) -> None:
         """twist prints warnings and errors without its help; a failed check has exit code 1."""

@@ -15,7 +15,7 @@ from twisted.python.usage import UsageError
 
 from uring.raft_node.peers.address import ENDPOINT_KINDS, WILDCARDS, parse
 from uring.utils.inputs.addresses import without_scheme
-from uring.utils.inputs.files import expand
+from uring.utils.inputs.files import InputError, expand
 from uring.utils.inputs.misspellings import quoted
 from uring.utils.inputs.units import parse_duration, parse_size
 
@@ -109,7 +109,10 @@ def path(option: str, text: str) -> str:
         raise UsageError(f"--{option} is empty: write a path")
     if "\0" in text:
         raise UsageError(f"--{option} has a null character: write a path")
-    return expand(text)
+    try:
+        return expand(text)
+    except InputError as problem:
+        raise UsageError(f"--{option}={problem}") from None
 
 
 def cluster_name(text: str) -> str:

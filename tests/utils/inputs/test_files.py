@@ -47,6 +47,14 @@ class TextTests(FileTestCase):
                 "keys, line 2, column 7: not UTF-8 (byte 0xeb); save the file as UTF-8",
             )
 
+    def test_an_error_in_a_file_with_a_byte_order_mark_has_its_place(self):
+        for encoding in ("utf-8", "utf-16-le", "utf-16-be"):
+            data = "\ufeffok\né = \ud800x".encode(encoding, "surrogatepass")
+            for step in (1, 100):
+                chunks = files.text_chunks(Trickle(data, step), "keys")
+                error = self.assertRaises(InputError, list, chunks)
+                self.assertIn(f"line 2, column 5: not {encoding[:6].upper()} (", str(error))
+
     def test_cut_character(self):
         """A file that ends within a character is refused."""
         for data in ("aé".encode()[:-1], "abc".encode("utf-16")[:-1]):
@@ -102,9 +110,10 @@ class HomeTests(FileTestCase):
         self.assertEqual(files.read_text("~/token"), "text")
         self.assertEqual(files.expand("a/~/b"), "a/~/b")
 
-    def test_folder_named_tilde(self):
-        """A folder that is named ~ is used only where it holds data."""
+    def test_a_path_is_refused_if_a_folder_named_tilde_holds_data_there(self):
         (self.folder / "~/empty").mkdir(parents=True)
         self.write(b"", "~/data/LOG")
-        self.assertEqual(files.expand("~/data"), "./~/data")
+        error = self.assertRaises(InputError, files.expand, "~/data")
+        self.assertIn(f"{self.folder}/home/data or {self.folder}/~/data", str(error))
+        self.assertEqual(files.expand("./~/data"), "./~/data")
         self.assertEqual(files.expand("~/empty"), str(self.folder / "home/empty"))

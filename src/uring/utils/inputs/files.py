@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import codecs
 import io
+import json
 import os
 import sys
 from collections.abc import Iterator
@@ -21,13 +22,6 @@ FILE_BYTES_MAX = 4 << 20
 SECRET_BYTES_MAX = 16 << 10
 BYTE_ORDER_MARK = "\ufeff"
 _CHUNK_BYTES = 64 << 10
-_MARKS = (
-    # UTF-32 must come first, because its little-endian byte order mark begins with that of UTF-16.
-    (codecs.BOM_UTF32_LE, "UTF-32-LE"),
-    (codecs.BOM_UTF32_BE, "UTF-32-BE"),
-    (codecs.BOM_UTF16_LE, "UTF-16-LE"),
-    (codecs.BOM_UTF16_BE, "UTF-16-BE"),
-)
 
 PathName: TypeAlias = str | os.PathLike[str]
 
@@ -67,20 +61,19 @@ def exists(path: PathName) -> bool:
 def expand(path: PathName) -> str:
     """Expand a leading ``~`` in ``path`` to the home directory.
 
-    Releases up to 0.2 did not expand ``~``, so they may have stored data in a directory that is
-    literally named ``~``.  If the unexpanded path holds data, it is returned as ``./~...``.
+    Raises InputError if ``path`` also names a folder with data below the current directory.  A node
+    that overlooked its data there would start empty.
     """
     name = os.fspath(path)
     # A path from a configuration file can contain non-ASCII characters even in an ASCII locale.
     # Encode them as UTF-8, so that the file can be opened.
     if sys.getfilesystemencoding() == "ascii":
         name = os.fsdecode(name.encode("utf-8", "surrogateescape"))
-    if not name.startswith("~"):
-        return name
-    try:
-        return os.path.join(os.curdir, name) if holds_data(name) else os.path.expanduser(name)
-    except ValueError:  # invalid path; opening it will report the cause
-        return name
+    expanded = os.path.expanduser(name)
+    if expanded != name and os.path.isdir(name) and holds_data(name):
+        cause = f"this can mean {expanded} or {os.path.abspath(name)}, which has data; write either"
+        raise InputError(name, f"{cause} path in full")
+    return expanded
 
 
 def holds_data(path: str) -> bool:
@@ -173,7 +166,7 @@ def pem_file(path: PathName) -> Iterator[str]:
 def _clean_pem(data: bytes) -> bytes:
     # PEM blocks are ASCII.  Comments between them may use any encoding, but are irrelevant, so
     # non-ASCII characters can be dropped.
-    lines = data.decode(_encoding(data), "ignore").encode("ascii", "ignore").splitlines()
+    lines = data.decode(json.detect_encoding(data), "ignore").encode("ascii", "ignore").splitlines()
     return b"".join(line.strip() + b"\n" for line in lines)
 
 
@@ -190,7 +183,7 @@ def text_chunks(stream: IO[bytes], name: str) -> Iterator[str]:
     data = b""
     while len(data) < len(codecs.BOM_UTF32) and (more := _read(stream, name, _CHUNK_BYTES)):
         data += more
-    encoding = _encoding(data)
+    encoding = json.detect_encoding(data)
     decoder = codecs.getincrementaldecoder(encoding)()
     line_ends = io.IncrementalNewlineDecoder(None, translate=True)
     line = 1
@@ -200,7 +193,7 @@ def text_chunks(stream: IO[bytes], name: str) -> Iterator[str]:
         try:
             text = decoder.decode(data, final=not data)
         except UnicodeDecodeError as error:
-            text = error.object[: error.start].decode(encoding)
+            text = error.object[: error.start].decode(error.encoding)
             wrong = error.object[error.start]
         text = line_ends.decode(text, final=not data or wrong is not None)
         if (line, column) == (1, 1):
@@ -209,7 +202,7 @@ def text_chunks(stream: IO[bytes], name: str) -> Iterator[str]:
             yield text
             line, column = place_after(text, line, column)
         if wrong is not None:
-            found = encoding.removesuffix("-LE").removesuffix("-BE")
+            found = encoding.upper().removesuffix("-SIG")
             cause = f"not {found} (byte 0x{wrong:02x}); save the file as UTF-8"
             raise InputError(name, cause, line, column)
         if not data:
@@ -229,18 +222,3 @@ def _read(stream: IO[bytes], name: str, size: int) -> bytes:
         return bytes(getattr(stream, "read1", stream.read)(size))
     except OSError as error:
         raise UnreadableError(name, error.strerror or str(error)) from None
-
-
-def _encoding(head: bytes) -> str:
-    """Detect a text's encoding from its first bytes."""
-    for mark, encoding in _MARKS:
-        if head.startswith(mark):
-            return encoding
-    # Without a byte order mark, detect UTF-16 by the position of the zero bytes.  This works
-    # because all of our file formats begin with two ASCII characters.
-    match [byte != 0 for byte in head[:4]]:
-        case [True, False, True, False]:
-            return "UTF-16-LE"
-        case [False, True, False, True]:
-            return "UTF-16-BE"
-    return "UTF-8"
