@@ -391,12 +391,14 @@ class LayeringTests(SynchronousTestCase):
         self.assertEqual(wrong, [])
 
     def test_one_json_library(self) -> None:
-        """JSON is the job of msgspec, apart from four modules that say why they cannot use it."""
+        """JSON is the job of msgspec, apart from these modules, which need what it lacks."""
         found = [module for module in self.modules if self.imported(module) & {"json", "orjson"}]
         allowed = [
+            "uring.cli.json_input",
             "uring.client.transport.json_text",
             "uring.client.witness.program",
             "uring.server.log_format",
+            "uring.utils.inputs.files",
             "uring.utils.inputs.repeated_names",
         ]
         self.assertEqual(found, allowed)

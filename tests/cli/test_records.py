@@ -78,13 +78,23 @@ class RecordTests(SynchronousTestCase):
             '{"key": "a", "value": "1}\n' + GOOD: "not valid JSON",
             '{"key": "é", "value": x}': "column 23: not valid JSON",
             '{"key": "a", "value": ': "it ends too early",
-            '{"key": ' + "[" * 100_000: "nested too deeply",
+            '{"key": ' + "[" * 100_000: "more than 1,000 values",
             "key,value": "expected a JSON object in { }, but found 'key,value'",
             "[" + GOOD.strip(): "expected a comma or ], but found the end of the file",
         }.items():
             message = self.refused(text)
             self.assertRegex(message, r"\Af, line 2\b.{0,150}\Z")
             self.assertIn(cause, message)
+
+    def test_an_object_may_be_cut_anywhere_between_two_reads(self):
+        text = b'{"a": [true, false, null, -1.5e+10, "\\ud83d\\ude42 and so on and so on"]}'
+        for step in range(1, len(text)):
+            [(_, found)] = json_input.read_objects(Trickle(text, step), "f")
+            self.assertEqual(found, json.loads(text))
+
+    def test_a_mistake_is_reported_although_many_objects_follow_in_its_line(self):
+        message = self.refused('{"key": "a" "value": "1"}' + GOOD.strip() * 1000)
+        self.assertIn("line 2, column 12: not valid JSON: expected ',' or '}'", message)
 
     def test_an_unknown_or_repeated_field_is_refused(self):
         for field, cause in (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from itertools import islice
@@ -31,17 +32,16 @@ DOCUMENT_VALUES_MAX = 1_000_000
 """The maximum number of values and names in a document.  Each takes up to 100 bytes of memory."""
 OBJECT_VALUES_MAX = 1000
 """The same for one object of a stream.  A valid one has fewer than 20."""
-_DEPTH_MAX = 32
 
-# Besides whitespace, match byte order marks, which occur in concatenated files, and the 0x1e
+# Besides whitespace, skip byte order marks, which occur in concatenated files, and the 0x1e
 # separator that "jq --seq" writes.
-_SPACE = re.compile("[\\s\ufeff\x1e]*")
-# These patterns match at most 1000 repetitions at a time, because the regex engine uses memory for
-# each repetition.
-_BETWEEN_BRACKETS = re.compile(r'(?:[^"{}\[\]]+|"[^"\\\n]*"){0,1000}')
-_WITHIN_STRING = re.compile(r'(?:[^"\\\n]+|\\.){0,1000}')
+_NOT_SPACE = re.compile("[^\\s\ufeff\x1e]")
 _VALUE = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[{\[]|[^\s"{}\[\],:]++')
 _MALFORMED = re.compile(r"JSON is malformed: (.*) \(byte (\d+)\)")
+_DECODER = json.JSONDecoder(parse_int=str)
+"""Only finds the end of an object.  Unlike msgspec, it would accept NaN and lone surrogates."""
+_TOKEN_CHARACTERS = 16
+"""More than any token has, apart from strings and numbers."""
 
 Place = tuple[int, int]
 """A position in a file, as (line, column)."""
@@ -63,23 +63,23 @@ def read_objects(stream: IO[bytes], name: str) -> Iterator[tuple[Place, dict[str
 
     On invalid input, yields all preceding objects before raising InputError.
     """
-    scanner = _Scanner(files.text_chunks(stream, name), name)
-    while first := scanner.peek():
+    reader = _Reader(files.text_chunks(stream, name), name)
+    while first := reader.peek():
         if first != "[":
-            yield scanner.take_object()
+            yield reader.take_object()
             continue
-        scanner.skip()
-        while scanner.peek() != "]":
-            yield scanner.take_object()
-            if scanner.peek() == ",":
-                scanner.skip()
-            elif scanner.peek() != "]":
-                raise scanner.unexpected("a comma or ]")
-        scanner.skip()
+        reader.skip()
+        while reader.peek() != "]":
+            yield reader.take_object()
+            if reader.peek() == ",":
+                reader.skip()
+            elif reader.peek() != "]":
+                raise reader.unexpected("a comma or ]")
+        reader.skip()
 
 
-class _Scanner:
-    """Finds where each object ends, so that msgspec can decode the objects one at a time."""
+class _Reader:
+    """Buffers as much of a stream as its next object needs."""
 
     def __init__(self, chunks: Iterator[str], name: str) -> None:
         self._chunks = chunks
@@ -92,10 +92,12 @@ class _Scanner:
 
     def peek(self) -> str:
         """Skip whitespace and return the next character, or "" at the end of the file."""
-        while True:
-            self._consume(_end(_SPACE, self._text, self._start))
-            if self._start < len(self._text) or not self._read_more():
-                return self._text[self._start : self._start + 1]
+        while not (found := _NOT_SPACE.search(self._text, self._start)):
+            self._consume(len(self._text))
+            if not self._read_more():
+                return ""
+        self._consume(found.start())
+        return found[0]
 
     def skip(self) -> None:
         self._consume(self._start + 1)
@@ -109,64 +111,31 @@ class _Scanner:
         if self.peek() != "{":
             raise self.unexpected("a JSON object in { }")
         place = self._place
-        length = self._length_of_object()
-        text = self._consume(self._start + length)
+        text = self._consume(self._end_of_object())
         return place, _decode(text, self._name, place, OBJECT_VALUES_MAX)
 
-    def _length_of_object(self) -> int:
-        """Return the number of characters in the next object, including its closing bracket.
-
-        If there is an obvious syntax error, return the length up to that error.
-        """
-        length = 1
-        depth = 1
-        values = 1  # a lower bound, because the patterns skip some
-        is_in_string = False
-        while 0 < depth <= _DEPTH_MAX:
-            pattern = _WITHIN_STRING if is_in_string else _BETWEEN_BRACKETS
-            end = _end(pattern, self._text, self._start + length)
-            length = end - self._start
-            following = self._text[end : end + 2]
-            if length > OBJECT_CHARACTERS_MAX:
-                limit = format_size(OBJECT_CHARACTERS_MAX)
-                raise self._too_large(f"the object is larger than {limit}")
-            if values > OBJECT_VALUES_MAX:
-                raise self._too_large(_too_many(OBJECT_VALUES_MAX))
-            if following in ("", "\\"):
-                if not self._read_more():
-                    break
-            elif following[0] == '"':
-                length += 1
-                is_in_string = not is_in_string
-                values += is_in_string
-            elif is_in_string:
-                if following[0] == "\n" or following == "\\\n":
-                    return length + len(following)
-            elif following[0] in "{[":
-                length += 1
-                depth += 1
-                values += 1
-            elif following[0] in "}]":
-                length += 1
-                depth -= 1
-        if depth > _DEPTH_MAX:
-            raise InputError(self._name, "the object is nested too deeply", *self._place)
-        return length
-
-    def _too_large(self, cause: str) -> InputError:
-        # A missing bracket also makes an object look too large, so check for a syntax error first.
-        try:
-            msgspec.json.decode(self._text[self._start :], type=msgspec.Raw)
-        except msgspec.DecodeError as problem:
-            if _MALFORMED.match(str(problem)):
-                return _error(problem, self._text[self._start :], self._name, self._place)
-        return InputError(self._name, cause, *self._place)
+    def _end_of_object(self) -> int:
+        """Return the index after the next object, or after enough of it to report its mistake."""
+        while True:
+            try:
+                return _DECODER.raw_decode(self._text, self._start)[1]
+            except RecursionError:
+                return len(self._text)
+            except json.JSONDecodeError as problem:
+                end = problem.pos + _TOKEN_CHARACTERS
+                is_cut = end > len(self._text) or problem.msg.startswith("Unterminated")
+            if not is_cut or _has_more_values(self._text[self._start : end], OBJECT_VALUES_MAX):
+                return end
+            if len(self._text) - self._start > OBJECT_CHARACTERS_MAX:
+                cause = f"the object is larger than {format_size(OBJECT_CHARACTERS_MAX)}"
+                raise InputError(self._name, cause, *self._place)
+            if not self._read_more():
+                return len(self._text)
 
     def _consume(self, end: int) -> str:
         text = self._text[self._start : end]
         self._start = end
-        if text:
-            self._place = files.place_after(text, *self._place)
+        self._place = files.place_after(text, *self._place)
         return text
 
     def _read_more(self) -> bool:
@@ -176,18 +145,14 @@ class _Scanner:
         return bool(chunk)
 
 
-def _end(pattern: re.Pattern[str], text: str, start: int) -> int:
-    found = pattern.match(text, start)
-    return start if found is None else found.end()
-
-
-def _too_many(values_max: int) -> str:
-    return f"the JSON has more than {values_max:,} values and names; split it"
+def _has_more_values(text: str, limit: int) -> bool:
+    return len(text) > limit and any(islice(_VALUE.finditer(text), limit, None))
 
 
 def _decode(text: str, name: str, place: Place, values_max: int) -> Any:
-    if len(text) > values_max and any(islice(_VALUE.finditer(text), values_max, None)):
-        raise InputError(name, _too_many(values_max), place[0])
+    if _has_more_values(text, values_max):
+        cause = f"the JSON has more than {values_max:,} values and names; split it"
+        raise InputError(name, cause, place[0])
     try:
         found = msgspec.json.decode(text)
         require_unique_names(text)
