@@ -117,7 +117,7 @@ class TextTests(SynchronousTestCase):
     def test_controls_are_escaped(self) -> None:
         """Line feeds, escapes, and reversed reading in a field cannot disturb a line."""
         text = written(False, "key {key}", key="a\r\nforged \x1b[2J\u202e\x85\ud800")
-        self.assertTrue(text.endswith("key a\\x0d\\x0aforged \\x1b[2J\\u202e\\x85\\ud800\n"), text)
+        self.assertTrue(text.endswith("key a\\r\\nforged \\x1b[2J\\u202e\\x85\\ud800\n"), text)
 
     def test_traceback_is_indented(self) -> None:
         """Each line of a traceback is indented, so that none passes for an event."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import math
-import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any
@@ -22,6 +21,7 @@ from twisted.logger import (
 from twisted.python import log as legacy_log
 from twisted.python.failure import Failure
 
+from uring.utils.inputs.escaping import one_line
 from uring.utils.reactor.log_files import file_observer, is_terminal
 
 _OWN = ("time", "level", "system", "message", "traceback")
@@ -31,22 +31,6 @@ _LEGACY = frozenset(
 _DEPTH_MAX = 6
 """The maximum nesting depth of a field in a JSON log line.  Deeper values are converted
 to strings."""
-
-# Matches C0 and C1 control characters, DEL, line and paragraph separators, bidirectional control
-# characters, and surrogates.
-_CONTROL = re.compile(
-    "[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
-)
-
-
-def escape(text: str) -> str:
-    """Return ``text`` with control characters escaped as \\xNN or \\uNNNN."""
-
-    def escaped(found: re.Match[str]) -> str:
-        code = ord(found[0])
-        return f"\\x{code:02x}" if code < 0x100 else f"\\u{code:04x}"
-
-    return _CONTROL.sub(escaped, text)
 
 
 def _json_safe(value: Any, depth: int = 0) -> Any:
@@ -102,10 +86,11 @@ def json_line(event: LogEvent) -> str:
 def text_line(event: LogEvent) -> str:
     """Return ``event`` as one line of text, followed by an indented traceback."""
     entry = _entry(event)
-    system = escape(entry["system"])
-    message = escape(entry["message"])
+    system = one_line(entry["system"])
+    message = one_line(entry["message"])
     line = f"{entry['time']} [{system}#{entry['level']}] {message}\n"
-    return line + "".join(f"\t{escape(part)}\n" for part in entry.get("traceback", "").splitlines())
+    traceback = entry.get("traceback", "").splitlines()
+    return line + "".join(f"\t{one_line(part)}\n" for part in traceback)
 
 
 def install(json: bool | None, beginner: LogBeginner = globalLogBeginner) -> None:
