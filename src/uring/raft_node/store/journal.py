@@ -98,7 +98,7 @@ class JournalFile:
 
     def is_at(self, path: Path) -> bool:
         """Return whether ``path`` leads to the file that is open."""
-        return os.path.samestat(os.stat(path), os.fstat(self._descriptor))
+        return os.path.samefile(path, self._descriptor)
 
     def fileno(self) -> int:
         return self._descriptor

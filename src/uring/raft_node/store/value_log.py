@@ -94,7 +94,7 @@ class ValueFile:
 
     def is_in_place(self) -> bool:
         """Return whether the path still leads to the file that is open."""
-        return os.path.samestat(os.stat(self.path), os.fstat(self._descriptor))
+        return os.path.samefile(self.path, self._descriptor)
 
     def append(self, data: bytes) -> None:
         end = self.size + len(data)

@@ -9,11 +9,7 @@ from __future__ import annotations
 import codecs
 
 from autobahn.websocket import protocol
-
-try:
-    from websockets.speedups import apply_mask
-except ImportError:
-    from websockets.utils import apply_mask
+from websockets.frames import apply_mask  # type: ignore[attr-defined]
 
 __all__ = ["Masker", "Utf8Validator", "apply_mask", "install"]
 
