@@ -20,7 +20,6 @@ from tests.selection import slow
 from tests.server.printed_commands import OnlyNodeTestCase
 from tests.support.waiting import WAIT_SECONDS, until
 from uring.cli.doctor.local_node import LocalNode
-from uring.core.diagnosis.procfs import Machine
 from uring.raft_node.backup.backup_file import read_manifest
 from uring.raft_node.store import state as state_module
 from uring.raft_node.store.directory import open_directory
@@ -226,7 +225,7 @@ class NodeTests(OnlyNodeTestCase):
         node, _ = await self.start_and_copy()
         self.swap()
         await self.failures.get()
-        local = LocalNode(node.settings, Machine())
+        local = LocalNode(node.settings)
         self.assertIn("uring recover", str(next(local.refusals()).next))
 
     async def test_an_immediate_stop_leaves_only_the_marker_in_the_new_files(self):

@@ -17,8 +17,9 @@ from tests.platforms.features import needs_procfs
 from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.python_process import run
-from uring.core.diagnosis.procfs import Machine, Process
+from uring.core.diagnosis.processes import Process
 from uring.raft_node.store.directory import open_directory
+from uring.server import startup_checks
 from uring.server.plugin import Options
 from uring.server.startup_checks import backup_problem, problems
 
@@ -129,7 +130,7 @@ class ProblemsTests(SynchronousTestCase):
             taken.listen()
             self.assertEqual(self.problems(), [])
             other = Process(2, "something else")
-            with patch.object(Machine, "listener", lambda *where: other):
+            with patch.object(startup_checks, "find_listener", lambda *where: other):
                 self.assertEqual(len(self.problems()), 2)
 
 

@@ -18,7 +18,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 from uring.client.witness.program import open_pidfd, signal_pidfd
 
@@ -26,7 +25,7 @@ POLL_SECONDS = 0.01
 
 
 class ProcessTree:
-    """A set of processes and their descendants.  Descendants can only be found on Linux.
+    """A set of processes and their descendants.
 
     The processes are tracked individually, because the command cannot have its own process group.
     It must stay in the terminal's foreground group to read input and receive Ctrl-C.
@@ -106,19 +105,12 @@ class ProcessTree:
 
 
 def children(pid: int) -> list[int]:
-    found: list[int] = []
-    if sys.platform != "linux":
-        with suppress(OSError):
-            listing = subprocess.run(
-                ["/usr/bin/pgrep", "-P", str(pid)], capture_output=True, check=False
-            )
-            found += map(int, listing.stdout.split())
-        return found
-    with suppress(OSError):  # the process has exited
-        for file in Path(f"/proc/{pid}/task").glob("*/children"):
-            with suppress(OSError):  # the thread has exited
-                found += map(int, file.read_text().split())
-    return found
+    import psutil  # slow to import, and most commands exit without a search for their children
+
+    try:
+        return [child.pid for child in psutil.Process(pid).children()]
+    except psutil.Error, OSError:  # the process has exited, or is invisible
+        return []
 
 
 @contextmanager

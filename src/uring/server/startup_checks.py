@@ -18,7 +18,7 @@ from twisted.internet.protocol import Factory
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from uring.core.diagnosis.procfs import Machine, Process
+from uring.core.diagnosis.processes import Process, find_listener, lock_holder
 from uring.raft_node.backup import hung_disk
 from uring.raft_node.backup.directory import Archive, ArchiveError
 from uring.raft_node.members.cluster_version import VERSION, require_support
@@ -192,7 +192,6 @@ class _Checks:
     reactor: Any
     warn: Callable[[str], object]
     problems: list[str] = field(factory=list, init=False)
-    _machine: Machine = field(factory=Machine, init=False)
     _running: Process | None = field(default=None, init=False)
     """The process of a node that is already running with these settings, if any."""
 
@@ -220,7 +219,7 @@ class _Checks:
 
         If there is no data yet, check that a temporary data directory can be created instead.
         """
-        holder = self._machine.lock_holder(path / LOCK)
+        holder = lock_holder(path / LOCK)
         if holder is not None and self._listens(holder, self.settings.endpoint):
             self._running = holder
         elif has_format_1(path):
@@ -265,5 +264,5 @@ class _Checks:
         address = listening(endpoint)
         if address is None:
             return True
-        found = self._machine.listener(*address)
+        found = find_listener(*address)
         return found is not None and found.pid in (0, process.pid)

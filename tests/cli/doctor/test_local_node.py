@@ -8,27 +8,26 @@ import shutil
 import socket
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
+import psutil
 from attrs import evolve
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.core.diagnosis.results import answer, dead, gone, line, silent
-from tests.platforms.features import needs_procfs
+from tests.platforms.features import HAS_PROCFS, needs_procfs
 from uring.cli.commands.doctor import doctor
 from uring.cli.doctor import local_node as module
 from uring.cli.doctor.local_node import LocalNode, endpoints, parse_command
 from uring.core.diagnosis.cluster_view import ClusterView
 from uring.core.diagnosis.findings import Finding, Kind
-from uring.core.diagnosis.procfs import Machine, Process, is_here
+from uring.core.diagnosis.processes import find_listener, is_here, lock_holder
 from uring.raft_node.peers.address import listening
 from uring.raft_node.store.directory import JOURNAL, LOCK
 
 
 class ProcessTests(SynchronousTestCase):
-    def setUp(self) -> None:
-        self.machine = Machine()
-
     @needs_procfs
     def test_listener(self) -> None:
         """The process that listens at a port is found, also if it listens at all addresses."""
@@ -36,33 +35,46 @@ class ProcessTests(SynchronousTestCase):
             with socket.socket() as listening_one:
                 listening_one.bind((host, 0))
                 port = listening_one.getsockname()[1]
-                self.assertIsNone(self.machine.listener("127.0.0.1", port))
+                self.assertIsNone(find_listener("127.0.0.1", port))
                 listening_one.listen()
-                found = self.machine.listener("127.0.0.1", port)
+                found = find_listener("127.0.0.1", port)
                 assert found is not None
                 self.assertEqual(found.pid, os.getpid())
                 self.assertIn("process", found.name)
-            self.assertIsNone(self.machine.listener("127.0.0.1", port))
+            self.assertIsNone(find_listener("127.0.0.1", port))
 
     @needs_procfs
     def test_lock(self) -> None:
         """The process that holds a lock is found."""
         path = Path(self.mktemp())
-        self.assertIsNone(self.machine.lock_holder(path))
+        self.assertIsNone(lock_holder(path))
         with path.open("ab") as file:
-            self.assertIsNone(self.machine.lock_holder(path))
+            self.assertIsNone(lock_holder(path))
             fcntl.flock(file, fcntl.LOCK_EX)
-            found = self.machine.lock_holder(path)
+            found = lock_holder(path)
             assert found is not None
             self.assertEqual(found.pid, os.getpid())
 
-    def test_others(self) -> None:
-        """A process that is gone, or that cannot be seen, is no error."""
-        self.assertIsNone(self.machine.process(2**30))
-        empty = Machine(Path(self.mktemp()))
-        self.assertIsNone(empty.listener("127.0.0.1", 80))
-        self.assertIn("user 7", Process(0, uid=7).name)
-        self.assertTrue(Process(1, "x", "T").is_stopped)
+    @needs_procfs
+    def test_a_suspended_process_is_called_stopped(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            port = server.getsockname()[1]
+            child = psutil.Popen(["sleep", "60"], pass_fds=[server.fileno()])
+        self.addCleanup(child.wait)
+        self.addCleanup(child.kill)
+        child.suspend()
+        os.waitpid(child.pid, os.WUNTRACED)
+        self.assertEqual(
+            find_listener("127.0.0.1", port).name, f"process {child.pid} (sleep 60, stopped)"
+        )
+
+    def test_a_listener_that_cannot_be_inspected_is_no_error(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            self.patch(psutil, "Process", Mock(side_effect=psutil.AccessDenied))
+            if HAS_PROCFS:
+                self.assertIn("another user", find_listener(*server.getsockname()).name)
+            self.patch(psutil, "net_connections", Mock(side_effect=psutil.AccessDenied))
+            self.assertIsNone(find_listener(*server.getsockname()))
 
     def test_here(self) -> None:
         """Addresses of this machine are recognised."""
@@ -111,7 +123,7 @@ class LocalTests(SynchronousTestCase):
         settings = parse_command(
             ["-e", self.address, "-i", "3", "-d", str(self.path), *words.split()]
         )
-        local = LocalNode(settings, Machine())
+        local = LocalNode(settings)
         return [each.kind for each in local.examine(ClusterView(list(results)), before)]
 
     def test_data_readable_by_others(self) -> None:

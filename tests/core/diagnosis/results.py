@@ -10,7 +10,7 @@ from attrs import evolve
 from uring.core.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult
 from uring.core.diagnosis.diagnose import diagnose
 from uring.core.diagnosis.findings import Finding
-from uring.core.diagnosis.procfs import Process
+from uring.core.diagnosis.processes import Process
 
 GIB = 2**30
 ONE, TWO = "a" * 32, "b" * 32

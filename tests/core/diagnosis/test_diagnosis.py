@@ -27,7 +27,7 @@ from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.core.diagnosis.diagnose import HERE
 from uring.core.diagnosis.disks import is_nearly_full
 from uring.core.diagnosis.findings import Finding, Kind, ordered
-from uring.core.diagnosis.procfs import Process
+from uring.core.diagnosis.processes import Process
 from uring.core.engine.metrics import BackupStatus
 
 
@@ -82,7 +82,7 @@ class QuorumTests(SynchronousTestCase):
     def test_stopped(self) -> None:
         """The advice for a stopped process of this machine is to continue it."""
         survivor = without_leader(answer(1, line(1, age=0.0), gone(2), gone(3)))
-        stopped = {address(2): Process(42, "twistd -n uring", "T")}
+        stopped = {address(2): Process(42, "twistd -n uring", is_stopped=True)}
         (found,) = findings((survivor, silent(2), dead(3)), processes=stopped)
         self.assertIn("kill -CONT 42", found.next)
 
@@ -352,7 +352,7 @@ class AddressTests(SynchronousTestCase):
 
     def test_port_taken(self) -> None:
         """Another program answers, or accepts connections and sends nothing."""
-        process = Process(42, "nc -l 8080", "S")
+        process = Process(42, "nc -l 8080")
         garbled = ProbeResult(address(3), True, Outcome.FOREIGN, "404")
         hung = ProbeResult(address(3), True, Outcome.SILENT, "no answer in time")
         for seen in (garbled, hung):

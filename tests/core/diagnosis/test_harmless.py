@@ -24,10 +24,10 @@ from tests.core.diagnosis.results import (
 from tests.support.properties import examples
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.core.diagnosis.findings import Finding
-from uring.core.diagnosis.procfs import Process
+from uring.core.diagnosis.processes import Process
 
 ELSEWHERE = "10.0.0.99:8080"
-PROXY = Process(42, "docker-proxy -host-port 8080", "S")
+PROXY = Process(42, "docker-proxy -host-port 8080")
 HEALTHY = ("well", "slow", "unreachable", "behind a proxy", "with an impostor", "with a namesake")
 """Members that have their data, whether they are seen at the moment or not."""
 STATES = (*HEALTHY, "stopped", "wiped")

@@ -17,6 +17,7 @@ import socket
 import subprocess
 import sys
 import time
+import traceback
 from functools import wraps
 
 FOLDER = os.path.dirname(os.path.abspath(__file__))
@@ -66,6 +67,9 @@ class System(type(sys)):
 
 def refuse_procfs(path):
     if isinstance(path, str | os.PathLike) and f"{path}/".startswith("/proc/"):
+        callers = (frame.f_globals.get("__package__") for frame, _ in traceback.walk_stack(None))
+        if "psutil" in callers:  # it was built for Linux, and has other ways on macOS
+            return
         raise OSError(errno.ENOENT, "No such file or directory", path)
 
 

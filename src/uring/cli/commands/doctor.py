@@ -18,7 +18,6 @@ from uring.cli.with_client import with_settings
 from uring.core.diagnosis.cluster_view import ClusterView
 from uring.core.diagnosis.diagnose import diagnose
 from uring.core.diagnosis.findings import Finding, ordered
-from uring.core.diagnosis.procfs import Machine
 from uring.utils.inputs.addresses import PLAIN, with_scheme
 
 AGAIN_SECONDS = 1.5
@@ -73,7 +72,7 @@ def doctor(
         show_diagnosis(settings, ClusterView([]), refusals)
         raise Stop(exit_codes.FINDINGS) from None
     named += [_reach(settings, each) for each in endpoints(node)] if node is not None else []
-    view, findings = examine(settings, named, None if node is None else LocalNode(node, Machine()))
+    view, findings = examine(settings, named, None if node is None else LocalNode(node))
     if not (settings.endpoints or node or view.clusters):
         # "uring up" keeps the node's port open until its command has stopped.
         findings = list(refusals_of_service()) or findings
@@ -97,8 +96,7 @@ def examine(
 ) -> tuple[ClusterView, list[Finding]]:
     """Probe the addresses in ``named``, and return the clusters' state and the problems found."""
     results = probe_all(settings, dict.fromkeys(named), DEPTH_MAX)
-    machine = Machine() if local is None else local.machine
-    view = ClusterView(results, process=lambda address: listener_of(machine, address))
+    view = ClusterView(results, process=listener_of)
     for _ in range(PROBES_MAX - 1):
         if is_clear(view):
             break

@@ -33,7 +33,7 @@ from uring.core.diagnosis.findings import (
     replace_member,
     start_again,
 )
-from uring.core.diagnosis.procfs import Machine, Process, is_here
+from uring.core.diagnosis.processes import Process, find_listener, is_here, lock_holder
 from uring.raft_node.monitoring.disk_probe import measure
 from uring.raft_node.peers.address import advertised, format_address, listening, parse
 from uring.raft_node.store.directory import LOCK, has_data
@@ -82,16 +82,15 @@ def endpoints(settings: Settings) -> list[str]:
     return found + [scheme + peer for peer in settings.peers if is_address(peer)]
 
 
-def listener_of(machine: Machine, address: str) -> Process | None:
+def listener_of(address: str) -> Process | None:
     """Return the process that is listening on ``address``, if the address is on this machine."""
     host, port = parse(address) if is_address(address) else ("", 0)
-    return machine.listener(host, port) if host and is_here(host) else None
+    return find_listener(host, port) if host and is_here(host) else None
 
 
 @define
 class LocalNode:
     settings: Settings
-    machine: Machine
 
     @property
     def path(self) -> Path:
@@ -110,7 +109,7 @@ class LocalNode:
     @property
     def process(self) -> Process | None:
         """The process that has the data directory open."""
-        return self.machine.lock_holder(self.path / LOCK)
+        return lock_holder(self.path / LOCK)
 
     def examine(self, view: ClusterView, others: Sequence[Finding]) -> list[Finding]:
         """Check the local node, and merge its findings with the cluster's findings, ``others``.
@@ -219,7 +218,7 @@ class LocalNode:
 
     def _port_taken(self, view: ClusterView, host: str, port: int) -> Iterator[Finding]:
         """Report the process that is using a port, unless it is the node itself."""
-        listener = self.machine.listener(host, port)
+        listener = find_listener(host, port)
         process = self.process
         address = format_address(host, port)
         there = view.at(address)

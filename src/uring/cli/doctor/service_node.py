@@ -19,7 +19,6 @@ from uring.client.local_cluster import (
 )
 from uring.core.diagnosis.cluster_view import ClusterView, MemberView
 from uring.core.diagnosis.findings import Finding, Kind
-from uring.core.diagnosis.procfs import Machine
 from uring.raft_node.store.directory import has_data
 from uring.server.data_replacement import backup_dir_on_record
 
@@ -34,7 +33,7 @@ def refusals_of_service() -> Iterator[Finding]:
             # A service's node has no fixed port, and any address will do for its restore.
             settings = parse_command([f"--endpoint={HOST}:{PORTS[0]}", f"--data-dir={data}"])
             settings = evolve(settings, backup_dir=backup_dir_on_record(data))
-            for each in LocalNode(settings, Machine()).refusals() if has_data(data) else ():
+            for each in LocalNode(settings).refusals() if has_data(data) else ():
                 yield evolve(each, subject=f"the service's node in {folder}")
 
 

@@ -6,22 +6,18 @@ On failure, the functions raise OSError, or ValueError with a message for the us
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import stat
-import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import mkdtemp
 
-import msgspec
+import tomlkit
+from tomlkit.exceptions import TOMLKitError
 
 from uring.utils.inputs.files import InputError, read_text
 from uring.utils.system.durable_files import replace_file, write_new_file
-
-_STRING = r'"[^"\n]*"' r"|'[^'\n]*'"
-_LIST = rf"\[(?:{_STRING}|#.*\n|[\s,])*\]"
 
 
 def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
@@ -78,21 +74,9 @@ def rewrite_file(file: Path, content: bytes) -> None:
 
 def set_options(file: Path, options: Mapping[str, str | list[str]]) -> None:
     """Set top-level keys in a TOML file, preserving its other lines and comments."""
-    text = read_text(file)
     try:
-        expected = tomllib.loads(text) | dict(options)
-        for key, value in options.items():
-            line = f"{key} = {msgspec.json.format(msgspec.json.encode(value), indent=0).decode()}"
-            old = re.search(rf"(?m)^[ \t]*{re.escape(key)}\s*=\s*({_STRING}|{_LIST})", text)
-            if old:
-                text = text[: old.start()] + line + text[old.end() :]
-            else:  # Insert at the top, because a key added at the end could land inside a table.
-                top = re.match(r"(?:#.*\n)*", text)
-                assert top is not None
-                text = f"{top[0]}{line}\n{text[top.end() :]}"
-        is_right = tomllib.loads(text) == expected
-    except tomllib.TOMLDecodeError:
-        is_right = False
-    if not is_right:
-        raise InputError(str(file), f"cannot set {' and '.join(options)} in this file")
-    rewrite_file(file, text.encode())
+        document = tomlkit.parse(read_text(file))
+    except TOMLKitError as error:
+        raise InputError(str(file), f"not valid TOML: {error}") from None
+    document.update(options)
+    rewrite_file(file, document.as_string().encode())

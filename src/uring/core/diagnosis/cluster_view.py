@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 from attrs import define, field, frozen
 
-from uring.core.diagnosis.procfs import Process
+from uring.core.diagnosis.processes import Process
 from uring.core.recipes.problems import ProcessProblems
 from uring.utils.inputs.addresses import PLAIN, SECURE, with_scheme
 
