@@ -103,3 +103,51 @@ class FairShare:
         finally:  # keep serving the other clients even if one callback raises
             if self._new or self._waiting:
                 self._schedule()
+
+
+class TurnTaking:
+    """A mixin for a protocol that parses its input only during its time slices."""
+
+    connected: int
+    turns: FairShare
+    _unread: bytes | bytearray = b""
+    """Received data that hasn't been parsed yet."""
+    _is_queued = False
+    """Whether parsing is postponed while other clients are served."""
+
+    def _parse(self, data: bytes) -> bytes:
+        """Handle ``data`` until the time slice is over, and return the rest for the next one."""
+        raise NotImplementedError
+
+    def _regulate(self) -> None:
+        """Pause or resume reading, because ``_is_queued`` has changed."""
+        raise NotImplementedError
+
+    def _take_turn(self, data: bytes) -> None:
+        if self._is_queued:
+            self._unread += data
+        elif not self.turns.enter():
+            self._queue(data, is_new=True)
+        else:
+            try:
+                rest = self._parse(data)
+            finally:
+                self.turns.leave()
+            if rest and self.connected:
+                self._queue(rest)
+
+    def _queue(self, data: bytes, is_new: bool = False) -> None:
+        self._unread = bytearray(data)
+        self._is_queued = True
+        self._regulate()
+        self.turns.later(self._have_turn, is_new)
+
+    def _have_turn(self) -> None:
+        self._is_queued = False
+        if self.connected:
+            self._continue_parsing()
+
+    def _continue_parsing(self) -> None:
+        data, self._unread = bytes(self._unread), b""
+        self._regulate()
+        self._take_turn(data)

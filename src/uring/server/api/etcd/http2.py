@@ -22,6 +22,7 @@ from uring.request_handlers.client_limits import Limits
 from uring.server.api.etcd.http2_headers import HeaderDecoder, Headers
 from uring.server.api.etcd.http2_stream import Stream, StreamConnection
 from uring.server.api.site import UringSite
+from uring.utils.reactor.fair_share import TurnTaking
 from uring.utils.reactor.sockets import write_now
 
 TURN_BYTES = 4 << 20
@@ -41,7 +42,7 @@ reduces the number of pings."""
 
 
 @implementer(IPushProducer)
-class Http2Protocol(Protocol):
+class Http2Protocol(TurnTaking, Protocol):
     """One client's HTTP/2 connection.  ``StreamConnection`` documents its public attributes."""
 
     transport: Any
@@ -52,6 +53,7 @@ class Http2Protocol(Protocol):
         make_stream: Callable[[StreamConnection, int, Headers], Stream],
     ) -> None:
         self.site = site
+        self.turns = site.turns
         self.limits: Limits = site.limits
         self.is_paused = False
         self.window = 65_535
@@ -66,9 +68,8 @@ class Http2Protocol(Protocol):
         self._streams: dict[int, Stream] = {}
         self._last = 0
         """The highest stream ID that the client has opened."""
-        self._buffer = b""
-        self._is_queued = False
-        """Whether parsing is postponed while other clients are served."""
+        self._partial = b""
+        """The beginning of a frame."""
         self._is_greeted = False
         self._is_closing = False
         self._out: list[bytes] = []
@@ -213,52 +214,23 @@ class Http2Protocol(Protocol):
     def dataReceived(self, data: bytes) -> None:
         self._heard = self.site.now
         self._is_pinged = False
-        self._buffer += data
         self.reads += 1
-        if not self._is_queued:
-            self._handle(True)
+        self._take_turn(data)
 
-    def _handle(self, is_new: bool) -> None:
-        """Process received frames until this client's time slice is used up."""
-        turns = self.site.turns
-        if self._is_closing:
-            self._buffer = b""
-            return
-        if not turns.enter():
-            self._queue(is_new)
-            return
+    def _parse(self, data: bytes) -> bytes:
+        data, self._partial = self._partial + data, b""
         try:
-            is_over = self._parse()
+            return b"" if self._is_closing else self._parse_frames(data)
         except Http2Error as error:
-            is_over = False
             self._close(error.code, str(error))
-        finally:
-            turns.leave()
-        if is_over:
-            self._queue(False)
+            return b""
 
-    def _queue(self, is_new: bool) -> None:
-        self._is_queued = True
-        self._regulate()
-        self.site.turns.later(self._have_turn, is_new)
-
-    def _have_turn(self) -> None:
-        self._is_queued = False
-        if self.connected:
-            self._regulate()
-            self._handle(False)
-
-    def _parse(self) -> bool:
-        """Process the complete frames in the buffer.
-
-        Return True if the time slice ended before all data was processed.
-        """
-        data = self._buffer
+    def _parse_frames(self, data: bytes) -> bytes:
         position = 0
-        turns = self.site.turns
         if not self._is_greeted:
             if len(data) < len(h2.PREFACE):
-                return False
+                self._partial = data
+                return b""
             if not data.startswith(h2.PREFACE):
                 raise Http2Error(Reason.PROTOCOL_ERROR, "this is not HTTP/2")
             self._is_greeted = True
@@ -280,13 +252,12 @@ class Http2Protocol(Protocol):
                     self._check_continuation(kind, number, self._headers[0])
                 if kind in handlers:  # Unknown frame types are extensions, and are ignored.
                     handlers[kind](self, flags, number, data[start:position])
-                if position < received and turns.is_over:
-                    return True
+                if position < received and self.turns.is_over:
+                    return data[position:]
         except struct.error, IndexError:
             raise Http2Error(Reason.FRAME_SIZE_ERROR, "the frame has a wrong size") from None
-        finally:
-            self._buffer = data[position:]
-        return False
+        self._partial = data[position:]
+        return b""
 
     def _check_continuation(self, kind: int, number: int, expected: int) -> None:
         if kind != Kind.CONTINUATION or number != expected:

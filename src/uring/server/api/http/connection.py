@@ -17,6 +17,7 @@ from uring.request_handlers.encoding import replies
 from uring.request_handlers.encoding.replies import Response
 from uring.server.api.http.fast_parser import PlainParser
 from uring.server.api.http.request import UringRequest, is_ours
+from uring.utils.reactor.fair_share import TurnTaking
 from uring.utils.reactor.http_channel import ExtensibleChannel
 from uring.utils.reactor.sockets import unsent_bytes, write_now
 
@@ -36,7 +37,7 @@ _HEAD_TOO_LARGE = (
 )
 
 
-class UringChannel(ExtensibleChannel):
+class UringChannel(TurnTaking, ExtensibleChannel):
     """An HTTP channel with a fast path, and timeouts for receiving headers and bodies."""
 
     totalHeadersSize = MAX_LENGTH = HEAD_BYTES_MAX
@@ -57,16 +58,13 @@ class UringChannel(ExtensibleChannel):
     _serving = False
     """Whether :meth:`_serve_plain` is running.  The flag prevents reentrant parsing when a response
     is sent synchronously."""
-    _queued = False
-    """Whether parsing is postponed because clients have used up this reactor iteration's time."""
-    _unread: bytes | bytearray = b""
-    """Received data that hasn't been parsed yet.  Data waits here while the previous request is in
-    progress, while parsing is postponed, or until the request is complete."""
     _needed = 0
-    """The length that ``_unread`` must reach to contain the complete next request."""
+    """The length that ``_unread`` must reach to contain the complete next request.  Data also
+    waits there while the previous request is in progress."""
 
     def connectionMade(self) -> None:
         super().connectionMade()
+        self.turns = self.site.turns
         limits = self.site.limits
         self._parser = PlainParser(limits.uri_bytes, limits.body_bytes)
         self.authenticators = self.site.authenticators.for_connection(self.transport)
@@ -105,8 +103,8 @@ class UringChannel(ExtensibleChannel):
             return
         if self._unread:
             self._unread += data
-            if self._asking or self.is_transport_full or self._queued:
-                self._read_little()
+            if self._asking or self.is_transport_full or self._is_queued:
+                self._regulate()
                 return
             if len(self._unread) < self._needed:
                 return
@@ -114,42 +112,23 @@ class UringChannel(ExtensibleChannel):
             self._unread = b""
         elif self._asking:
             self._unread = bytearray(data)
-            self._read_little()
+            self._regulate()
             return
         # If twisted.web is handling a request, let it buffer the data until that request is
         # finished.
         if self.is_handling_request:
             super().dataReceived(data)
-            return
-        turns = self.site.turns
-        if not turns.enter():
-            self._queue(data, True)
-            return
-        try:
-            self._parse(data)
-        finally:
-            turns.leave()
+        else:
+            self._take_turn(data)
 
-    def _queue(self, data: bytes, is_new: bool) -> None:
-        """Buffer ``data``, and parse it later, after other clients have been served."""
-        self._unread = bytearray(data)
-        self._queued = True
-        self._read_little()
-        self.site.turns.later(self._have_turn, is_new)
-
-    def _have_turn(self) -> None:
-        self._queued = False
-        if self.connected and self._unread and not self._asking:
-            self._continue()
-
-    def _parse(self, data: bytes) -> None:
+    def _parse(self, data: bytes) -> bytes:
         if not (self.requests or self.unparsed):
             data = self._serve_plain(data)
-            if not data:
-                return
-        if self.began is None:
-            self.began = self.site.clock.seconds()
-        super().dataReceived(data)
+        if data:
+            if self.began is None:
+                self.began = self.site.clock.seconds()
+            super().dataReceived(data)
+        return b""  # the parsers queue their rest themselves
 
     def _serve_plain(self, data: bytes) -> bytes:
         """Serve the fast-path requests at the start of ``data``; return the rest for twisted.web.
@@ -162,9 +141,9 @@ class UringChannel(ExtensibleChannel):
         while position < len(data):
             if self._asking or self.is_transport_full:
                 break
-            if position and self.site.turns.is_over:
+            if position and self.turns.is_over:
                 self._serving = False
-                self._queue(data[position:], False)
+                self._queue(data[position:])
                 return b""
             request = self._parser.parse(data, position, self._is_ours)
             keys = None
@@ -187,15 +166,15 @@ class UringChannel(ExtensibleChannel):
         self._serving = False
         if position < len(data):
             self._unread = bytearray(data[position:])
-            self._read_little()
+            self._regulate()
         return b""
 
     def _is_ours(self, host: str) -> bool:
         return is_ours(host, self.site.allowed_hosts, self.getHost)
 
-    def _read_little(self) -> None:
+    def _regulate(self) -> None:
         """Pause reading if more than EAGER_BYTES are buffered behind the current request."""
-        if (self._asking or self._queued) and len(self._unread) > EAGER_BYTES:
+        if (self._asking or self._is_queued) and len(self._unread) > EAGER_BYTES:
             self.pause_reading()
 
     def _answered(self, response: Response) -> None:
@@ -205,11 +184,11 @@ class UringChannel(ExtensibleChannel):
         self.idle_since = self.site.now
         self.site.count(response.code)
         self.send(response)
-        if self._unread and not (self._serving or self._queued):
-            self._continue()
+        self._continue_parsing()
 
-    def _continue(self) -> None:
-        if not self.is_transport_full:
+    def _continue_parsing(self) -> None:
+        is_waiting = self._asking or self._serving or self._is_queued
+        if self._unread and not (is_waiting or self.is_transport_full):
             self.resume_reading()
             data = bytes(self._unread)
             self._unread = b""
@@ -220,17 +199,16 @@ class UringChannel(ExtensibleChannel):
 
     def resumeProducing(self) -> None:
         super().resumeProducing()
-        if self._unread and not (self._asking or self._serving or self._queued):
-            self._continue()
+        self._continue_parsing()
 
     def lineReceived(self, line: bytes) -> None:
         if line[:1] in (b" ", b"\t"):
             # Reject folded headers, which other servers might parse differently (RFC 9112, 5.2).
             self.refuse_request()
-        elif not self.requests and self.site.turns.is_over:
+        elif not self.requests and self.turns.is_over:
             rest = line + self.delimiter + self.unparsed
             self.unparsed = b""
-            self._queue(rest, False)
+            self._queue(rest)
         else:
             super().lineReceived(line)
 

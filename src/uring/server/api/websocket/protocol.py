@@ -22,7 +22,7 @@ from uring.server.api.http.connection import ABORT_SECONDS
 from uring.server.api.protected_mode import Authenticators
 from uring.server.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.server.api.websocket.large_replies import LargeReplies
-from uring.utils.reactor.fair_share import FairShare
+from uring.utils.reactor.fair_share import FairShare, TurnTaking
 from uring.utils.reactor.sockets import write_now
 from uring.utils.reactor.websocket_protocol import ExtensibleProtocol
 
@@ -59,7 +59,7 @@ because autobahn's timer is imprecise."""
 
 
 @implementer(IPushProducer)
-class SessionProtocol(ExtensibleProtocol):
+class SessionProtocol(TurnTaking, ExtensibleProtocol):  # type: ignore[misc]
     # Discard autobahn's log messages.  Clients could use them to flood the log, and they can
     # include headers that contain tokens.
     log = Logger(namespace="uring.websocket", observer=LogPublisher())
@@ -70,9 +70,6 @@ class SessionProtocol(ExtensibleProtocol):
     _is_closing_frame = False
     _aborting: Any = None
     """The timer that aborts the connection if the client keeps it from closing cleanly."""
-    _unread = b""
-    """Received data whose parsing is postponed while other clients are served."""
-    _is_queued = False
     _full = False
     _busy = False
     _allowance = 0
@@ -81,6 +78,10 @@ class SessionProtocol(ExtensibleProtocol):
     _ponged_at = float("-inf")
     _ponging: Any = None
     """The timer for the next unsolicited pong, set while the session is too busy to read."""
+
+    def connectionMade(self) -> None:
+        self.turns = self.factory.turns
+        super().connectionMade()
 
     def onConnect(self, request: Any) -> tuple[str | None, dict[str, str]]:
         subprotocol = next((each for each in SUBPROTOCOLS if each in request.protocols), None)
@@ -162,6 +163,7 @@ class SessionProtocol(ExtensibleProtocol):
             self.closeHandshakeTimeoutCall = None
 
     def _close_session(self) -> None:
+        self.connected = 0
         if self.session is not None:
             self.session.close()
             self.session = None
@@ -202,33 +204,7 @@ class SessionProtocol(ExtensibleProtocol):
         if self._full:
             self._allowance -= len(data)
             self._regulate()
-        if self._is_queued:
-            self._unread += data
-            return
-        turns = self.factory.turns
-        if not turns.enter():
-            self._queue(data, True)
-            return
-        try:
-            rest = self._parse(data)
-        finally:
-            turns.leave()
-        if rest and self.state != self.STATE_CLOSED:
-            self._queue(rest, False)
-
-    def _queue(self, data: bytes, is_new: bool) -> None:
-        """Buffer ``data``, and parse it later, after other clients have been served."""
-        self._unread = data
-        self._is_queued = True
-        self._regulate()
-        self.factory.turns.later(self._have_turn, is_new)
-
-    def _have_turn(self) -> None:
-        self._is_queued = False
-        data, self._unread = self._unread, b""
-        if self.state != self.STATE_CLOSED:
-            self._regulate()
-            self.dataReceived(data)
+        self._take_turn(data)
 
     def _parse(self, data: bytes) -> bytes:
         """Handle complete text frames directly, and pass other frames to autobahn.
@@ -236,7 +212,7 @@ class SessionProtocol(ExtensibleProtocol):
         Return the data that is still unparsed when this client's time slice ends.
         """
         session = self.session
-        turns = self.factory.turns
+        turns = self.turns
         position = 0
         if (
             session is not None
