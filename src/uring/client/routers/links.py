@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import struct
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NotRequired, TypeAlias, TypedDict, cast
@@ -27,6 +26,7 @@ import msgspec
 from uring.client.routers.refusal import Refusal
 from uring.client.workers.channel import Channel
 from uring.utils.runtime.base import resolve
+from uring.utils.runtime.frames import FrameDecoder, FrameError, encode_frame
 from uring.utils.runtime.network import PausableStream
 
 FRAME_BYTES_MAX = 65 << 20
@@ -39,7 +39,6 @@ LINGER_SECONDS = 5.0
 """How long a closing connection has to deliver what was written."""
 SILENCE_SECONDS = 0.25
 _FRAME_OVERHEAD = 256
-_LENGTH = struct.Struct(">I")
 
 
 class ForwardedScope(TypedDict):
@@ -132,7 +131,7 @@ class Link:
         """Sees each frame as it arrives, and returns whether to queue it for :meth:`take`."""
         self.on_close: Callable[[], None] = lambda: None
         self._loop = asyncio.get_running_loop()
-        self._incoming = bytearray()
+        self._decoder = FrameDecoder(FRAME_BYTES_MAX)
         self._frames: deque[tuple[Frame, int]] = deque()
         self._queued = 0
         self._is_reading = True
@@ -167,25 +166,20 @@ class Link:
 
     def data_received(self, data: bytes) -> None:
         self.has_heard = True
-        incoming = self._incoming
-        incoming += data
-        while len(incoming) >= _LENGTH.size and not self.is_closed:
-            end = _LENGTH.size + _LENGTH.unpack_from(incoming)[0]
-            if end > _LENGTH.size + FRAME_BYTES_MAX:
-                self.abort()
-            if len(incoming) < end:
-                break
+        self._decoder.buffer += data
+        while not self.is_closed:
             try:
-                frame = _decode(incoming[_LENGTH.size : end])
-            except msgspec.DecodeError, UnicodeError, RecursionError:
+                if (payload := self._decoder.take()) is None:
+                    break
+                frame = _decode(payload)
+            except FrameError, msgspec.DecodeError, UnicodeError, RecursionError:
                 self.abort()
                 break
-            del incoming[:end]
             if self.on_frame(frame):
-                self._frames.append((frame, end + _FRAME_OVERHEAD))
-                self._queued += end + _FRAME_OVERHEAD
+                self._frames.append((frame, len(payload) + _FRAME_OVERHEAD))
+                self._queued += len(payload) + _FRAME_OVERHEAD
         if self.is_closed:
-            incoming.clear()
+            self._decoder.buffer.clear()
         elif self._queued > QUEUED_BYTES_MAX and self._is_reading:
             self._is_reading = False
             self._stream.pause_reading()
@@ -222,7 +216,7 @@ class Link:
                 f"a message of {len(data)} bytes cannot be forwarded; split it into messages of at "
                 f"most {(FRAME_BYTES_MAX >> 20) - 1} MiB"
             )
-        data = _LENGTH.pack(len(data)) + data
+        data = encode_frame(data, FRAME_BYTES_MAX)
         if self._flushing is not None:
             self._flushing.cancel()
             self._flushing = None

@@ -173,10 +173,10 @@ def encode(message: Message) -> bytes:
     return b"".join(parts)
 
 
-def decode_request[M: Message](shape: type[M], data: bytes, position: int) -> M:
+def decode_request[M: Message](shape: type[M], data: bytes) -> M:
     """Like :func:`decode`, but raise TooManyFields if there are over REQUEST_FIELDS_MAX fields."""
     try:
-        return decode(shape, data, position, repeat(None, REQUEST_FIELDS_MAX))
+        return decode(shape, data, 0, repeat(None, REQUEST_FIELDS_MAX))
     except StopIteration:
         raise TooManyFields from None
 

@@ -16,6 +16,7 @@ from uring.etcd_engine.grpc.errors import CallFailed, Kind
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
 from uring.utils.runtime.endpoints import SECURE, host_and_port
 from uring.utils.runtime.errors import TlsFailed, TlsNotSpoken, Unreachable, standard_tls_failure
+from uring.utils.runtime.frames import FrameDecoder
 from uring.utils.runtime.network import Network, Receiver, Stream
 from uring.utils.runtime.tls_contexts import renewable_context
 from uring.utils.runtime.tls_stream import TlsStream
@@ -135,7 +136,7 @@ class ClientCall:
         self.unsent = memoryview(b"")
         self.is_last = False
         """Whether to set END_STREAM on the last frame of the unsent data."""
-        self.unread = bytearray()
+        self.unread = FrameDecoder(1 << 32, has_flags=True)
         self.unacknowledged = 0
 
 
@@ -441,22 +442,18 @@ class GrpcConnection:
         if call is None:
             return
         call.unacknowledged += len(payload)
-        call.unread += h2.without_padding(payload) if flags & h2.PADDED else payload
+        call.unread.buffer += h2.without_padding(payload) if flags & h2.PADDED else payload
         self._deliver(call)
         if flags & h2.END_STREAM:
             self._end(call, CallFailed("the response has no gRPC status", Kind.IN_DOUBT))
 
     def _deliver(self, call: ClientCall) -> None:
-        unread = call.unread
         while not call.is_paused and call.number in self._calls:
-            end = _PREFIX.size + (_PREFIX.unpack_from(unread)[1] if len(unread) > 4 else 0)
-            if len(unread) < end:
+            if (message := call.unread.take()) is None:
                 if call.unacknowledged >= h2.UPDATE_BYTES:
                     self._open_window(call.number, call.unacknowledged)
                     call.unacknowledged = 0
                 return
-            message = bytes(unread[_PREFIX.size : end])
-            del unread[:end]
             call.on_message(message)
 
     def _open_window(self, number: int, size: int) -> None:

@@ -6,5 +6,5 @@ Start with ``base.py``, which defines the event loop interface, called a *runtim
 
 ``network.py`` defines the connection interfaces.  ``connector.py`` opens connections, and
 ``listener.py`` accepts them.  ``tls_stream.py`` encrypts them, and ``http.py`` sends requests over
-them.  These work the same way in every runtime.
+them.  These work the same way in every runtime.  ``frames.py`` splits a stream into messages.
 """

@@ -28,7 +28,6 @@ from uring.server.api.etcd.grpc_messages import (
     OK,
     PREFIX_BYTES,
     decompress,
-    end_of_message,
     error_trailers,
     timeout_seconds,
 )
@@ -39,6 +38,7 @@ from uring.server.api.etcd.method_table import BY_NAME, unsupported
 from uring.server.api.etcd.ranges import LargeRange
 from uring.server.api.etcd.streams import LOST_ELECTIONS, Receiver
 from uring.server.api.protected_mode import ConnectionAuthenticators
+from uring.utils.runtime.frames import FrameDecoder, FrameError
 
 _RANGE = BY_NAME[b"/etcdserverpb.KV/Range"]
 _KEEP_ALIVE = BY_NAME[b"/etcdserverpb.Lease/LeaseKeepAlive"]
@@ -106,8 +106,7 @@ class GrpcCall(Stream):
         self._metadata = headers
         self.needs_leader = headers.get(b"hasleader") == b"true"
         self._method = BY_NAME.get(headers.get(b":path", b""))
-        self._buffer = bytearray()
-        """Received data that doesn't form a complete message yet."""
+        self._decoder = FrameDecoder(connection.limits.message_bytes - PREFIX_BYTES, has_flags=True)
         self._renewals: dict[int, deque[int]] = {}
         """The unanswered keep-alive requests, by lease ID.  Only each request's arrival time is
         stored, measured by the ``connection.reads`` counter."""
@@ -137,10 +136,9 @@ class GrpcCall(Stream):
         if self.is_ended:
             return
         try:
-            if not (self._buffer or self._is_opening) and len(data) == end_of_message(
-                data
-            ):  # The common case: exactly one complete message.
-                self._handle(data)
+            is_whole = len(data) == PREFIX_BYTES + int.from_bytes(data[1:PREFIX_BYTES])
+            if is_whole and not (self._decoder.buffer or self._is_opening):  # the common case
+                self._handle(data[0], data[PREFIX_BYTES:])
             else:
                 self._collect(data)
         except Exception as error:
@@ -151,33 +149,30 @@ class GrpcCall(Stream):
 
     def _collect(self, data: bytes) -> None:
         """Append ``data`` to the buffer, and handle any messages that are now complete."""
-        buffer = self._buffer
         connection = self.connection
-        buffer += data
+        self._decoder.buffer += data
         connection.incomplete += len(data)
         if connection.incomplete > connection.limits.backlog_bytes:
             raise TOO_MANY_REQUESTS
-        while len(buffer) >= PREFIX_BYTES and not (self._is_opening or self.is_ended):
-            end = end_of_message(buffer)
-            if end > connection.limits.message_bytes:
-                raise TOO_LARGE
-            if len(buffer) < end:
-                break
-            message = bytes(buffer[:end])
-            self._forget(end)
-            self._handle(message)
+        try:
+            while not (self._is_opening or self.is_ended):
+                if (message := self._decoder.take()) is None:
+                    break
+                connection.incomplete -= PREFIX_BYTES + len(message)
+                self._handle(self._decoder.flags, message)
+        except FrameError:
+            raise TOO_LARGE from None
 
-    def _forget(self, size: int) -> None:
-        """Remove the first ``size`` bytes from the buffer."""
-        self.connection.incomplete -= size
-        del self._buffer[:size]
+    def _discard_buffer(self) -> None:
+        self.connection.incomplete -= len(self._decoder.buffer)
+        self._decoder.buffer.clear()
 
-    def _handle(self, message: bytes) -> None:
+    def _handle(self, is_compressed: int, message: bytes) -> None:
         assert self._method is not None
-        if message[0]:
+        if is_compressed:
             encoding = self._metadata.get(b"grpc-encoding", b"")
             message = decompress(message, encoding, self.connection.limits.message_bytes)
-        request: Any = decode_request(self._method.request, message, PREFIX_BYTES)
+        request: Any = decode_request(self._method.request, message)
         if self._is_requested and not self._method.is_stream:
             raise EtcdError(Code.UNIMPLEMENTED, "this call accepts only one request")
         self._is_requested = True
@@ -413,7 +408,7 @@ class GrpcCall(Stream):
 
     def end(self, error: EtcdError | None = None) -> None:
         headers, self._headers = self._headers, b""
-        self._forget(len(self._buffer))
+        self._discard_buffer()
         # If no message was sent, the headers and trailers go out as one block (a trailers-only
         # response).
         self.write(b"", b"", headers + (OK if error is None else error_trailers(error)))
@@ -430,7 +425,7 @@ class GrpcCall(Stream):
 
     def closed(self) -> None:
         receiver, self._receiver = self._receiver, None
-        self._forget(len(self._buffer))
+        self._discard_buffer()
         if receiver is not None:
             receiver.closed()
         if self._waiting is not None:

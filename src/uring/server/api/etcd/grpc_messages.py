@@ -18,11 +18,6 @@ _UNITS = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _WINDOW_BITS = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
 
 
-def end_of_message(data: bytes | bytearray) -> int:
-    """Return the size of the first message in ``data``, including its prefix."""
-    return PREFIX_BYTES + int.from_bytes(data[1:PREFIX_BYTES])
-
-
 def timeout_seconds(timeout: bytes) -> float:
     """Convert a grpc-timeout header to seconds.  Return infinity if it is missing or invalid."""
     if not timeout[:-1].isdigit():
@@ -31,7 +26,7 @@ def timeout_seconds(timeout: bytes) -> float:
 
 
 def decompress(message: bytes, encoding: bytes, size_max: int) -> bytes:
-    """Decompress a length-prefixed gRPC message, and return it with an updated prefix.
+    """Decompress a gRPC message.
 
     Raises EtcdError if the encoding is unsupported, the data is corrupt, or the result exceeds
     ``size_max`` bytes.
@@ -40,14 +35,14 @@ def decompress(message: bytes, encoding: bytes, size_max: int) -> bytes:
         raise EtcdError(Code.UNIMPLEMENTED, "only gzip and deflate are supported for compression")
     decompressor = zlib.decompressobj(_WINDOW_BITS[encoding])
     try:
-        data = decompressor.decompress(message[PREFIX_BYTES:], size_max + 1)
+        data = decompressor.decompress(message, size_max + 1)
     except zlib.error as problem:
         raise EtcdError(Code.INTERNAL, f"the message cannot be decompressed: {problem}") from None
     if len(data) > size_max:
         raise TOO_LARGE
     if not decompressor.eof:
         raise EtcdError(Code.INTERNAL, "the compressed message is incomplete")
-    return b"\0%b%b" % (len(data).to_bytes(4), data)
+    return data
 
 
 def _literal(name: bytes, value: bytes) -> bytes:
