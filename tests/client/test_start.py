@@ -29,10 +29,10 @@ print(*sys.modules)
 @slow
 class ImportTests(ProcessTestCase):
     async def test_first_call(self):
-        """A put and a get need only the standard library, and no recipe."""
+        """A put and a get need no library but msgspec, and no recipe."""
         address = (await self.shared(1)).servers[0].address
         loaded = subprocess.check_output([sys.executable, "-c", PROGRAM, address], text=True)
-        heavy = {"attr", "h11", "msgspec", "twisted", "uring.client.locks", "zoneinfo"}
+        heavy = {"attr", "h11", "twisted", "uring.client.locks", "zoneinfo"}
         self.assertEqual(heavy & set(loaded.split()), set())
 
 

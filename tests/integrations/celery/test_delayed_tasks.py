@@ -316,6 +316,7 @@ class DelayedTests(BeatTestCase):
             (TypeError, "order", chord([good, self.remind.s() | good], good), {"after": 1}),
             (TypeError, "unless_waiting", good, {"after": 1, "replace": "waiting"}),
             (TypeError, "JSON", self.remind.s(object()), {"after": 1}),
+            (TypeError, "JSON", self.remind.s(float("nan")), {"after": 1}),
             (ValueError, "empty chain", chain(app=self.app), {"after": 1}),
             (ValueError, "without a body", chord([good]), {"after": 1}),
             (ValueError, "exactly one", good, {}),

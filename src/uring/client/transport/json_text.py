@@ -1,16 +1,16 @@
 """Encodes requests and decodes responses as JSON.
 
-This module uses the standard library, because importing msgspec takes longer than all the other
-imports that a first call needs.  If the program has already imported msgspec, as all workers have,
-responses are decoded with msgspec instead.
+Users' arguments are encoded by the standard library, because msgspec would silently convert dates,
+bytes and NaN.
 """
 
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import Callable
 from typing import Any, NoReturn, TypeAlias
+
+import msgspec
 
 from uring.client.errors import InvalidType
 
@@ -24,7 +24,6 @@ def _refuse(value: object) -> NoReturn:
 _encode = json.JSONEncoder(
     ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_refuse
 ).encode
-_decode = json.JSONDecoder().decode
 
 
 def encode(body: Any) -> bytes:
@@ -38,8 +37,6 @@ def encode(body: Any) -> bytes:
 
 def encode_trusted(body: Any) -> bytes:
     """A much faster :func:`encode` for trusted data.  It does not reject dates, bytes or NaN."""
-    import msgspec
-
     try:
         return msgspec.json.encode(body)
     except UnicodeEncodeError:
@@ -47,13 +44,8 @@ def encode_trusted(body: Any) -> bytes:
 
 
 def decode(text: bytes) -> Any:
-    if fast_decode := getattr(sys.modules.get("msgspec.json"), "decode", None):
-        try:
-            return fast_decode(text)
-        except Exception:  # fall back to the standard library, which is more lenient
-            pass
     try:
-        return _decode(text.decode())
+        return msgspec.json.decode(text)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
 

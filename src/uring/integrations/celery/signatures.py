@@ -23,7 +23,9 @@ def encode(signature: Signature[Any]) -> dict[str, Any]:
     The data's ``context`` lists the headers that were added for the caller's context, if any.
     """
     try:
-        copy = signature.app.signature(loads(dumps(signature)))
+        text = dumps(signature)
+        json_text.decode(text.encode())  # Celery's JSON would allow NaN
+        copy = signature.app.signature(loads(text))
     except (TypeError, ValueError) as error:
         raise InvalidType(
             f"the arguments and options of a delayed task must be valid for Celery's JSON: {error}"
