@@ -6,6 +6,7 @@ import os
 import signal
 import sys
 
+import psutil
 from twisted.internet.task import deferLater
 
 from tests.end_to_end.base import ProcessTestCase, Running
@@ -49,11 +50,6 @@ class Worker(Running):
         os.killpg(self.pid, signal.SIGKILL)
 
 
-def is_running(process: int) -> bool:
-    """Return whether there is such a process, even as a zombie."""
-    return os.path.exists(f"/proc/{process}")
-
-
 class WitnessTests(ProcessTestCase):
     client: Client
 
@@ -86,7 +82,7 @@ class WitnessTests(ProcessTestCase):
 
     async def until_ended(self, process: int) -> None:
         async def has_ended() -> bool:
-            return not is_running(process)
+            return not psutil.pid_exists(process)  # not even as a zombie
 
         await self.until(has_ended)
 
@@ -107,8 +103,8 @@ class WitnessTests(ProcessTestCase):
         os.kill(child, signal.SIGKILL)
         await self.until_free("forked")
         self.assertEqual(await closed.line(), "closed")
-        self.assertFalse(is_running(closed.witness))
-        self.assertTrue(is_running(closed.pid))
+        self.assertFalse(psutil.pid_exists(closed.witness))
+        self.assertTrue(psutil.pid_exists(closed.pid))
 
     @slow
     async def test_parent(self) -> None:
@@ -146,6 +142,6 @@ class WitnessTests(ProcessTestCase):
         worker = await self.worker("jobs", 3 * SHORT, work)
         os.kill(worker.witness, signal.SIGKILL)
         second = int(await worker.line())
-        self.assertFalse(is_running(worker.witness))
+        self.assertFalse(psutil.pid_exists(worker.witness))
         self.assertIsNone(await worker.ended)
         await self.until_ended(second)

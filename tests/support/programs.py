@@ -10,6 +10,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from unittest import SkipTest
 
+import psutil
+
 from contrib import ROOT, SOURCE
 from tests.support.waiting import WAIT_SECONDS
 
@@ -55,6 +57,14 @@ def environment_for(python):
 def children(pid):
     """Return the processes that the main thread of a process has started.  Raises OSError."""
     return [int(each) for each in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+def is_alive(pid):
+    """Return whether a process exists, and is not a zombie."""
+    try:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return False
 
 
 @contextmanager

@@ -12,18 +12,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.cluster import free_ports
 from tests.selection import real_starts
-from tests.support.programs import Program, environment, python
+from tests.support.programs import Program, environment, is_alive, python
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 from uring.errors import UringError
 
 TWISTD = "from twisted.scripts.twistd import run; run()"
 NOBODY = 65534
-
-
-def is_alive(pid):
-    done = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True)
-    return done.stdout.strip()[:1] not in ("", "Z")
 
 
 def pidfiles_in(folder):

@@ -4,8 +4,8 @@ import os
 import signal
 
 from tests.selection import slow
-from tests.server.twistd.support import TwistdTestCase, is_alive
-from tests.support.programs import python
+from tests.server.twistd.support import TwistdTestCase
+from tests.support.programs import is_alive, python
 from tests.support.waiting import wait_until
 from uring.errors import UringError
 

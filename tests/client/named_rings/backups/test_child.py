@@ -5,7 +5,6 @@ import signal
 import socket
 import subprocess
 import sys
-from pathlib import Path
 from unittest.mock import patch
 
 from tests.client.named_rings.backups.support import (
@@ -16,7 +15,7 @@ from tests.client.named_rings.backups.support import (
     add_note,
 )
 from tests.selection import real_starts, slow
-from tests.support.programs import environment
+from tests.support.programs import environment, is_alive
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.named_rings.backups.child_process.main import HEARTBEAT_SECONDS, _Heartbeat
 from uring.client.named_rings.backups.shared.messages import Opened, Stage, Staged, Working
@@ -36,13 +35,6 @@ if os.fork():
     os._exit(0)
 sys.stdin.read()  # the fork keeps the socket open
 """
-
-
-def has_exited(pid):
-    try:
-        return ") Z " in Path(f"/proc/{pid}/stat").read_text()
-    except FileNotFoundError, ProcessLookupError:
-        return True
 
 
 class HeartbeatTests(BackupTestCase):
@@ -81,7 +73,7 @@ class ChildTests(BackupTestCase):
     def check_is_replaced(self):
         self.assertFalse(self.child.is_running)
         self.child.start()
-        self.assertTrue(has_exited(self.process.pid))
+        self.assertFalse(is_alive(self.process.pid))
         self.child.call(OPEN, Opened)
 
     def test_a_failure_is_raised_and_the_child_stays(self):
@@ -141,4 +133,4 @@ class ChildTests(BackupTestCase):
             stdout=subprocess.PIPE,
         ) as parent:
             pid = int(parent.stdout.readline())
-            wait_until(lambda: has_exited(pid), "the child's exit")
+            wait_until(lambda: not is_alive(pid), "the child's exit")
