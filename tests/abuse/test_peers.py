@@ -16,8 +16,8 @@ from tests.raft_node.peers.base import LIMIT, MeshHarness, Wire, hello
 from tests.support.commands import put
 from tests.support.node_harness import NodeHarness, make_harness
 from uring.raft_node.peers.codec import decode_messages, encode_messages
-from uring.raft_node.peers.framing import PeerLimits, encode_frame
 from uring.raft_node.peers.hello import HelloRefused, encode_hello
+from uring.raft_node.peers.limits import PeerLimits
 from uring.raft_node.raft.encoding import DecodeError, seal
 from uring.raft_node.raft.messages import (
     Append,
@@ -30,6 +30,7 @@ from uring.raft_node.raft.messages import (
     VoteResponse,
 )
 from uring.raft_node.raft.types import ConfState, EntryKind, Snapshot, SnapshotMeta
+from uring.utils.runtime.frames import encode_frame
 
 BEAT = Heartbeat(to=1, from_=2, term=1)
 
@@ -56,7 +57,7 @@ class StreamTests(SynchronousTestCase):
             self.harness.news.clear()
         wire.link.dataReceived(data)
         self.assertTrue(wire.closed, name)
-        self.assertLess(wire.link._decoder._held, 1 << 16, name)
+        self.assertLess(len(wire.link._decoder.buffer), 1 << 16, name)
         self.harness.news = [each for each in self.harness.news if each != ("down", 2)]
         self.served()
         return wire

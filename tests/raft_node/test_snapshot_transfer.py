@@ -18,8 +18,8 @@ from uring.core.keyspace.commands import RangeResult
 from uring.errors import StillLearning
 from uring.raft_node import snapshot_transfer
 from uring.raft_node.members.cluster_version import VERSION
-from uring.raft_node.peers.framing import PeerLimits
 from uring.raft_node.peers.hello import Hello
+from uring.raft_node.peers.limits import PeerLimits
 from uring.raft_node.peers.messages import SnapshotAck, SnapshotChunk
 from uring.raft_node.raft.messages import InstallSnapshot, ReadIndex
 from uring.raft_node.store.snapshots import SnapshotReader, SnapshotWriter

@@ -12,7 +12,7 @@ from twisted.internet.task import Clock, deferLater
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
-from uring.raft_node.peers.framing import PeerLimits
+from uring.raft_node.peers.limits import PeerLimits
 from uring.server import file_descriptors
 from uring.server.file_descriptors import NEVER_ACCEPTED, PORTS, RESERVED, Reserve, fit_limits
 from uring.server.limit_options import AllLimits

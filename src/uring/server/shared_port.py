@@ -12,8 +12,8 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from uring.errors import BadRequest, TlsRequired
-from uring.raft_node.peers.framing import PeerLimits
 from uring.raft_node.peers.hello import MAGIC
+from uring.raft_node.peers.limits import PeerLimits
 from uring.request_handlers.encoding.replies import last_response
 from uring.server.file_descriptors import Reserve
 from uring.utils.reactor.fair_share import FairShare

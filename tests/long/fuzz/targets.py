@@ -44,7 +44,6 @@ from uring.errors import BadRequest
 from uring.raft_node.members.member import MemberRecord, decode_member, encode_member
 from uring.raft_node.peers import codec, messages
 from uring.raft_node.peers.address import parse as parse_address
-from uring.raft_node.peers.framing import FrameDecoder, FrameError, encode_frame
 from uring.raft_node.peers.hello import OLDEST, Hello, HelloRefused, decode_hello, encode_hello
 from uring.raft_node.raft import encoding
 from uring.raft_node.raft import messages as raft
@@ -73,6 +72,7 @@ from uring.server.api.etcd.grpc import GrpcCall, GrpcClient
 from uring.server.api.etcd.http2 import Http2Protocol
 from uring.server.api.site import make_site
 from uring.server.api.websocket.fast_frames import parse_text_frames, text_frames
+from uring.utils.runtime.frames import FrameDecoder, FrameError, encode_frame
 
 LIMIT = 4096
 

@@ -13,7 +13,6 @@ from twisted.internet.testing import StringTransport
 
 from uring.raft_node.peers.codec import PeerMessage, encode_messages
 from uring.raft_node.peers.connection import PeerConnection
-from uring.raft_node.peers.framing import encode_frame
 from uring.raft_node.peers.hello import (
     MAGIC,
     Greeting,
@@ -24,6 +23,7 @@ from uring.raft_node.peers.hello import (
 )
 from uring.raft_node.peers.mesh import Mesh
 from uring.raft_node.peers.shared_secret import Secret
+from uring.utils.runtime.frames import encode_frame
 
 LIMIT = 1 << 30
 

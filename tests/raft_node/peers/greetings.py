@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from tests.raft_node.peers.base import LIMIT
-from uring.raft_node.peers.framing import encode_frame
 from uring.raft_node.peers.hello import Hello, HelloRefused, Proof, encode_hello
 from uring.raft_node.peers.shared_secret import NONCE_BYTES, Secret
+from uring.utils.runtime.frames import encode_frame
 
 SECRET = Secret(b"a secret of thirty-two bytes ...")
 NONCE = b"n" * NONCE_BYTES

@@ -6,11 +6,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.peers.base import LIMIT, MeshHarness, hello
 from uring.raft_node.peers.codec import decode_messages, encode_messages
-from uring.raft_node.peers.framing import PeerLimits, encode_frame
 from uring.raft_node.peers.hello import MAGIC, HelloRefused, encode_hello
+from uring.raft_node.peers.limits import PeerLimits
 from uring.raft_node.raft.encoding import seal
 from uring.raft_node.raft.messages import Append, Heartbeat
 from uring.raft_node.raft.types import EntryKind
+from uring.utils.runtime.frames import encode_frame
 
 BEAT = Heartbeat(to=1, from_=2, term=3)
 ANSWER = Heartbeat(to=2, from_=1, term=3)

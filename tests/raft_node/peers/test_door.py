@@ -15,8 +15,8 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.http import SiteTestCase, complete, parse
-from uring.raft_node.peers.framing import PeerLimits
 from uring.raft_node.peers.hello import MAGIC
+from uring.raft_node.peers.limits import PeerLimits
 from uring.server.shared_port import TLS_HANDSHAKE, PeerOrHttpFactory
 from uring.utils.reactor.fair_share import FairShare
 

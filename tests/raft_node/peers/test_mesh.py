@@ -11,11 +11,11 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.raft_node.peers.base import LIMIT, MeshHarness, hello
-from uring.raft_node.peers.framing import encode_frame
 from uring.raft_node.peers.hello import HelloRefused, encode_hello
 from uring.raft_node.peers.mesh import SWEEP_SECONDS
 from uring.raft_node.peers.reconnect import RETRY_SECONDS_MAX, RETRY_SECONDS_MIN
 from uring.raft_node.raft.messages import Heartbeat
+from uring.utils.runtime.frames import encode_frame
 
 ANSWER = Heartbeat(to=2, from_=1, term=3)
 BEAT = Heartbeat(to=1, from_=2, term=3)

@@ -7,10 +7,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.raft_node.peers.base import LIMIT, MeshHarness, Wire, hello
 from tests.raft_node.peers.greetings import NONCE, SECRET, frame
 from tests.utils.inputs.forms import saved_forms
-from uring.raft_node.peers.framing import encode_frame
 from uring.raft_node.peers.hello import MAGIC, Hello, HelloRefused, Proof
 from uring.raft_node.peers.shared_secret import Secret
 from uring.raft_node.raft.messages import Heartbeat
+from uring.utils.runtime.frames import encode_frame
 
 OTHER = Secret(b"another secret of that length ..")
 BEAT = Heartbeat(to=1, from_=2, term=3)

@@ -21,12 +21,12 @@ from tests.raft_node.peers.base import LIMIT, hello
 from tests.support.http import RawClient
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 from uring.raft_node.peers.address import client_endpoint
-from uring.raft_node.peers.framing import encode_frame
 from uring.raft_node.peers.hello import MAGIC, encode_hello
 from uring.raft_node.peers.mesh import Mesh
 from uring.raft_node.peers.tls import ClientTls, Files, PeerTls
 from uring.raft_node.raft.messages import Heartbeat
 from uring.server.shared_port import PeerOrHttpFactory
+from uring.utils.runtime.frames import encode_frame
 
 SECRET_WORDS = b"nobody shall read this"
 

@@ -5,7 +5,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.support.http import SiteTestCase, complete, parse
 from tests.support.waiting import until
-from uring.raft_node.peers.framing import PeerLimits
+from uring.raft_node.peers.limits import PeerLimits
 from uring.request_handlers.client_limits import Limits
 from uring.server.api.http.refused_connections import CONNECTIONS_MAX
 from uring.server.shared_port import PeerOrHttpFactory

@@ -26,8 +26,8 @@ from uring.errors import stops_node_on_error
 from uring.raft_node.peers.codec import PeerMessage
 from uring.raft_node.peers.connection import PeerConnection
 from uring.raft_node.peers.connection_problems import ConnectionProblems
-from uring.raft_node.peers.framing import PeerLimits
 from uring.raft_node.peers.hello import Hello, HelloRefused
+from uring.raft_node.peers.limits import PeerLimits
 from uring.raft_node.peers.reconnect import Dialler
 from uring.raft_node.peers.shared_secret import Secret
 

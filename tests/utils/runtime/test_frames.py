@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.raft_node.peers.framing import FrameDecoder, FrameError, encode_frame
+from uring.utils.runtime.frames import FrameDecoder, FrameError, encode_frame
 
 
 class FramingTests(SynchronousTestCase):
@@ -23,7 +23,7 @@ class FramingTests(SynchronousTestCase):
             found.extend(decoder.feed(stream[:size]))
             stream = stream[size:]
         self.assertEqual(found, payloads)
-        self.assertTrue(decoder.is_empty)
+        self.assertEqual(decoder.buffer, b"")
 
     def test_too_large_is_refused_at_its_length(self) -> None:
         """Empty and too large frames are refused as soon as their length arrives."""
@@ -43,7 +43,14 @@ class FramingTests(SynchronousTestCase):
             found.append(frame)
             decoder.limit = 50
         self.assertEqual(found, [b"good", b"longer"])
-        self.assertTrue(decoder.is_empty)
+        self.assertEqual(decoder.buffer, b"")
+
+    def test_frames_with_flags_may_be_empty_and_wait_until_they_are_taken(self) -> None:
+        decoder = FrameDecoder(50, has_flags=True)
+        frames = decoder.feed(b"\1" + encode_frame(b"first", 50) + bytes(5))
+        self.assertEqual((next(frames), decoder.flags), (b"first", 1))
+        self.assertEqual((decoder.take(), decoder.flags), (b"", 0))
+        self.assertIsNone(decoder.take())
 
     def test_sender_keeps_the_limit(self) -> None:
         """The limit also applies to the sender."""
@@ -52,7 +59,7 @@ class FramingTests(SynchronousTestCase):
                 encode_frame(payload, 50)
 
     def test_large_frame_in_small_pieces(self) -> None:
-        """The pieces of a large frame are joined only once."""
+        """A large frame is returned only when its last piece has arrived."""
         payload = bytes(range(256)) * 4096
         stream = encode_frame(payload, len(payload))
         decoder = FrameDecoder(len(payload))
