@@ -167,7 +167,7 @@ class OptionTests(SynchronousTestCase):
         """A node that accepts connections is running, so the advice to start it would be wrong."""
         with socket.create_server(("127.0.0.1", 0)) as port:
             endpoint = f"127.0.0.1:{port.getsockname()[1]}"
-            words = ["-e", endpoint, "--timeout=0.7", "--patience=0", "get", "k"]
+            words = ["-e", endpoint, "--timeout=0.7", "get", "k"]
             result = CliRunner().invoke(main, words)
         self.assertEqual(result.exit_code, exit_codes.UNAVAILABLE)
         self.assertIn(f"no answer from {endpoint}", result.output)

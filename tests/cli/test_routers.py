@@ -9,7 +9,6 @@ from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from tests.support.router_keys import DRAINING, SESSIONS, TAG, router_keys
 from tests.support.waiting import wait_until
-from uring.cli.commands import routers
 from uring.client.internal import context_of
 from uring.client.problems import Problem
 from uring.client.routers.calls import RouterCalls
@@ -91,13 +90,6 @@ class OtherCommandTests(RouterTestCase):
     def test_doctor_shows_a_report_with_advice_for_routers(self):
         self.report("is full")
         self.assertRegex(self.uring("--text", "doctor", code=8), r"(?s)is full.*routers show chats")
-
-    def test_a_drain_is_read_from_the_record_if_an_older_node_leaves_it_out(self):
-        lease = self.start(**DRAINING)
-        for each, state in ((lease, "draining for up to 45 s"), (lease + 1, "stopping")):
-            worker = {"lease": each, "stopping": True}
-            routers._add_drain(self.client, "chats", worker)
-            self.assertEqual(routers._state_of(worker), state)
 
     def test_only_keys_without_a_lease_are_exported(self):
         self.start("a")

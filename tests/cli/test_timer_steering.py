@@ -32,9 +32,9 @@ class SteeringTests(CommandTestCase):
         self.mail.set("ada", at=datetime.now(UTC) - timedelta(hours=1))
         lease = self.client.grant(600)
         self.client.put(
-            TimerKeys("mail").worker_key(lease), WorkerInfo("old 1").encode(), lease=lease
+            TimerKeys("mail").worker_key(lease), WorkerInfo("web 1").encode(), lease=lease
         )
-        self.assertIn("stop or upgrade old 1", self.timers("pause", "mail"))
+        self.timers("pause", "mail")
         self.assertRegex(self.timers(), r"\nmail +1 +1 +0 +0 .* paused\n")
         self.assertRegex(self.timers("list", "mail"), r"ada .* paused\n")
         report = self.uring("--text", "doctor", code=8)

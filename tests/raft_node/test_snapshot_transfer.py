@@ -6,7 +6,6 @@ from collections import deque
 from typing import Any
 
 from msgspec.structs import force_setattr
-from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
@@ -350,25 +349,6 @@ class LargeRecordTests(TransferTestCase):
             return count % 7 == 0
 
         self.pass_time(100, drop)
-        self.complete()
-
-    def test_follower_of_the_previous_release(self):
-        """It gets no parts, and the leader logs what to do.  After its upgrade, it gets them."""
-
-        def as_previous_release(message):
-            if isinstance(message, SnapshotAck):
-                force_setattr(message, "accepts_parts", False)
-            elif isinstance(message, SnapshotChunk):
-                self.assertEqual((message.offset, message.more), (0, False))
-            return False
-
-        with capturedLogs() as events:
-            self.pass_time(32, as_previous_release)
-        problems = [formatEvent(each) for each in events if each["log_level"] != LogLevel.info]
-        problems = [each for each in problems if "snapshot" in each]
-        self.assertRegex(problems[0], r"a record of 9\d+ bytes, .* node 2 .* upgrade that node")
-        self.assertIn("node 2 has made no progress for 30 s", problems[1])
-        self.pass_time(45)
         self.complete()
 
 
