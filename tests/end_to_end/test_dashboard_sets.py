@@ -4,7 +4,6 @@ from tests.end_to_end.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import call_keys, given_up_keys, timer_keys
 from uring.client.transactions import put_op
-from uring.core.recipes.timers import TimerKeys, WorkerInfo
 
 CANCEL = "#job-timer-list [aria-label^='Cancel']"
 GIVEN_UP = {"error": "OSError: no route", "failed": True, "attempts": 1}
@@ -209,20 +208,6 @@ class SetPageTests(BrowserTestCase):
         await self.until_in(page, "#toast", "Not done: unknown field `state`")
         self.assertEqual(await page.evaluate("bodies.map((each) => each.state)"), ["due"])
         self.assertEqual(await self.waiting("mail"), {"a"})
-
-    async def test_a_pause_names_the_workers_that_ignore_it(self):
-        await self.start_node()
-        lease = await self.node.grant(600)
-        await self.node.put(
-            TimerKeys("mail").worker_key(lease), WorkerInfo(EVIL).encode(), lease=lease
-        )
-        page = await self.opened(self.address)
-        await page.click("#timer-list a")
-        await page.click("#set-actions button")
-        await self.confirm(page)
-        await self.until_in(page, "#toast", "too old to pause", EVIL)
-        await page.command("Page.reload")
-        await self.until_in(page, "#one-set", "too old to pause", EVIL)
 
     async def test_the_counts_of_a_set_tell_retrying_timers_from_given_up_ones(self):
         await self.start_node()

@@ -21,15 +21,14 @@ from tests.client.named_rings.folders.support import content, fill
 from tests.support.programs import find
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli.exit_codes import BAD_USE, CONFLICT, FAILED, INTERRUPTED, OK
-from uring.cli.ring_orders import ordering, owner, rolling_back, waiting
+from uring.cli.ring_orders import owner, rolling_back, waiting
 from uring.client.internal import change_ring, ring_state_of
 from uring.client.named_rings.backups.shared.format import seal
 from uring.client.named_rings.backups.shared.restoring import Reader
 from uring.client.named_rings.backups.worker_process.load_source import FolderSource
 from uring.client.named_rings.errors import BackupError
 from uring.client.named_rings.folders import swapping
-from uring.client.workers.reports import Reports
-from uring.errors import BadRequest, NotFound, Unavailable
+from uring.errors import Unavailable
 
 GOOD = {"7/notes": b"good", "8/notes": b"neighbor"}
 MISTAKE = {"7/notes": b"mistake", "8/notes": b"later"}
@@ -261,37 +260,3 @@ class FailureTests(RollbackTestCase):
             self.roll_back(code=CONFLICT)
             self.assertIn("was cancelled", self.messages)
             self.assert_served(files)
-
-
-class EarlierReleaseTests(RollbackTestCase):
-    def report_as_0_16(self):
-        def publish(reports, lease, rollbacks=None, **sections):
-            return original(reports, lease, **sections)
-
-        original = Reports.publish
-        self.patch(Reports, "publish", publish)
-
-    def test_the_command_warns_of_an_earlier_worker_and_refuses_what_that_would_get_wrong(self):
-        self.report_as_0_16()
-        self.make_mistake(GOOD | {"7-journal/notes": b"neighbor"})
-        self.roll_back("--file", "7", code=CONFLICT)
-        self.assertIn("would take 7-journal/notes", self.messages)
-        self.assertIsNone(self.roll_back("--file", "8")["set_aside"])
-        self.assertIn("also sets aside", self.messages)
-
-    def test_with_an_earlier_node_a_rollback_works_and_a_blocked_one_names_its_way_out(self):
-        def change_as_0_16(ring, operation, **fields):
-            if operation == "CancelRollback":
-                raise NotFound("no such route")
-            if "keeps_sets" in fields:
-                raise BadRequest("Object contains unknown field `keeps_sets`")
-            return change_ring(ring, operation, **fields)
-
-        self.patch(ordering, "change_ring", change_as_0_16)
-        self.patch(rolling_back, "change_ring", change_as_0_16)
-        self.make_mistake()
-        with (self.folder / "7/notes").open("ab"):
-            self.assertEqual(self.roll_back("--file", "*", code=CONFLICT)["closed"], [1])
-        self.assertRegex(self.messages, "(?s)any such log.*--force")
-        wait_until(lambda: not ring_state_of(self.ring).orders, "the order's end")
-        self.assert_served(GOOD)

@@ -42,8 +42,8 @@ class DamageTests(WorkersTestCase):
         fill(self.source.path(7), {"victim": b"right"})
         write = loading._write_part
 
-        def write_wrongly(path, part, ranges):
-            write(path, replace(part, data=memoryview(b"wrong")), ranges)
+        def write_wrongly(path, part):
+            write(path, replace(part, data=memoryview(b"wrong")))
 
         self.fault = self.patch(loading, "_write_part", write_wrongly)
 
