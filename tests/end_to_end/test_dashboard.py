@@ -91,7 +91,7 @@ class PageTests(BrowserTestCase):
         client = self.client(cluster.servers[0].address)
         await client.put("a" * 80, "b" * 300)
         await self.held(client.lock("c" * 80, 600, value="d" * 80))
-        about = {"name": "f" * 60, "zone": "g" * 60, "value": "h" * 80, "ttl": 600}
+        about = {"worker": "f" * 60, "zone": "g" * 60, "value": "h" * 80, "ttl": 600}
         async with client.partitions("e" * 60, 8, **about):
             page = await self.opened(cluster.servers[0].address)
             await self.choose(page, "a" * 80)

@@ -99,7 +99,7 @@ class NamedRingTests(BrowserTestCase):
             calls = RingCalls(context_of(self.client(address)), ring.name)
             lineages = sorted((await calls.read()).lineages)
             await calls.change("LoadVnodes", backup="id", size=8, lineages=lineages, lost=[EVIL])
-            await self.until_in(page, "#named-rings", "4 vnodes waiting", "4 waiting", "upgrade it")
+            await self.until_in(page, "#named-rings", "4 vnodes waiting", "4 waiting", "no backup=")
 
     async def test_each_workers_backup_has_its_age_and_a_failing_one_stands_out(self):
         address = (await self.formed(1)).servers[0].address

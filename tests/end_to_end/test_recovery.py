@@ -20,7 +20,7 @@ class RecoveryTests(ProcessTestCase):
     async def test_new_members(self) -> None:
         """The new cluster survives the loss of one member, and old revisions match nothing."""
         cluster = await self.formed(3)
-        before = await cluster.clients[0].rest.store("key", "old")
+        before = await cluster.clients[0].rest.put("key", "old")
         survivor = cluster.servers[0]
         for server in cluster.servers:
             await server.die()
@@ -50,7 +50,7 @@ class RecoveryTests(ProcessTestCase):
         await self.leader(clients[0])
         for node_id in (4, 5):
             await clients[0].rest.add_member(node_id)
-        after = await clients[0].rest.store("key", "new")
+        after = await clients[0].rest.put("key", "new")
         await survivor.die()
         await self.leader(*clients[1:], after=1)
         rest = clients[1].rest
@@ -58,4 +58,4 @@ class RecoveryTests(ProcessTestCase):
         self.assertEqual(set(await rest.members()), {1, 4, 5})
         self.assertGreater(after, before + 2**32)
         with self.assertRaises(PreconditionFailed):
-            await rest.store("key", "stale", revision=before)
+            await rest.put("key", "stale", revision=before)

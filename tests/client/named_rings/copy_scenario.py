@@ -8,7 +8,6 @@ from twisted.internet.defer import Deferred
 from tests.client.named_rings.scenario import SIZE, Scenario
 from uring.client.named_rings import state_file
 from uring.client.named_rings.copies import Reconciler
-from uring.client.named_rings.membership import Joining
 from uring.errors import Conflict
 
 
@@ -22,7 +21,7 @@ class CopyScenario(Scenario):
 
     def store_format_1(self):
         """Keep rings and directories in format 1, until ``restore()`` is called on the result."""
-        return self.patch(Joining, "_sends_ids", lambda joining, state: False)
+        return self.patch(self.world, "stores_format_1", True)
 
     def exit(self, machine):
         self.result(machine.process.worker.__aexit__(None, None, None))

@@ -89,7 +89,7 @@ class OrderTests(SessionTestCase):
 
     @slow
     def test_many_tasks_that_end_at_once(self):
-        failing = [ring("FinishHandoff", rid, vnode=0, lease=1) for rid in range(2, 1500)]
+        failing = [ring("FinishHandoff", rid, vnode=0, lease=1, joined=1) for rid in range(2, 1500)]
         self.assertEqual(self.pipeline(put(1), *failing), list(range(1, 1500)))
 
     def test_one_client(self):

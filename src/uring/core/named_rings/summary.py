@@ -346,7 +346,7 @@ def _why_waiting(state: RingState, name: str | None, reports: Reports) -> str:
     if name not in state.processes:
         return "the worker's process has exited"
     if not state.processes[name].can_load:
-        return "the worker has no backup=, or its release cannot load from one"
+        return "the worker has no backup="
     texts = reports.texts.get(problems.ring_worker_subject(state.name, name), ())
     causes = (text for text in texts if text.startswith(LOAD_PROBLEM))
     return next(causes, "the load has failed, and the worker's log says why")
