@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import socket
 import subprocess
@@ -29,7 +30,7 @@ from uring.client.argument_checks import TTL_SECONDS_MAX
 from uring.client.leases.abandoned import FormerLeases
 from uring.client.leases.renewal import HeldLease
 from uring.client.witness import program as witness_program
-from uring.client.witness.program import BY_WORKER, MEMORY_BYTES, LeaseWatcher, seconds
+from uring.client.witness.program import BY_WORKER, TIMES_BYTES, LeaseWatcher, seconds
 from uring.errors import Unavailable
 from uring.utils.runtime.twisted import TwistedRuntime
 
@@ -44,8 +45,14 @@ class Lease(Resource):
     def __init__(self) -> None:
         super().__init__()
         self.requests: list[str] = []
+        self.about: dict[str, Any] = {}
+        self.credentials: list[str | None] = []
+        """Those of each request for ``about``."""
 
     def render(self, request: Any) -> bytes:
+        if request.path == b"/":
+            self.credentials.append(request.getHeader("Authorization"))
+            return json.dumps(self.about).encode()
         body = request.content.read().decode()
         self.requests.append(f"{request.method.decode()} {request.path.decode()} {body}".strip())
         if request.getHeader("Authorization") != "Bearer ID.SECRET":
@@ -93,7 +100,7 @@ class WatcherTests(TestCase):
         closed.close()
         self.ca = str(authority.path)
 
-    def watch(self, **options: Any) -> subprocess.Popen[bytes]:
+    def watch(self, members: str = "", **options: Any) -> subprocess.Popen[bytes]:
         """Start a worker whose lease has just been renewed, and its watcher."""
         worker = subprocess.Popen(["sleep", f"{TEST_SECONDS:g}"])
         self.addCleanup(worker.wait)
@@ -113,7 +120,7 @@ class WatcherTests(TestCase):
         self.addCleanup(self.channel.close)
         with tempfile.TemporaryFile() as file:  # conda's Python has no os.memfd_create
             memory = os.dup(file.fileno())
-        os.truncate(memory, MEMORY_BYTES)
+        os.write(memory, bytes(TIMES_BYTES) + members.encode())
         watcher = self.watcher = LeaseWatcher(
             {**order, **options}, other.detach(), memory, witness_program.open_pidfd(worker.pid)
         )
@@ -132,6 +139,18 @@ class WatcherTests(TestCase):
         worker = self.watch()
         worker.kill()
         self.channel.close()
+        await self.until_requested("DELETE /lease/7")
+
+    async def test_a_learned_address_gets_the_token_only_as_a_member_with_a_leader(self) -> None:
+        dead, learned = self.endpoints
+        self.watch(f"ours {learned}", endpoints=[dead], ttl=TEST_SECONDS).kill()
+        self.channel.close()
+        for digest, has_leader in (("other", True), ("ours", False)):
+            self.lease.about = {"cluster_digest": digest, "has_leader": has_leader}
+            enough = len(self.lease.credentials) + 2
+            await until(lambda enough=enough: len(self.lease.credentials) >= enough)
+        self.assertEqual((self.lease.requests, set(self.lease.credentials)), ([], {None}))
+        self.lease.about["has_leader"] = True
         await self.until_requested("DELETE /lease/7")
 
     @slow

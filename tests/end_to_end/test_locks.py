@@ -78,7 +78,8 @@ class LockTests(ProcessTestCase):
         leader = await self.leader(*cluster.clients)
         follower = next(each for each in cluster.servers if each.node_id != leader)
         others = [each.address for each in cluster.servers if each is not follower]
-        cut_off, other = Client(follower.address), Client(*others)
+        cut_off = Client(follower.address, retry=False)  # or it would try the other members
+        other = Client(*others)
         for client in (cut_off, other):
             self.addCleanup(client.close)
         lock = cut_off.lock("jobs", 2.0)

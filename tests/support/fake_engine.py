@@ -315,6 +315,9 @@ class FakeEngine:
     def peek(self, query: Any) -> Any:
         return self.state_machine.query(self.state, query).items
 
+    def follow_members(self, on_change) -> None:
+        """The members of this engine never change by themselves."""
+
     def joins(self) -> dict[int, int]:
         return self.joined
 

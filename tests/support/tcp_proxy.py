@@ -56,7 +56,8 @@ class Link:
 
     def forward_requests(self):
         while data := self.client.recv(65536):
-            self.send_request(data)
+            # A uring client that learned the members' addresses would bypass this proxy's faults.
+            self.send_request(data.replace(b"Uring-Addresses:", b"X-Not-Forwarded:"))
 
     def forward_answers(self):
         while data := self.server.recv(65536):

@@ -174,6 +174,7 @@ class Context:
                 certificate=given.certificate,
                 cluster=state.transport.cluster,
                 locator=given.locator,
+                members=cast("NodeTransport", state.transport).members,
             )
         return state.witness
 
@@ -232,6 +233,7 @@ class Context:
             locator=given.locator,
             certificate=given.certificate,
             is_guess=given.is_guess,
+            following=given.following,
         )
 
     def _forget_ended_loops(self) -> None:

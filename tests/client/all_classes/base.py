@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from tests.client.all_classes.flavours import FLAVOURS
-from tests.client.all_classes.relay import NO_WEBSOCKET, OLD_NODE, SHARED, Relay
+from tests.client.all_classes.relay import NO_WEBSOCKET, SHARED, Relay
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -86,7 +86,7 @@ def _in_thread(test):
 def for_all_classes(*, fallbacks=False, base=BlockingTestCase, flavours=FLAVOURS):
     """Add test cases to the module of the decorated class, which has blocking tests.
 
-    With ``fallbacks``, the tests also run as with a node of version 0.1, and without WebSockets.
+    With ``fallbacks``, the tests also run without WebSockets.
     A test is quick with at most one class of the client, which its name determines.
     """
 
@@ -97,7 +97,7 @@ def for_all_classes(*, fallbacks=False, base=BlockingTestCase, flavours=FLAVOURS
             for name, method in methods.items():
                 if flavour is not flavours[crc32(name.encode()) % len(flavours)]:
                     slow(method)
-            for mode in (SHARED, OLD_NODE, NO_WEBSOCKET) if fallbacks else (SHARED,):
+            for mode in (SHARED, NO_WEBSOCKET) if fallbacks else (SHARED,):
                 name = flavour.__name__ + (mode if mode != SHARED else "") + tests.__name__
                 more = {"make_flavour": flavour, "mode": mode, "__module__": tests.__module__}
                 case = type(name, (tests, base), methods | more)

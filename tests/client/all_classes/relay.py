@@ -8,11 +8,13 @@ from contextlib import suppress
 
 from contrib.cluster import free_ports
 
-SHARED, OLD_NODE, NO_WEBSOCKET = "Shared", "OldNode", "NoWebSocket"
+SHARED, NO_SUBPROTOCOL, NO_WEBSOCKET = "Shared", "NoSubprotocol", "NoWebSocket"
 _REMOVED = {
-    OLD_NODE: re.compile(rb"Sec-WebSocket-Protocol: .*\r\n"),  # which version 0.1 ignores
+    NO_SUBPROTOCOL: re.compile(rb"Sec-WebSocket-Protocol: .*\r\n"),
     NO_WEBSOCKET: re.compile(rb"(Upgrade|Connection): (websocket|Upgrade)\r\n"),
 }
+_ADDRESSES = re.compile(rb"Uring-Addresses: .*\r\n")
+"""If a client learned the node's own address, it would bypass the relay's faults."""
 
 
 class Relay:
@@ -69,8 +71,10 @@ class Relay:
                 if self.loses_answer and not is_request:
                     self.loses_answer = False
                     break
-                if data.startswith(b"GET /uring ") and self.mode in _REMOVED:
-                    data = _REMOVED[self.mode].sub(b"", data)
+                if data.startswith(b"GET /uring "):
+                    data = _ADDRESSES.sub(b"", data)
+                    if self.mode in _REMOVED:
+                        data = _REMOVED[self.mode].sub(b"", data)
                 self.requests += is_request
                 time.sleep(len(data) / self.bytes_per_second)
                 target.sendall(data)

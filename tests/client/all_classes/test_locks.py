@@ -3,7 +3,7 @@
 import threading
 
 from tests.client.all_classes.base import for_all_classes
-from tests.client.all_classes.relay import OLD_NODE, SHARED
+from tests.client.all_classes.relay import NO_SUBPROTOCOL, SHARED
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout
@@ -175,7 +175,7 @@ class RollingUpgradeTests:
     @slow
     def test_other_version(self):
         """Holders and waiters continue at a node of the other version."""
-        for before, after in ((SHARED, OLD_NODE), (OLD_NODE, SHARED)):
+        for before, after in ((SHARED, NO_SUBPROTOCOL), (NO_SUBPROTOCOL, SHARED)):
             one, two = self.new_relay(), self.new_relay()
             one.mode, two.mode = before, after
             client = self.new_client(one.address, two.address)

@@ -15,7 +15,6 @@ from tests.client.all_classes.flavours import Sync
 from tests.client.all_classes.relay import NO_WEBSOCKET
 from tests.selection import slow
 from tests.support.etcd import HOST, running_etcd, wait_until_healthy
-from tests.support.nodes import running_nodes
 from tests.support.programs import Program, children, paused, python
 from tests.support.servers import is_listening
 from tests.support.waiting import WAIT_SECONDS
@@ -251,21 +250,3 @@ class WitnessTests(OnNode):
         os.kill(worker, signal.SIGKILL)
         self.wait_until(lambda: holder.has_exited, "the witness")
         self.assertEqual(admin.group("group").members(), [])
-
-
-class SingleEndpointTests(OnNode):
-    def start_server(self):
-        self.nodes = self.stack.enter_context(running_nodes(self.folder, 2))
-        self.node = self.nodes[0].address
-
-    def warnings_of(self, client):
-        with patch("logging.Logger.handle") as handle:
-            for _ in range(2):
-                with client.lock("lock"):
-                    pass
-        return [it for it in handle.call_args_list if "knows only" in it.args[0].getMessage()]
-
-    @_in_thread
-    def test_holder_that_knows_one_of_several_nodes_warns_once(self):
-        self.assertEqual(len(self.warnings_of(self.client)), 1)
-        self.assertEqual(self.warnings_of(self.new_client(*(it.address for it in self.nodes))), [])

@@ -93,7 +93,6 @@ class HeldLease:
         """Start renewing the lease :attr:`id`, which was requested at the time ``sent_at``."""
         transport = self.calls._transport
         transport.cluster.followers[self] = None
-        transport.warn_of_single_endpoint()
         self._renewed(sent_at)
         self._renew_after(self.ttl / RENEWALS - (self.runtime.seconds() - sent_at))
 

@@ -95,8 +95,8 @@ class Client(BaseClient):
     :param attempt_timeout: How many seconds to wait for one node before trying another.  Defaults
         to two thirds of ``timeout``.  The client fails over sooner if the node stops answering
         pings.
-    :param retry: If False, each call tries each node at most once, and never resends a write whose
-        outcome is unknown.
+    :param retry: If False, each call tries each endpoint at most once, and no other member of the
+        cluster.  It never resends a write whose outcome is unknown.
     :param wait_for_ready: If False, a call fails immediately when no node is reachable.
     :param ca: The path of the CA file used to verify the nodes' certificates, if the system does
         not trust them.  Defaults to ``URING_CA``.

@@ -177,6 +177,12 @@ class Multiplexer(ABC):
             resolve(call[0], message)
         elif feed is not None:
             feed.on_message(message)
+        elif rid is None:
+            self._unsolicited(message)
+
+    def _unsolicited(self, message: dict[str, Any]) -> None:
+        """Handle a message that belongs to no request."""
+        return
 
     def lost(self, reason: str) -> None:
         """Fail all pending calls and end all streams, because the connection was lost."""

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 Write = Callable[[bytes], object]
 PING = Request("GET", "/livez")
 """The request used as a ping.  Any response shows that the server is alive."""
+ABOUT = Request("GET", "/")
+"""Asks a server what it is.  It is sent without credentials."""
 
 
 async def send(
@@ -47,9 +49,18 @@ async def send(
     )
 
 
-async def require_uring(http: Http, endpoint: str, limit: float) -> None:
-    """Ask the server for its name, without a token.  Raises UringError unless it is uring."""
-    answer = await send(http, endpoint, Request("GET", "/"), {}, limit)
+async def ask_about(runtime: Runtime, endpoint: str, route: Route, limit: float) -> Answer:
+    from uring.utils.runtime.http import HttpClient  # lazy: most programs use no HTTP
+
+    http = HttpClient(runtime, route)
+    try:
+        return await send(http, endpoint, ABOUT, {}, limit)
+    finally:
+        http.close_idle()
+
+
+def require_uring(endpoint: str, answer: Answer) -> None:
+    """Raise UringError unless this answer to ``ABOUT`` comes from uring."""
     found = answer.data if isinstance(answer.data, Mapping) else {}
     if found.get("name") == "uring":
         return

@@ -40,7 +40,9 @@ BY_WORKER is when the lease expires according to the worker's last renewal, and 
 same for the witness's last renewal.  KILL_AT is when to kill the worker.  A value of 0 means that
 there is no deadline.
 """
-MEMORY_BYTES = 3 * 8
+TIMES_BYTES = 3 * 8
+MEMBERS_BYTES = 4000
+"""The rest of the shared memory has words: the cluster's digest, and the learned endpoints."""
 MARGIN = 0.1
 """The fraction of the TTL kept in reserve, to allow for clock drift and for stopping the work."""
 WAKE = b"w"
@@ -61,6 +63,7 @@ _RETRY_SECONDS = 0.05
 _DELAY_SECONDS = 0.25
 """How long to wait for a response before also trying the next address (RFC 8305)."""
 _ANSWER_SECONDS = 5.0
+_ABOUT_BYTES_MAX = 1 << 16
 _FINAL = (200, 204, 404)
 _UNAUTHORIZED = 401
 _POLL_SECONDS_MAX = 3600.0
@@ -161,7 +164,8 @@ class LeaseWatcher(Thread):
         if _SECURE in "".join(self.endpoints):
             _tls_context(*self._tls_files)  # preload, so that an urgent request is not delayed
         self._channel = socket.socket(fileno=channel)
-        self._times = memoryview(mmap.mmap(memory, MEMORY_BYTES)).cast("d")
+        self._memory = memoryview(mmap.mmap(memory, 0))
+        self._times = self._memory[:TIMES_BYTES].cast("d")
         os.close(memory)
         self._process = process
         self._renewal = Thread()
@@ -284,28 +288,41 @@ class LeaseWatcher(Thread):
         Returns 0 if no conclusive response arrives within ``limit`` seconds.  Duplicate requests
         are harmless, so the next endpoint is tried as soon as the previous endpoint fails or is
         slow.  Each request runs in a thread, because DNS lookups have no timeout.
+
+        The other members are asked after each round, all at once, so that an unreachable one
+        delays nothing.
         """
         answers: SimpleQueue[tuple[str, int]] = SimpleQueue()
         endpoints = self.endpoints
         deadline = seconds() + limit
         is_over = Event()
-        threads = dict.fromkeys(endpoints, Thread())
+        threads: dict[str, Thread] = {}
+
+        def start(endpoint: str) -> None:
+            if endpoint not in threads or not threads[endpoint].is_alive():
+                threads[endpoint] = _start(self._ask_at, method, endpoint, answers, is_over)
+
         try:
             for endpoint in cycle(endpoints):
-                if not threads[endpoint].is_alive():
-                    threads[endpoint] = _start(self._ask_at, method, endpoint, answers, is_over)
+                start(endpoint)
                 with suppress(Empty):
                     answered, status = answers.get(timeout=self._delay)
                     if status in _FINAL:
-                        self.endpoints = list(dict.fromkeys([answered, *endpoints]))
+                        self.endpoints = sorted(endpoints, key=lambda each: each != answered)
                         return status
                 if seconds() >= deadline:
                     break
                 if endpoint == endpoints[-1]:
+                    for member in self._members()[1:]:
+                        if member not in endpoints:
+                            start(member)
                     time.sleep(_RETRY_SECONDS)
             return 0
         finally:
             is_over.set()
+
+    def _members(self) -> list[str]:
+        return bytes(self._memory[TIMES_BYTES:]).decode(errors="replace").split()
 
     def _ask_at(
         self, method: str, endpoint: str, answers: SimpleQueue[tuple[str, int]], is_over: Event
@@ -330,7 +347,8 @@ class LeaseWatcher(Thread):
         if all(each.is_alive() for each in threads):
             for each in threads:
                 each.join()
-        answers.put((endpoint, 0))
+        if endpoint in self.endpoints:  # its failure lets the next endpoint start early
+            answers.put((endpoint, 0))
 
     def _request(self, method: str, endpoint: str, address: Any) -> int:
         """Send the request to one ``getaddrinfo`` result.  Return the status, or 0 on failure."""
@@ -344,6 +362,8 @@ class LeaseWatcher(Thread):
         try:
             if self._etcd is not None:
                 return int(self._etcd.ask(method, connect, name))
+            if endpoint not in self.endpoints and not self._is_member(connect, name):
+                return 0
             with connect() as connection, connection.makefile("rb") as answer:
                 connection.sendall(request.encode())
                 status = int(answer.readline(100).split()[1])
@@ -352,6 +372,15 @@ class LeaseWatcher(Thread):
             return status
         except OSError, ValueError, IndexError:
             return 0
+
+    def _is_member(self, connect: Any, name: str) -> bool:
+        """Ask a learned address without credentials, as ``transport/members.py`` explains."""
+        with connect() as connection, connection.makefile("rb") as answer:
+            connection.sendall(f"GET / HTTP/1.0\r\nHost: {name}\r\n\r\n".encode())
+            found = json.loads(answer.read(_ABOUT_BYTES_MAX).partition(b"\r\n\r\n")[2])
+        if not isinstance(found, dict) or found.get("has_leader") is not True:
+            return False
+        return bool(found.get("cluster_digest") == self._members()[0])
 
     def _connect(self, endpoint: str, address: Any) -> socket.socket:
         with socket.socket(address[0]) as plain:

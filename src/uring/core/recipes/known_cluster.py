@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from binascii import crc32
 from collections import Counter
 from typing import Any, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
@@ -11,7 +12,10 @@ from uring.errors import OtherCluster, UringError
 HEADER = "Uring-Cluster"
 """In a request, the :class:`Expectation`.  In the response, the ID of the node's cluster."""
 MEMBERS_HEADER = "Uring-Members"
-"""In the response to a WebSocket handshake, the number of the cluster's members."""
+"""In the response to a WebSocket handshake, the number of members.  Clients of 0.19.1 read it."""
+ADDRESSES_HEADER = "Uring-Addresses"
+"""In a WebSocket handshake, it asks for the members' addresses.  The response has the current ones,
+and an ``Addresses`` message follows each change."""
 CONFIRM_SECONDS = 1.0
 """How long the refusals must go on.  Even one endpoint can lead to several servers."""
 ABSENCE_SECONDS = 8.0
@@ -23,6 +27,14 @@ CONFIRM_REFUSALS = 5
 CONFIRM_ROUNDS = 3
 """How often one endpoint must refuse after a gap, so that the others have had their turn."""
 REPLACED = "the cluster was replaced"
+
+
+def digest_of(cluster_id: str) -> str:
+    """Return what a node shows to anybody in place of its cluster's ID, or "" for no ID.
+
+    It only guards against accidents, and importing hashlib would slow down every client's start.
+    """
+    return cluster_id and f"{crc32(cluster_id.encode()):08x}"
 
 
 class Expectation(NamedTuple):

@@ -9,7 +9,7 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import AUTH
-from uring.core.recipes.known_cluster import HEADER, MEMBERS_HEADER, Expectation
+from uring.core.recipes.known_cluster import HEADER, MEMBERS_HEADER, Expectation, digest_of
 from uring.errors import BadRequest, NotMember
 from uring.server.api.authentication import is_about_the_node
 
@@ -45,3 +45,15 @@ def cluster_id(engine: Engine) -> str:
 
 def handshake_headers(engine: Engine) -> dict[str, str]:
     return {HEADER: cluster_id(engine), MEMBERS_HEADER: str(len(engine.members()))}
+
+
+def membership(engine: Engine) -> dict[str, Any]:
+    """Return what a client must know before it sends its token to an address that it has learned.
+
+    A removed node also names the members, as it does in its public status.
+    """
+    digest = digest_of(cluster_id(engine))
+    shown: dict[str, Any] = {"cluster_digest": digest or None, "has_leader": engine.is_current()}
+    if digest and not engine.is_member:
+        shown["ask"] = list(engine.members().values())
+    return shown

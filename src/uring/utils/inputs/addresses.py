@@ -39,12 +39,13 @@ def with_scheme(address: str, has_credentials: bool) -> str:
     With a token, password, CA or certificate, that is TLS.  A loopback address stays as it is,
     because it never implies TLS.
     """
-    if address.startswith((SECURE, PLAIN)) or _is_loopback(address.rpartition(":")[0]):
+    if address.startswith((SECURE, PLAIN)) or is_loopback_address(address):
         return address
     return (SECURE if has_credentials else PLAIN) + address
 
 
-def _is_loopback(host: str) -> bool:
+def is_loopback_address(address: str) -> bool:
+    host = address.rpartition(":")[0]
     try:
         found = ip_address(host.strip("[]"))
     except ValueError:

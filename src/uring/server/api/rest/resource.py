@@ -27,6 +27,7 @@ from uring.request_handlers.encoding import replies
 from uring.request_handlers.job_summary.all_jobs import summary_for_metrics
 from uring.request_handlers.websocket.asyncapi import asyncapi
 from uring.server.api.dashboard import Dashboard, page, wants_page
+from uring.server.api.expected_cluster import membership
 from uring.server.api.rest.base_routes import as_json, refuse, sized
 from uring.server.api.rest.cluster import ClusterRoutes
 from uring.server.api.rest.finding_metrics import collect_findings
@@ -74,7 +75,8 @@ class Rest(
         if wants_page(request):
             return page(request, self.engine)
         paths = ["/status", "/kv/{key}", "/mring"]
-        return as_json(request, 200, {"name": "uring", "version": self.version, "see": paths})
+        about = {"name": "uring", "version": self.version, "see": paths}
+        return as_json(request, 200, about | membership(self.engine))
 
     @app.route("/status", methods=["GET"])
     def status(self, request: Request) -> bytes:

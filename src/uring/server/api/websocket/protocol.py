@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Protocol
 
+import msgspec
 from autobahn.twisted.websocket import WebSocketServerFactory
 from twisted.internet.interfaces import IPushProducer
 from twisted.logger import Logger, LogPublisher
 from zope.interface import implementer
 
-from uring.core.recipes.known_cluster import HEADER
+from uring.core.recipes.known_cluster import ADDRESSES_HEADER, HEADER
 from uring.errors import BadRequest, UringError, error_class
 from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.client_limits import Limits
@@ -67,6 +68,8 @@ class SessionProtocol(TurnTaking, ExtensibleProtocol):  # type: ignore[misc]
     transport: Any
     authenticator: Authenticator
     session: Session | None = None
+    _addresses: list[str] | None = None
+    """The members' addresses that the client knows, or None if it has not asked for them."""
     _is_closing_frame = False
     _aborting: Any = None
     """The timer that aborts the connection if the client keeps it from closing cleanly."""
@@ -93,8 +96,17 @@ class SessionProtocol(TurnTaking, ExtensibleProtocol):  # type: ignore[misc]
         has_certificate = certificate_name(self.transport) is not None
         self.has_credentials = "authorization" in request.headers or has_certificate
         may_know = self.has_credentials or not self.authenticator.needs_token
-        is_asked = HEADER.lower() in request.headers
-        return subprotocol, handshake_headers(engine) if is_asked and may_know else {}
+        headers = handshake_headers(engine) if HEADER.lower() in request.headers else {}
+        if may_know and ADDRESSES_HEADER.lower() in request.headers:
+            self._addresses = list(engine.members().values())
+            headers[ADDRESSES_HEADER] = ",".join(self._addresses)
+        return subprotocol, headers if may_know else {}
+
+    def report_addresses(self, addresses: list[str]) -> None:
+        """Send the members' addresses, if the client has asked for them and they have changed."""
+        if self.session is not None and self._addresses not in (None, addresses):
+            self._addresses = addresses
+            self._reply_all((msgspec.json.encode({"Addresses": {"members": addresses}}),))
 
     def onOpen(self) -> None:
         factory = self.factory
@@ -389,6 +401,7 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
         self.open: set[SessionProtocol] = set()
         self._with_replies: list[Flushable] = []
         self.engine.access.on_change.append(self._tokens_changed)
+        self.engine.follow_members(self._members_changed)
         self.setProtocolOptions(
             versions=[13],
             webStatus=False,
@@ -440,6 +453,11 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
             anonymous = each.authenticator.anonymous.guard
             if each.has_credentials and each.session and each.session.engine is anonymous:
                 each.sendCloseFrame(GOING_AWAY, b"the tokens have changed; connect again")
+
+    def _members_changed(self) -> None:
+        addresses = list(self.engine.members().values())
+        for each in list(self.open):
+            each.report_addresses(addresses)
 
     def cluster_replaced(self) -> None:
         """Make the clients of a gateway connect again, so that they notice the new etcd cluster."""
