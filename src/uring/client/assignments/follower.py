@@ -82,9 +82,6 @@ class Follower:
                     self._note_loaded()
                     for key in changed:
                         self._update(key, found.get(key))
-                    if self._part._loss is not None:
-                        # Return explicitly, because Twisted cannot cancel a running coroutine.
-                        return
                 else:
                     return  # the client was closed
             await self._runtime.sleep(RETRY_SECONDS)

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import inspect
 import sys
-from collections.abc import Awaitable, Callable, Hashable, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorCore, IReactorFDSet, IReadDescriptor
 from twisted.logger import Logger
-from twisted.python.failure import Failure
 from twisted.python.threadable import isInIOThread
 from zope.interface import implementer
 
 from uring.utils.runtime.base import Cancellable, Ended, Future, Runtime, monotonic
+from uring.utils.runtime.twisted_cancellation import CancellableWork
+from uring.utils.runtime.twisted_shutdown import is_in_service, stopped_at_shutdown
 
 if TYPE_CHECKING:
     from uring.utils.runtime.network import Network
@@ -78,23 +78,11 @@ class _Reader:
         """Called when the reactor stops; there is nothing to clean up."""
 
 
-async def _awaited[T](work: Awaitable[T]) -> T:
-    return await work
-
-
-def _is_closed(work: object) -> bool:
-    """Return whether a coroutine, or one that it awaits, has been closed."""
-    while inspect.iscoroutine(work) and work.cr_suspended:
-        work = work.cr_await
-    return inspect.iscoroutine(work) and not work.cr_running
-
-
 class TwistedRuntime(Runtime):
     """A runtime backed by a Twisted reactor.  In tests, ``reactor`` can also be a Clock."""
 
     Cancelled = CancelledError
     has_one_loop = True
-    log: Any = Logger(namespace="uring.client")
 
     def __init__(self, reactor: Any = None) -> None:
         if reactor is None:
@@ -102,6 +90,8 @@ class TwistedRuntime(Runtime):
 
             reactor = default_reactor
         self.reactor = reactor
+        # As a class attribute, a Logger would replace its namespace with the name of the class.
+        self.log: Any = Logger(namespace="uring.client")
         self.seconds = monotonic_clock(reactor)
         self.wall_time = reactor.seconds
         self.has_processes = IReactorFDSet.providedBy(reactor)
@@ -130,24 +120,7 @@ class TwistedRuntime(Runtime):
         return DeferredFuture()
 
     def drive(self, work: Awaitable[Any], ended: Ended) -> Callable[[], object]:
-        is_collected = False
-
-        def fired(result: Any) -> None:
-            if isinstance(result, Failure):
-                error: Any = result.value
-                ended(None, CancelledError() if is_collected else error)
-            else:
-                ended(result, None)
-
-        def cancel() -> None:
-            # The garbage collector can close a child before its parent's ``finally`` cancels it.
-            nonlocal is_collected
-            is_collected = _is_closed(coroutine)
-            running.cancel()
-
-        coroutine = _awaited(work)
-        running = Deferred.fromCoroutine(coroutine).addBoth(fired)
-        return cancel
+        return CancellableWork(work, ended).cancel
 
     def add_reader(self, descriptor: int, read: Callable[[], None]) -> Callable[[], object]:
         reader = _Reader(descriptor, read)
@@ -159,25 +132,7 @@ class TwistedRuntime(Runtime):
 
         return TwistedNetwork(self, self.reactor, ca, certificate)
 
-    @contextmanager
-    def stopped_by_sigterm(self, stop: Callable[[], None]) -> Iterator[None]:
-        """Call ``stop`` when the reactor shuts down, and delay the shutdown until the block exits.
-
-        Twisted handles SIGTERM by stopping the reactor, so no signal handler is needed.
-        """
-        finished: Deferred[None] = Deferred()
-        triggers: list[Any] = []
-
-        def shut_down() -> Deferred[None]:
-            triggers.clear()  # a trigger that has fired cannot be removed
-            stop()
-            return finished
-
-        if IReactorCore.providedBy(self.reactor):
-            triggers.append(self.reactor.addSystemEventTrigger("before", "shutdown", shut_down))
-        try:
-            yield
-        finally:
-            finished.callback(None)
-            for trigger in triggers:
-                self.reactor.removeSystemEventTrigger(trigger)
+    def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
+        if is_in_service.get() or not IReactorCore.providedBy(self.reactor):
+            return nullcontext()
+        return stopped_at_shutdown(self, self.reactor, stop)
