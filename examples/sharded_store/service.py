@@ -9,6 +9,7 @@ from twisted.internet import defer, task
 from twisted.web.server import Site
 
 from uring.client import Client, Conflict, LockLost, NotOwner, Unavailable
+from uring.integrations.twisted import AsyncService
 
 
 class Store:
@@ -69,7 +70,14 @@ async def main(reactor, name, port, **options):
         print(f"{name} has joined", flush=True)
         await store.left.get()
         await task.deferLater(reactor, 3)  # redirect the requests that are still on their way
+    reactor.stop()
 
 
 if __name__ == "__main__":
-    task.react(main, sys.argv[1:])
+    from twisted.internet import reactor
+
+    # SIGTERM cancels main(), whose block then revokes the lease, so a restart need not wait for it.
+    service = AsyncService(main, *sys.argv[1:])
+    reactor.addSystemEventTrigger("before", "shutdown", service.stopService)
+    service.startService()
+    reactor.run()

@@ -88,6 +88,8 @@ def _attrs_parameters(cls: Definition) -> Iterator[str]:
 def _default(node: ast.expr, module: str) -> str:
     """Return a default's value, or ``...`` for one that a caller cannot write, as a stub does."""
     if isinstance(node, ast.Name) and (constant := find(f"{module}.{node.id}")):
+        if isinstance(constant.node, ast.FunctionDef):
+            return node.id
         return _default(constant.node.value, constant.module)
     return "..." if isinstance(node, ast.Call | ast.Lambda | ast.Attribute) else _source(node)
 

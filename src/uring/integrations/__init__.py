@@ -1,4 +1,4 @@
-"""Integrations for ASGI, Django, SQLAlchemy, Celery, Sentry and OpenTelemetry.
+"""Integrations for Twisted, ASGI, Django, SQLAlchemy, Celery, Sentry and OpenTelemetry.
 
 No other part of uring imports these packages.
 

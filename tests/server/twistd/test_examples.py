@@ -42,6 +42,7 @@ class TacTests(TwistdTestCase):
         self.daemon(*self.node(), "--data-dir=node-1")
         client = self.client()
         self.assertEqual((client.get("position"), list(client.keys("shop/"))), ("17", []))
+        return shop.output
 
     def example(self):
         return code_in(section("reference/plugin.md", "Services that use the node"))
@@ -49,6 +50,9 @@ class TacTests(TwistdTestCase):
     def test_a_child_saves_and_releases_its_lock_on_sigterm(self):
         self.check_last_write(self.example(), is_stopped=True)
 
-    def test_a_child_saves_and_releases_its_lock_after_half_a_start(self):
+    def test_a_failed_child_cleans_up_and_ends_the_process_with_the_cause(self):
         text = self.example().replace('print("the shop is open")', "1 / 0")
-        self.check_last_write(text, is_stopped=False)
+        text += "import atexit; atexit.register(open, 'exited', 'w')"
+        output = self.check_last_write(text, is_stopped=False)
+        self.assertIn("the process exits: the service shop has failed: ZeroDivisionError", output)
+        self.assertTrue((self.folder / "exited").exists())

@@ -1,13 +1,12 @@
 """Under Twisted, work stops when it is cancelled or the reactor shuts down."""
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, gatherResults
-from twisted.internet.interfaces import IReactorCore
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.client import ResponseNeverReceived
-from zope.interface import implementer
 
+from tests.support.stoppable_clock import StoppableClock
 from uring.utils.runtime.twisted import TwistedRuntime
 from uring.utils.runtime.twisted_shutdown import CLEANUP_SECONDS
 
@@ -103,26 +102,6 @@ class LogTests(SynchronousTestCase):
         with capturedLogs() as events:
             TwistedRuntime(Clock()).log.info("hello")
         self.assertEqual([event["log_namespace"] for event in events], ["uring.client"])
-
-
-@implementer(IReactorCore)
-class StoppableClock(Clock):
-    def __init__(self):
-        super().__init__()
-        self.triggers = []
-
-    def addSystemEventTrigger(self, phase, event, trigger):
-        self.triggers.append(trigger)
-        return trigger
-
-    def removeSystemEventTrigger(self, trigger):
-        self.triggers.remove(trigger)
-
-    def shut_down(self):
-        triggers, self.triggers = self.triggers, []
-        shutdown = gatherResults([trigger() for trigger in triggers])
-        self.advance(1)
-        return shutdown
 
 
 class ShutdownTests(SynchronousTestCase):

@@ -3,7 +3,7 @@
 Start with ``base.py``, which defines the event loop interface, called a *runtime*.  ``twisted.py``,
 ``asyncio.py`` and ``threaded.py`` implement it, and each imports only its own framework.
 ``thread_pool.py`` reuses threads.  ``twisted_cancellation.py`` and ``twisted_shutdown.py`` make
-work stop as reliably under Twisted as under asyncio.
+work stop as reliably under Twisted as under asyncio, and ``twisted_exit.py`` sets the exit code.
 
 ``network.py`` defines the connection interfaces.  ``connector.py`` opens connections, and
 ``listener.py`` accepts them.  ``tls_stream.py`` encrypts them, and ``http.py`` sends requests over
