@@ -90,7 +90,7 @@ class Assignments(Generic[Data]):
         # Round the count up to a power of two.  Each partition's items then share a key prefix of
         # their own, so a partition does not have to watch other partitions' items.
         self._count = 1 << (check_number("count", count, 1, COUNT_MAX) - 1).bit_length()
-        self._worker = worker
+        self._worker = evolve(worker, balance="load")
         self._grace = grace
         self._data_type = DataType(data_type)
         self._partitions = self._new_partitions()

@@ -82,6 +82,7 @@ class Follower:
                     self._note_loaded()
                     for key in changed:
                         self._update(key, found.get(key))
+                    self._part._on_item_count(self._part.number, len(self._items))
                 else:
                     return  # the client was closed
             await self._runtime.sleep(RETRY_SECONDS)

@@ -45,6 +45,7 @@ class LoadReporter:
     """The fencing token of the newest partition that the worker has received."""
     _failing: set[int] = field(factory=set, init=False)
     """The numbers of the partitions whose work keeps failing."""
+    _item_counts: dict[int, int] = field(factory=dict, init=False)
     _loads: dict[int, float] = field(factory=dict, init=False)
     _storing: Cancellable | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
@@ -63,6 +64,18 @@ class LoadReporter:
         if is_failing != (number in self._failing):
             self._failing ^= {number}
             self._store_soon()
+
+    def set_item_count(self, number: int, items: int) -> None:
+        """Report a partition's items as its load, which then needs no periodic measurement."""
+        self._item_counts[number] = items
+        if _has_changed(self._loads, self._item_counts):
+            self._loads = dict(self._item_counts)
+            self._store_soon()
+
+    def forget(self, number: int) -> None:
+        self.meters.pop(number, None)
+        self._item_counts.pop(number, None)
+        self.set_failing(number, False)
 
     def report_loads(self) -> None:
         """Start sending periodic load reports.

@@ -58,6 +58,8 @@ class Partition(FencedKey):
     """
     _on_failing: Callable[[int, bool], None] = lambda number, is_failing: None
     """Called with the partition's number, and whether its work keeps failing."""
+    _on_item_count: Callable[[int, int], None] = lambda number, items: None
+    """Called with the partition's number, and how many items it has."""
     _meter: LoadMeter | None = None
     """Measures this partition's load, or None unless the worker uses ``balance="load"``."""
     stop_within: float | None = field(default=None, init=False)

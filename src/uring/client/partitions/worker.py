@@ -22,6 +22,7 @@ from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.assignments import holds_items
 from uring.core.recipes.known_cluster import REPLACED
 from uring.core.recipes.partitions import PartitionKeys
 from uring.errors import NotFound, UringError
@@ -105,6 +106,10 @@ class Membership:
     def id(self) -> int:
         return self._lease.id
 
+    @property
+    def _measures_load(self) -> bool:
+        return self._worker.balance == "load" and not holds_items(self._partitions)
+
     async def join(self) -> None:
         try:
             await self._lease.begin()
@@ -121,7 +126,7 @@ class Membership:
         except BaseException:
             self._lease.discard()
             raise
-        if self._worker.balance == "load":
+        if self._measures_load:
             self._report.report_loads()
         self._following = [
             self._runtime.spawn(self._or_finish(partial(watch, joined)))
@@ -380,9 +385,7 @@ class Membership:
             part.stop(about["next"])
 
     def _add(self, number: int, item: Item, about: dict[str, Any]) -> None:
-        meter = None
-        if self._worker.balance == "load":
-            meter = LoadMeter(about.get("load"))
+        meter = LoadMeter(about.get("load")) if self._measures_load else None
         part = Partition(
             calls=self._calls,
             runtime=self._runtime,
@@ -394,6 +397,7 @@ class Membership:
             lease=self._lease,
             on_end=self._ended,
             on_failing=self._report.set_failing,
+            on_item_count=self._report.set_item_count,
             problems=self._problems,
             was_offered=bool(about.get("failed_on")),
             meter=meter,
@@ -421,8 +425,7 @@ class Membership:
         if self.parts.get(part.number) is not part:
             return
         del self.parts[part.number]
-        self._report.meters.pop(part.number, None)
-        self._report.set_failing(part.number, False)
+        self._report.forget(part.number)
         waits = self._keeps_parts and part.next is None
         if not waits and not self.has_ended:
             self._to_release[part.key] = part

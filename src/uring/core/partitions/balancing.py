@@ -20,6 +20,7 @@ from uring.core.partitions.model import Owned, Partitions, elapsed
 from uring.core.placement.by_load import Distribution
 from uring.core.placement.minimal_moves import rearrange
 from uring.core.placement.shares import NodeShare, interleaved
+from uring.core.recipes.assignments import holds_items
 from uring.core.recipes.partitions import WEIGHT_MAX
 
 FAILED_SECONDS = 600
@@ -107,6 +108,12 @@ class Targets:
             result = self._by_count(places, tried)
         else:
             result = self._by_load(places, tried, loads, is_round)
+            if holds_items(self._found.name) and (
+                self.newcomers or len(self._owners) < len(places)
+            ):
+                # Empty partitions have almost no load, so they could all end up on one worker,
+                # which would then get most new items.  Moving them interrupts no work.
+                result |= self._by_count([n for n in places if loads.measured[n] == 0], tried)
         # If a worker gave up a partition after repeated failures, the balancing above still counted
         # the partition as that worker's.  Otherwise the worker would look underloaded and receive
         # more partitions.  Now choose the actual owners of such partitions.

@@ -20,6 +20,7 @@ from msgspec.json import Decoder
 from uring.core.keyspace.commands import Put
 from uring.core.partitions.model import Load, Partitions, elapsed
 from uring.core.placement.by_load import best_level
+from uring.core.recipes.assignments import holds_items
 from uring.core.recipes.partitions import WEIGHT_MAX
 
 IDLE_SHARE = 0.01
@@ -149,6 +150,8 @@ def evenness(found: Partitions, loads: Loads) -> Evenness:
     mean = sum(parts.values()) / sum(weights.values())
     fullness = {worker: totals[worker] / weight / mean for worker, weight in weights.items()}
     imbalance = max(fullness.values()) * mean / best_level(parts.values(), weights.values())
+    if holds_items(found.name):  # in a small set, even a single item would be too heavy
+        return Evenness(totals, fullness, imbalance, {})
     share = mean * max(weights.values())
     # If there are more workers than partitions, even an average partition exceeds a worker's fair
     # share.  To be too heavy, a partition must therefore also exceed the mean partition load.

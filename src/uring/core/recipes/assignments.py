@@ -113,6 +113,11 @@ def placement(partitions: Mapping[str, Any] | None, name: str) -> dict[str, Any]
     }
 
 
+def holds_items(partition_set: str) -> bool:
+    """Return whether a partition set belongs to items.  A partition's load is then their number."""
+    return partition_set.startswith(PARTITIONS_PREFIX)
+
+
 def count_max(partition_set: str) -> int:
     """Return the largest size of a partition set, which is lower if the set holds items."""
-    return COUNT_MAX if partition_set.startswith(PARTITIONS_PREFIX) else PARTITIONS_MAX
+    return COUNT_MAX if holds_items(partition_set) else PARTITIONS_MAX

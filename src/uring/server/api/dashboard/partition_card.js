@@ -8,7 +8,7 @@ import { pause, resume } from "./partition_actions.js";
 import { CountHistory, loadChart, moveList } from "./partition_history.js";
 import { loadScale, PartitionMap } from "./partition_map.js";
 import { noticesOf } from "./partition_notices.js";
-import { expand, STATES } from "./partition_states.js";
+import { expand, loadUnit, STATES } from "./partition_states.js";
 import { processText, WorkerTable } from "./partition_workers.js";
 
 const FEW_WORKERS = 3; // with this few workers, the table leaves room for the chart
@@ -153,7 +153,7 @@ export class PartitionCard {
     const choice = (text, isPressed, choose) => having(button(null, () => { choose(); this.#drawPictures(); }, text), { "aria-pressed": isPressed });
     const group = (label, ...choices) => having(element("div", "choices", element("span", "muted", label), ...choices), { role: "group", "aria-label": label, "data-key": label });
     const ramp = scale && element("span", "ramp", figure(scale.least),
-      having(element("i"), { style: `background:linear-gradient(90deg,${loadColors()})` }), `${figure(scale.most)} /s`);
+      having(element("i"), { style: `background:linear-gradient(90deg,${loadColors()})` }), `${figure(scale.most)} ${loadUnit(set)}`);
     const states = Object.entries(STATES).filter(([state]) => state !== "served" && set.counts[state]);
     update(this.#controls,
       set.loads && group("Colour", choice("Owner", !scale, () => { this.#byLoad = false; }), choice("Load", Boolean(scale), () => { this.#byLoad = true; })),
@@ -171,7 +171,7 @@ export class PartitionCard {
     }
     const state = set.states[number], owner = set.owners[number];
     const stateText = `${this.panel.outdated ? "last known: " : ""}${STATES[state]}`;
-    const load = set.loads && `load ${figure(set.loads[number])} /s`;
+    const load = set.loads && `load ${figure(set.loads[number])} ${loadUnit(set)}`;
     const action = state === "paused" ? resume(set, [number]) : pause(set, number);
     update(this.#details,
       element("span", ["served", "moving", "paused"].includes(state) ? "tag" : "tag warn", stateText),

@@ -16,6 +16,10 @@ export const STATES = {
   conflict: "with several owners",
 };
 
+export const isOfAssignment = (name) => name.startsWith("assignments:");
+
+export const loadUnit = (set) => isOfAssignment(set.name) ? "items" : "/s";
+
 export const sizeOf = (ranges) => ranges.reduce((sum, [first, last]) => sum + last - first + 1, 0);
 
 export function* numbersIn(ranges) {

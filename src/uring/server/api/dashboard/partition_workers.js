@@ -93,6 +93,6 @@ export class WorkerTable {
 function loadCell({ measured_load: load, fullness, reports_load: reports }) {
   if (load === null) return element("td", "number", "-");
   const share = fullness !== null && element("span", fullness > TOO_FULL ? "warn" : "muted", `${whole(100 * fullness)} %`);
-  const title = `Load per second, and as a percentage of the worker's fair share.${reports ? "" : " This worker reports none, so its partitions count as average."}`;
+  const title = `Load per second or number of items, and as a percentage of the worker's fair share.${reports ? "" : " This worker reports none, so its partitions count as average."}`;
   return having(element("td", "number load", `${reports ? "" : "≈ "}${figure(load)}`, share), { title });
 }

@@ -4,14 +4,13 @@ import { darkScheme } from "./colors.js";
 import { element, update } from "./page.js";
 import { Panel } from "./panels.js";
 import { PartitionCard } from "./partition_card.js";
+import { isOfAssignment } from "./partition_states.js";
 import { readSets } from "./requests.js";
 
 const OPEN_AT_FIRST = 3;
 let cards = new Map();
 
 // An assignment's partition set starts collapsed, because the assignment already has its own card.
-const isOfAssignment = (name) => name.startsWith("assignments:");
-
 function draw(data) {
   const sets = (data ?? []).toSorted((one, other) => isOfAssignment(one.name) - isOfAssignment(other.name));
   cards = new Map(sets.map(({ name }, place) => [name, cards.get(name) ?? new PartitionCard(panel, name, place < OPEN_AT_FIRST && !isOfAssignment(name))]));
