@@ -3,7 +3,8 @@
 Start with ``test_examples.py``.  The code blocks of a page run in their order, in an empty folder,
 with a node of their own.  Each block is of one of these kinds; any other one fails the test:
 
-- ``python`` whose first line is ``# NAME.py`` is appended to this file, which must then be run.
+- ``python`` whose first line is ``# NAME.py`` or ``# NAME.tac`` is appended to this file, which
+  must then be run.
 - ``yaml`` whose first line is ``# NAME.yml`` is saved as this file.
 - ``pycon`` is a doctest.  The blocks of a page share their variables.
 - ``bash`` has a command in each line, which must succeed.  A function can have indented lines.

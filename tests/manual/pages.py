@@ -48,7 +48,7 @@ class Block:
 
     @property
     def file(self) -> str | None:
-        found = re.match(r"# (\S+\.(?:py|yml))\n", self.text)
+        found = re.match(r"# (\S+\.(?:py|tac|yml))\n", self.text)
         return found[1] if found and self.language in ("python", "yaml") else None
 
     @property

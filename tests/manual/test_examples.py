@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from urllib.request import ProxyHandler, build_opener
@@ -237,6 +238,15 @@ class CopyTests(SynchronousTestCase):
         source = (ROOT / "examples/sharded_store/service.py").read_text("utf-8")
         _docstring, code = source.split("\n\n", 1)
         self.assertIn(f"# service.py\n{code}", [block.text for block in guide("ring-join.md")])
+
+    def test_the_twisted_guide_shows_the_code_of_the_events(self):
+        shown = defaultdict(list)
+        for block in guide("twisted.md"):
+            if block.file:
+                shown[block.file].append(block.text.partition("\n")[2])
+        for name in ("events.py", "events.tac", "feed.py", "test_events.py"):
+            _docstring, code = (ROOT / "examples/events" / name).read_text("utf-8").split("\n\n", 1)
+            self.assertEqual("\n\n".join(shown[name]), code)
 
     def test_the_ring_guide_begins_with_the_code_of_the_tenants(self):
         source = (ROOT / "examples/tenants/app.py").read_text("utf-8")
