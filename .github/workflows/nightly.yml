@@ -23,6 +23,7 @@ jobs:
           - backups
           - buckets
           - etcd-faults
+          - events
           - examples
           - failover
           - faults

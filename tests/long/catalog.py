@@ -21,6 +21,7 @@ RUNS = {
     "buckets": Run("backups.buckets", "Restore a ring's files from an S3 bucket that misbehaves"),
     "conformance": Run("conformance", "Run the scripts of etcd's Raft library; needs its checkout"),
     "etcd-faults": Run("etcd_faults", "Run recipes on three members of etcd under 2,000 faults"),
+    "events": Run("events", "Count events in the Twisted example while its workers are disturbed"),
     "examples": Run("examples", "Take locks in Flask, FastAPI and Celery while nodes are killed"),
     "failover": Run("failover", "Compare failover times with their targets"),
     "faults": Run("faults", "Inject faults into real nodes"),
