@@ -1,9 +1,12 @@
 """The workers of examples/events count events exactly while they are killed, paused and redeployed.
 
-    tox -e long -- events --events 5000 --rounds 1
+    tox -e long -- events workers --events 5000 --rounds 1
 
 A fourth worker joins on the way.  Each redeployment must close a vnode for less than a second
 beyond the program's own start, so the run needs an idle machine.
+
+In the scenario ``nodes``, all three nodes are also replaced by new ones at other addresses.  Only a
+redeployed worker is given those, so the others must follow the members.
 """
 
 import time
@@ -18,6 +21,7 @@ from tests.long.events.workers import Worker
 from tests.long.runner import Parser, Report, none_of, spread
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
+from uring.errors import UringError
 
 CLOSED_SECONDS_MAX = 1.0
 
@@ -31,14 +35,33 @@ class Site(ExitStack):
 
     def start(self):
         self.cluster = self.enter_context(BlockingCluster(self.directory, free_ports(3)))
-        self.endpoints = self.cluster.endpoints
-        self.client = self.enter_context(Client(*self.endpoints, timeout=WAIT_SECONDS))
+        self._connect()
         self.feed = self.enter_context(Feed(self.random))
         self.client.ring("sums").create(16)
         for source in SOURCES:
             self.client.assignments("sources").add(source, {"url": self.feed.url(source)})
         for _ in range(3):
             self.add_worker()
+
+    def _connect(self):
+        self.endpoints = self.cluster.endpoints[-3:]
+        self.client = self.enter_context(Client(*self.endpoints, timeout=WAIT_SECONDS))
+
+    def replace_node(self):
+        """Replace the oldest member."""
+        old = self.cluster.nodes[-3]
+        new = self.cluster.add_node(*free_ports(1))
+        new.start()
+        count = len(self.cluster.nodes)
+
+        def add():
+            self.client.add_member(count, new.server.address)
+            return True
+
+        wait_until(add, f"node {count}", ignoring=UringError)
+        self._connect()
+        self.client.remove_member(count - 3)
+        old.kill()
 
     def add_worker(self):
         name = f"worker-{len(self.workers)}"
@@ -49,7 +72,9 @@ class Site(ExitStack):
             raise TimeoutError(f"{name} has not received its vnodes")
 
     def kill_worker(self):
-        self.random.choice(self.workers).crash()
+        """Kill a worker whose restart can find the cluster."""
+        informed = [each for each in self.workers if set(each.endpoints) & set(self.endpoints)]
+        self.random.choice(informed).crash()
 
     def pause_worker(self):
         self.random.choice(self.workers).pause()
@@ -88,7 +113,13 @@ def worker_faults(site, rounds):
     return faults
 
 
-SCENARIOS = {"workers": worker_faults}
+def node_faults(site, rounds):
+    replacements = [site.replace_node] * 3
+    afterwards = [site.pause_worker, site.redeploy_worker, site.kill_worker]
+    return [*worker_faults(site, rounds), *replacements, *afterwards]
+
+
+SCENARIOS = {"workers": worker_faults, "nodes": node_faults}
 
 
 def checks(site, faults, events):

@@ -41,6 +41,7 @@ class Worker(Program):
 
     def set_endpoints(self, endpoints):
         """Choose the nodes that the next process is given."""
+        self.endpoints = endpoints
         self.variables["URING_ENDPOINTS"] = ",".join(endpoints)
 
     def read_sum(self, key):
