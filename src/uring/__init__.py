@@ -60,7 +60,8 @@ A program:
   - ``calls``: the methods for keys and for the cluster.  ``leases``: their renewal, and fencing.
   - ``local_cluster``: finds the node of ``uring up`` for a program without endpoints.
   - ``sync``: the blocking classes, most of which are generated from the asynchronous ones.
-  - ``transport``: sends calls, with retries, and searches the endpoints for a node that responds.
+  - ``transport``: sends calls, with retries, and searches the endpoints, and then the members that
+    it has learned of, for a node that responds.
   - ``etcd``: runs ``etcd_engine`` inside the program, for an ``etcd://`` address.
   - ``watches``, ``locks`` and ``rate_limits``: the features of those names, and elections.
   - ``jobs``: runs one attempt of a job, with its timeout, retries, crashes and shutdown.
@@ -87,6 +88,7 @@ A program:
   - ``sql``: the SQL and the rules that both share.  The outbox, atomic jobs, fences, timeouts, and
     the checks for divergence, which notice a restored database or cluster.
   - ``celery``: beat's schedulers, and delayed tasks.
+  - ``twisted``: the service that runs an async function under twistd.
   - ``sentry`` and ``opentelemetry``: error reports and tracing, fed by ``client/workers/tracing``.
 
 - ``cli``: the ``uring`` command, its settings and its output.  Subcommands begin in ``commands``.
