@@ -7,6 +7,9 @@ arguments, it only passes them to bin/test.
 
 Finally, it retries tests whose wait for a real process or a browser has timed out: once, alone, and
 only if there are at most five.  Any other failure fails the run.
+
+The summary has each step's time, and the test modules that need the most CPU time.
+build/ci/modules.txt lists all modules.
 """
 
 import os
@@ -22,6 +25,7 @@ sys.path.append("tests/runner")
 import results
 
 RETRIES_MAX = 5
+MODULES_SHOWN = 20
 ONLY_TESTS_FAILED = 1
 """The exit code of bin/test if nothing else has failed."""
 FOLDER = Path("build/ci").absolute()
@@ -35,9 +39,15 @@ class Step:
     error: int
     """The exit code, unless failed tests explain it."""
     seconds: float
+    cpu_seconds: float
 
     def having(self, outcome):
         return [each for each in self.tests.values() if each.outcome == outcome]
+
+
+def cpu_seconds():
+    times = os.times()
+    return times.children_user + times.children_system
 
 
 def run(name, command, title=None):
@@ -45,10 +55,10 @@ def run(name, command, title=None):
     print(f"+ {title}")
     path = FOLDER / f"{name}.jsonl"
     path.unlink(missing_ok=True)
-    began = time.monotonic()
+    began, cpu_before = time.monotonic(), cpu_seconds()
     code = subprocess.call(command, env=os.environ | {"CI": "true", results.VARIABLE: str(path)})
     tests = {each.name: each for each in results.read(path)}
-    step = Step(title, tests, code, time.monotonic() - began)
+    step = Step(title, tests, code, time.monotonic() - began, cpu_seconds() - cpu_before)
     if code == ONLY_TESTS_FAILED and step.having(results.FAILED):
         step.error = 0
     return step
@@ -97,14 +107,23 @@ def retry_timeouts(steps):
     return flaky
 
 
+def report_modules(tests):
+    table, path = results.module_table(tests), FOLDER / "modules.txt"
+    path.write_text("".join(f"{line}\n" for line in table))
+    print(f"== the heaviest test modules; {os.path.relpath(path)} has all of them")
+    print(*table[: MODULES_SHOWN + 1], sep="\n")
+
+
 def report(steps, flaky):
     """Print the summary, and return the exit code."""
+    tests = [result for step in steps for result in step.tests.values()]
+    report_modules(tests)
     print("== in total")
     for result in flaky:
         print(f"FLAKY {result.name}\n{result.details}")
     code = 0
     for step in steps:
-        print(f"{step.seconds:5.0f} s  {step.title}")
+        print(f"{step.seconds:5.0f} s  {step.cpu_seconds:5.0f} CPU s  {step.title}")
         for result in step.having(results.FAILED):
             is_internal = result.timed_out and not result.used_process
             remark = " (not retried, because it uses no other process)" if is_internal else ""
@@ -113,7 +132,7 @@ def report(steps, flaky):
         if step.error:
             print(f"FAILED with exit code {step.error}: see above")
             code = step.error
-    print(results.totals(result for step in steps for result in step.tests.values()))
+    print(results.totals(tests))
     return code
 
 

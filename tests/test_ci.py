@@ -49,7 +49,7 @@ def by_arguments(commands):
 class RunScriptTestCase(SynchronousTestCase):
     def run_ci(self, command, runner="true", installer="true", arguments=()):
         """Run a copy of the script, with these commands in README.md, bin/test and .ci/install."""
-        place = Path(self.mktemp()).absolute()
+        place = self.place = Path(self.mktemp()).absolute()
         other_block = "```\nfalse\n```\n"
         files = {
             **{name: (ROOT / name).read_text() for name in SCRIPTS},
@@ -107,6 +107,16 @@ class RunScriptTests(RunScriptTestCase):
         self.assertEqual(done.returncode, 0, done.stdout)
         self.assertEqual(self.calls(done), ["", "-j1 program hardware", "--slow"])
         self.assertEqual(done.stdout.splitlines()[-1], "9 passed, 0 failed, 1 skipped")
+
+    def test_heaviest_modules_are_printed_and_all_are_kept(self):
+        quick = [Result(f"m{it}.Tests.test_a", PASSED, cpu_seconds=it) for it in range(30)]
+        slow_test = Result("m1.Tests.test_b", PASSED, seconds=70, cpu_seconds=50)
+        done = self.run_ci(reporting(*quick), reporting(slow_test))
+        table = (self.place / "build/ci/modules.txt").read_text().splitlines()
+        self.assertEqual(table[1].split(), ["51.0", "70.0", "2", "m1"])
+        self.assertEqual((len(table), table[-1].split()[-1]), (31, "m0"))
+        self.assertIn("\n".join([*table[:21], "== in total"]), done.stdout)
+        self.assertRegex(done.stdout, r"\d+ s +\d+ CPU s  bin/test --slow")
 
     def test_failed_installation_fails_the_run(self):
         done = self.run_ci("true", installer="exit 100")

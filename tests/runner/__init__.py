@@ -2,9 +2,9 @@
 
 - In the main process, ``durations.py`` orders the tests, and ``recording.py`` collects their
   outcomes in the format of ``results.py``.
-- In each process that runs tests, ``supervision.py`` measures them, and ``timeouts.py`` classifies
-  their failures.  ``forking.py`` replaces the start of the programs in ``preloads.py`` with a
-  request to ``fork_server.py``.
+- In each process that runs tests, ``supervision.py`` measures them with ``cpu_time.py``, and
+  ``timeouts.py`` classifies their failures.  ``forking.py`` replaces the start of the programs in
+  ``preloads.py`` with a request to ``fork_server.py``.
 
 Plain ``trial`` uses none of this, and every test must also pass there.
 """

@@ -6,7 +6,7 @@ anything is installed, so it may import only the standard library.
 
 import json
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -28,7 +28,7 @@ class Result:
     used_process: bool = False
     seconds: float = 0
     cpu_seconds: float = 0
-    """Includes the test's own processes, but not shared ones."""
+    """Includes imports, the test's processes, and the shared servers that it uses."""
 
 
 def write(path, results):
@@ -45,6 +45,21 @@ def read(path):
 def totals(results):
     counts = Counter(each.outcome for each in results)
     return ", ".join(f"{counts[outcome]} {outcome}" for outcome in (PASSED, FAILED, SKIPPED))
+
+
+def module_table(results):
+    """Return a heading and a line for each test module, with the most CPU time first."""
+    modules = defaultdict(list)
+    for each in results:
+        modules[each.name.rsplit(".", 2)[0]].append(each)
+    rows = [
+        (sum(it.cpu_seconds for it in tests), sum(it.seconds for it in tests), len(tests), name)
+        for name, tests in modules.items()
+    ]
+    return [
+        "  CPU s  wall s  tests  module",
+        *("{:7.1f} {:7.1f} {:6}  {}".format(*row) for row in sorted(rows, reverse=True)),
+    ]
 
 
 if __name__ == "__main__":

@@ -5,11 +5,28 @@ A test that fails only on its first try records that try in the folder ``SAMPLE_
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.support.leftovers import shared_fixture
 from tests.support.waiting import wait_until
+
+BUSY_SECONDS = 0.3
+_BUSY_SERVER = f"""
+import sys, time
+for _ in sys.stdin:
+    end = time.process_time() + {BUSY_SECONDS}
+    while time.process_time() < end: pass
+    print(flush=True)
+"""
+
+
+@shared_fixture
+def _busy_server(stack):
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    return stack.enter_context(subprocess.Popen([sys.executable, "-c", _BUSY_SERVER], **pipes))
 
 
 class Samples(SynchronousTestCase):
@@ -21,6 +38,11 @@ class Samples(SynchronousTestCase):
 
     def test_pass(self):
         subprocess.run(["sleep", "0.1"])
+
+    def test_busy_shared_server(self):
+        server = _busy_server()
+        print(file=server.stdin, flush=True)
+        server.stdout.readline()
 
     def test_skip(self):
         self.skipTest("the hardware is missing")

@@ -16,6 +16,7 @@ from twisted.internet.process import Process, PTYProcess
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.runner.cpu_time import Meter
 from tests.runner.forking import forked_starts
 from tests.runner.timeouts import TimeoutDetector
 from tests.selection import needs_real_starts
@@ -34,22 +35,22 @@ def supervise_tests(measurements):
         _call_before(process_class, "__init__", lambda _: leftovers.process_used.set())
     _call_before(Host, "ask", lambda host: leftovers.share(host._process.pid))
     run = SynchronousTestCase.run
+    meter = Meter()
 
     def run_supervised(test, result):
         SynchronousTestCase.run = run  # for the tests that this one runs
         try:
-            _supervise(test, TimeoutDetector(result), measurements)
+            _supervise(test, TimeoutDetector(result), meter, measurements)
         finally:
             SynchronousTestCase.run = run_supervised
 
     SynchronousTestCase.run = run_supervised
 
 
-def _supervise(test, result, measurements):
+def _supervise(test, result, meter, measurements):
     baseline = leftovers.Baseline()
     leftovers.process_used.clear()
     began = time.monotonic()
-    cpu_before = _cpu_seconds()
     with nullcontext() if needs_real_starts(test) else forked_starts():
         SynchronousTestCase.run(test, result)
     try:
@@ -59,17 +60,12 @@ def _supervise(test, result, measurements):
     measurement = {
         "name": test.id(),
         "seconds": round(time.monotonic() - began, 3),
-        "cpu_seconds": round(_cpu_seconds() - cpu_before, 3),
+        "cpu_seconds": round(meter.read(leftovers.process_used.is_set()), 3),
         "timed_out": result.timed_out,
         "used_process": leftovers.process_used.is_set(),
     }
     with open(measurements, "a") as file:
         file.write(json.dumps(measurement) + "\n")
-
-
-def _cpu_seconds():
-    """Return the CPU time of this process, and of the children that it has reaped."""
-    return sum(os.times()[:4])
 
 
 def _call_before(owner, name, function):

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.runner import durations, results
 from tests.runner.results import FAILED, PASSED, SKIPPED, Result
-from tests.runner.samples import sample
+from tests.runner.samples import BUSY_SECONDS, sample
 from tests.selection import slow
 from tests.support.programs import environment, python
 
@@ -46,6 +46,13 @@ class ResultTests(SynchronousTestCase):
             )
             self.assertGreaterEqual(found[sample("pass")].seconds, 0.1)
             self.assertIn("a wrong result", found[sample("wrong_once")].details)
+
+    def test_a_shared_servers_cpu_time_counts_only_for_the_test_that_uses_it(self):
+        names = [sample(name) for name in ("skip", "busy_shared_server", "pass")]
+        _, found = self.run_tests(*names)
+        _, busy, later = (found[name].cpu_seconds for name in names)
+        self.assertGreater(busy, BUSY_SECONDS * 0.9)
+        self.assertLess(later, BUSY_SECONDS * 0.9)
 
     def test_a_test_that_kills_its_worker_fails(self):
         code, found = self.run_tests("-j1", sample("crash"))
