@@ -13,6 +13,9 @@ The API record includes every attribute whose name appears in the manual.  Befor
 the output of ``python -m tests.compat.surface`` for internal attributes that match by accident.  If
 a release stores a new kind of data, add it to ``samples.py`` or to the programs that it runs.
 
+``bin/test`` opens one sample for each storage format and cluster version, and the newest.
+``tox -e long -- samples`` opens all of them.
+
 ``test_records.py`` fails if a release since 0.5.0 lacks a record.  Only the changelog's newest
 section may be missing from the list.
 """

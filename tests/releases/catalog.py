@@ -1,5 +1,6 @@
 """Reads releases.toml, and knows where each release's records are."""
 
+import os
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,6 +10,7 @@ FIXTURES = Path(__file__).with_name("fixtures")
 API_RECORD = Path(__file__).parents[1] / "compat" / "api.txt"
 EARLY_SERVICE_SAMPLES = ("0.13.0", "0.15.1", "0.18.0")
 """The last releases before a ring's backup got claims, sequence numbers and mirrors."""
+ALL_SAMPLES_VARIABLE = "TEST_ALL_SAMPLES"
 
 
 def version_key(version):
@@ -64,6 +66,10 @@ class Release:
         return FIXTURES / f"{self.commit}-ring.tar.xz"
 
     @property
+    def rivals_sample(self):
+        return FIXTURES / f"{self.commit}-rivals.tar.xz"
+
+    @property
     def service_sample(self):
         return FIXTURES / f"{self.commit}-service.tar.xz"
 
@@ -77,6 +83,18 @@ def read_releases(path=LIST):
     return [Release(**entry) for entry in tomllib.loads(path.read_text())["release"]]
 
 
+def selected(releases):
+    """Return the first release of each storage format and cluster version, and the newest.
+
+    The long run ``samples`` selects all of them.
+    """
+    releases = list(releases)
+    if os.environ.get(ALL_SAMPLES_VARIABLE):
+        return releases
+    firsts = {(it.storage_format, it.cluster_version): it for it in reversed(releases)}
+    return [it for it in releases if it in (*firsts.values(), releases[-1])]
+
+
 RELEASES = read_releases()
 BY_NAME = {release.name: release for release in RELEASES}
 LATEST = RELEASES[-1]
@@ -84,3 +102,4 @@ LATEST = RELEASES[-1]
 FORMAT_1 = RELEASES[0]
 FORMAT_2 = RELEASES[1]
 """The first release of each storage format."""
+LAST_WITH_RING_FORMAT_1 = BY_NAME["0.10.1"]

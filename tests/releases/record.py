@@ -17,6 +17,7 @@ from contrib import ROOT
 from tests.releases import samples
 from tests.releases.catalog import (
     API_RECORD,
+    LAST_WITH_RING_FORMAT_1,
     LIST,
     Release,
     api_version,
@@ -111,6 +112,8 @@ def add_samples(release):
         add_file(release.application_sample, lambda: sample(samples.write_application_sample))
     if release.has_named_rings:
         add_file(release.ring_sample, lambda: sample(samples.write_ring_sample))
+    if release == LAST_WITH_RING_FORMAT_1:
+        add_file(release.rivals_sample, lambda: sample(samples.write_rivals_sample))
     if release.has_service_sample:
         add_file(release.service_sample, lambda: sample(samples.write_service_sample))
 

@@ -4,12 +4,14 @@ Each release runs "write" with its own code, so that action uses only the public
 """
 
 import json
+import shutil
 import socket
 import sys
 from pathlib import Path
 
 from uring.client.sync import Client
 
+RING = "stored"
 SIZE = 8
 WAIT_SECONDS = 60
 
@@ -36,14 +38,31 @@ def join(ring, folder, name):
     return ring.join(Files(folder / name), worker=name, directory=folder / name / "ring")
 
 
+def fill(worker, folder, text):
+    for vnode in worker.vnodes:
+        with worker.serving(vnode=vnode):
+            Files(folder).path(vnode).write_text(f"{text} of {vnode}")
+
+
 def write(ring, folder):
     ring.create(SIZE)
     with join(ring, folder, "a") as first:
-        for vnode in range(SIZE):
-            with first.serving(vnode=vnode):
-                Files(folder / "a").path(vnode).write_text(f"data of {vnode}")
+        fill(first, folder / "a", "data")
         with join(ring, folder, "b"):
             assert ring.wait(WAIT_SECONDS)
+
+
+def write_rivals(ring, folder):
+    """Put back the disk of "a" from before "b" got its vnodes, and changed them."""
+    ring.create(SIZE)
+    with join(ring, folder, "a") as first:
+        fill(first, folder / "a", "data")
+    earlier = shutil.copytree(folder / "a", folder / "earlier")
+    with join(ring, folder, "a"), join(ring, folder, "b") as second:
+        assert ring.wait(WAIT_SECONDS)
+        fill(second, folder / "b", "later data")
+    shutil.rmtree(folder / "a")
+    earlier.rename(folder / "a")
 
 
 def upgrade(ring, folder):
@@ -67,5 +86,5 @@ if __name__ == "__main__":
     socket.gethostname = lambda: "example"  # which the samples store
     action, folder, endpoint = sys.argv[1:]
     with Client(endpoint, timeout=WAIT_SECONDS) as client:
-        actions = {"write": write, "upgrade": upgrade, "read": read}
-        actions[action](client.ring("stored"), Path(folder))
+        actions = {"write": write, "write-rivals": write_rivals, "upgrade": upgrade, "read": read}
+        actions[action](client.ring(RING), Path(folder))

@@ -22,6 +22,9 @@ The ring sample, ``fixtures/COMMIT-ring.tar.xz``, exists from 0.9.0 on:
 - ``node``: the only member of a cluster with a named ring
 - ``a``, ``b``: the data and the directories of ``ring_program.py``'s workers
 
+The rivals sample, ``fixtures/COMMIT-rivals.tar.xz``, is a ring sample of format 1 in which ``a``
+was put back from an earlier copy.  That worker therefore has rival copies of the vnodes of ``b``.
+
 The service sample, ``fixtures/COMMIT-service.tar.xz``, is what ``service_program.py`` has left:
 
 - ``uring-node``: the folder of ``uring up -- COMMAND``, with partitions and a named ring
@@ -229,6 +232,11 @@ def write_application_sample(release):
 def write_ring_sample(release):
     with release.node("node", 1, "--bootstrap", end=signal.SIGTERM) as address:
         run_ring_program(release, "write", address)
+
+
+def write_rivals_sample(release):
+    with release.node("node", 1, "--bootstrap", end=signal.SIGTERM) as address:
+        run_ring_program(release, "write-rivals", address)
 
 
 def run_ring_program(release, action, address):

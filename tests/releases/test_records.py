@@ -1,21 +1,26 @@
 """Each release is recorded completely, and bin/release never changes a sample."""
 
+import os
 import re
 import subprocess
 import tarfile
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from contrib import ROOT
 from tests.releases import record
 from tests.releases.catalog import (
+    ALL_SAMPLES_VARIABLE,
     BY_NAME,
+    LAST_WITH_RING_FORMAT_1,
     LIST,
     RELEASES,
     api_version,
     read_releases,
+    selected,
     version_key,
 )
 from tests.releases.fixture import recorded
@@ -63,6 +68,7 @@ class CompletenessTests(SynchronousTestCase):
         paths += [release.application_sample for release in COMPLETE]
         paths += [release.ring_sample for release in RELEASES if release.has_named_rings]
         paths += [release.service_sample for release in RELEASES if release.has_service_sample]
+        paths.append(LAST_WITH_RING_FORMAT_1.rivals_sample)
         self.assertEqual([path.name for path in paths if not path.exists()], [], HINT)
 
     @slow
@@ -81,6 +87,17 @@ class CompletenessTests(SynchronousTestCase):
             sample = recorded(release.application_sample, "application")
             self.assertGreater(sample["backlog"], 0, release.version)
             self.assertLessEqual({"lock", "run"}, set(sample["fences"]), release.version)
+
+
+class SelectionTests(SynchronousTestCase):
+    def select(self, names, all_samples):
+        with patch.dict(os.environ, {ALL_SAMPLES_VARIABLE: all_samples}):
+            return [release.name for release in selected(BY_NAME[name] for name in names)]
+
+    def test_the_first_of_each_version_and_the_newest_are_selected_unless_all_are_requested(self):
+        names = ["0.3.3", "0.4.0", "0.8.0", "0.14.0", "0.15.0", "0.19.1"]
+        self.assertEqual(self.select(names, ""), ["0.3.3", "0.4.0", "0.14.0", "0.19.1"])
+        self.assertEqual(self.select(names, "1"), names)
 
 
 class CommandTests(SynchronousTestCase):
