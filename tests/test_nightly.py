@@ -38,15 +38,10 @@ def read_tox():
     return tox
 
 
-def tox_commands():
-    """Return the commands of each environment, by its name."""
+def tox_environments():
     tox = read_tox()
-    commands = dict.fromkeys(tox["tox"]["env_list"].split(", "), tox["testenv"]["commands"])
-    for section in tox:
-        if section.startswith("testenv:"):
-            names = section.removeprefix("testenv:").strip("{}").split(",")
-            commands |= dict.fromkeys(names, tox[section].get("commands", ""))
-    return commands
+    sections = {each.removeprefix("testenv:") for each in tox if each.startswith("testenv:")}
+    return sections | set(tox["tox"]["env_list"].split(", "))
 
 
 def nightly_job():
@@ -60,7 +55,7 @@ def nightly_matrix():
 
 class NightlyTests(SynchronousTestCase):
     def test_each_environment_and_run_is_nightly_or_has_a_reason_not_to_be(self):
-        defined = {*tox_commands(), *RUNS}
+        defined = {*tox_environments(), *RUNS}
         matrix = nightly_matrix()
         added = {each["environment"] for each in matrix["include"] if "environment" in each}
         nightly = {*matrix["environment"], *matrix["run"], *added}
@@ -80,11 +75,6 @@ class NightlyTests(SynchronousTestCase):
 
 
 class ToxTests(SynchronousTestCase):
-    def test_each_short_name_is_a_run(self):
-        short = {name for name, text in tox_commands().items() if "tests.long {env_name}" in text}
-        self.assertIn("sim", short)
-        self.assertEqual(short - set(RUNS), set())
-
     @slow
     def test_each_documented_environment_and_run_exists(self):
         paths = [ROOT / "README.md"]
@@ -92,7 +82,7 @@ class ToxTests(SynchronousTestCase):
             paths += [each for each in (ROOT / folder).rglob("*") if each.suffix in (".md", ".py")]
         text = "\n".join(path.read_text("utf-8") for path in paths)
         names = set(",".join(re.findall(r"tox -e ([a-z][\w,-]*\w)", text)).split(","))
-        self.assertEqual(names - set(tox_commands()), set())
+        self.assertEqual(names - tox_environments(), set())
         self.assertEqual(set(re.findall(r"tox -e long -- ([a-z][\w-]*)", text)) - set(RUNS), set())
 
 

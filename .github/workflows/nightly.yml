@@ -40,6 +40,7 @@ jobs:
           - recovery
           - rings
           - runs
+          - samples
           - schema
           - shop
           - sim
@@ -98,7 +99,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # "upgrade" installs the releases from the history
+          fetch-depth: 0 # "upgrade" installs the latest release from the history
       - uses: actions/setup-python@v6
         with:
           python-version-file: .python-version

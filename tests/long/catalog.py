@@ -29,7 +29,7 @@ RUNS = {
     "items": Run("items", "Add and remove items in database transactions, under faults"),
     "limits": Run("limits", "Measure how long the largest legal requests delay others"),
     "mixed-workers": Run(
-        "upgrade.mixed_workers", "Kill workers of several releases; needs git's history"
+        "upgrade.mixed_workers", "Kill workers of this and the latest release; needs git's history"
     ),
     "operators": Run("operators", "Copy, restore and unmount all stores; needs git's history"),
     "outbox": Run("outbox", "Change timers in database transactions, under faults"),
@@ -42,6 +42,7 @@ RUNS = {
     "recovery": Run("recovery", "Take the cluster or PostgreSQL back in time, and repair it"),
     "rings": Run("rings", "Add, remove and kill a ring's workers, and restore their cluster"),
     "runs": Run("runs", "Disturb the workers of examples/runs; needs PostgreSQL and nginx"),
+    "samples": Run("samples", "Open the stored data of every release", "-j3"),
     "schema": Run("schema", "Check a real cluster against its OpenAPI description"),
     "shop": Run("shop", "Kill the processes of the Django example; needs Redis and PostgreSQL"),
     "sim": Run("sim", "Simulate clusters", "--seeds 1000"),
@@ -51,9 +52,11 @@ RUNS = {
     "sim-routers": Run("sim --layer routers", "Simulate routers", "--seeds 2000"),
     "sim-sessions": Run("sim --layer sessions", "Simulate session routers", "--seeds 2000"),
     "trials": Run("trials", "Kill the workers of the FastAPI example; needs PostgreSQL"),
-    "upgrade": Run("upgrade", "Upgrade nodes from each release, and go back; needs git's history"),
+    "upgrade": Run(
+        "upgrade", "Upgrade nodes from the latest release, and go back; needs git's history"
+    ),
     "upgrade-ring": Run(
-        "upgrade.named_ring", "Upgrade a named ring from 0.10.1 under load; needs git's history"
+        "upgrade.named_ring", "Upgrade a named ring's workers under load; needs git's history"
     ),
     "watching": Run("watching", "Disconnect a subscriber while keys change and nodes are killed"),
 }

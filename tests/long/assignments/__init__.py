@@ -1,4 +1,4 @@
-"""Tests of assignments on real workers: ``tox -e assignments``.
+"""Tests of assignments on real workers: ``tox -e long -- assignments``.
 
 The run uses the harness in ``tests.long.partitions``, and has two scenarios:
 

@@ -17,8 +17,8 @@ had, with every write from before the time that this restore, or any earlier one
 - ``uploads``: one vnode gets 100 uploads a second, and a slow one.  The backup must stay current,
   and each restored row must have its file.
 - ``mixed``: workers of this checkout and of the latest release exchange vnodes, and are upgraded
-  one by one.  The commands of both releases restore their backup.  It needs git's history, as do
-  the next two.
+  one by one.  The commands of both releases restore their backup.  It needs git's history, as does
+  the next one.
 - ``claims``: restored copies of the cluster have production's ``backup=``, and must not write
   there.  After the loss of the cluster, each documented recovery must end with a working backup.
 - ``orders``: one command recovers a machine, a site or a tenant, despite further faults.  To run
@@ -34,7 +34,5 @@ copy of the source.
 
 RING = "tenants"
 VNODES = 6
-RELEASE = "0.13.0"
-"""The release whose backups belong to no cluster, and whose workers connect to live databases."""
 LONG_TTL_SECONDS = 30
 """For the steps in which no lease may expire."""

@@ -11,7 +11,7 @@ from tests.long.backups.claims import CASES, run_case
 from tests.long.backups.disks import FAULTS
 from tests.long.backups.drill import Drill, describe
 from tests.long.backups.edits import edited_source
-from tests.long.backups.mixed import RELEASE, mixed_releases, only_worker_upgraded
+from tests.long.backups.mixed import mixed_releases, only_worker_upgraded
 from tests.long.backups.orders import cases as order_cases
 from tests.long.backups.overlapping import run_overlapping
 from tests.long.backups.planted import BUGS
@@ -86,8 +86,8 @@ def uploads(report, seconds):
 
 
 def mixed(report):
-    _run_steps(report, mixed_releases, release=RELEASE)
-    _run_steps(report, only_worker_upgraded, release=RELEASE)
+    _run_steps(report, mixed_releases)
+    _run_steps(report, only_worker_upgraded)
 
 
 def claims(report):

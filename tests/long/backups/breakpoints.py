@@ -7,10 +7,11 @@ import re
 import signal
 from contextlib import suppress
 from importlib import import_module
-from importlib.util import find_spec
 from pathlib import Path
 
 from uring.client import named_rings
+from uring.client.named_rings.calls import RingCalls
+from uring.client.named_rings.folders import swapping
 
 IN_A_PASS = ("stage", "publish")
 """After the first look at the ownership, and after the second."""
@@ -32,14 +33,10 @@ def install():
     _break_before(_find_class("Loader"), "load", "load")
     _break_before(_find_class("Transfer"), "commit", "commit")
     _break_before(_find_class("Reconciler"), "_serve", "serve")
-    if find_spec("uring.client.named_rings.orders"):  # 0.13.0 has none
-        _install_in_orders()
+    _install_in_orders()
 
 
 def _install_in_orders():
-    from uring.client.named_rings.calls import RingCalls
-    from uring.client.named_rings.folders import swapping
-
     source = _find_class("FolderSource")
     _break_before(source, "download", "download")
     _break_before(source, "begin_swap", "swap")
@@ -52,7 +49,7 @@ def _install_in_orders():
 
 
 def _find_class(name):
-    """The worker can be of an earlier release, which has the class in another module."""
+    """The worker can be of the latest release, which may have the class in another module."""
     package = Path(named_rings.__file__).parent
     definition = re.compile(rf"(?m)^class {name}\b")
     (path,) = (each for each in package.rglob("*.py") if definition.search(each.read_text()))

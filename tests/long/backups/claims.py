@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from contrib import SOURCE
-from tests.long.backups import RELEASE, RING, VNODES
+from tests.long.backups import RING, VNODES
 from tests.long.backups.history import Journal
 from tests.long.backups.load import repeating, send_all
 from tests.long.backups.site import Site, running_site
@@ -157,14 +157,14 @@ def recovery(site, lost="", is_restored=True):
 
 CASES = {
     "staging": staging,
-    f"staging-{RELEASE}": staging,
+    "staging-of-release": staging,
     "workers-survive": recovery,
     "empty-cluster": partial(recovery, is_restored=False),
     "one-disk-lost": partial(recovery, lost="b"),
     "all-disks-lost": partial(recovery, lost="ab"),
-    f"all-disks-lost-{RELEASE}": partial(recovery, lost="ab"),
+    "all-disks-lost-of-release": partial(recovery, lost="ab"),
 }
-"""If a name ends with the release, production's first workers run that release."""
+"""If a name ends with "release", production's first workers run the latest release."""
 
 
 def run_case(report, name):
@@ -172,7 +172,7 @@ def run_case(report, name):
         report.scenario(name) as directory,
         running_site(directory, ttl=TTL_SECONDS, backup_interval=INTERVAL_SECONDS) as site,
     ):
-        if name.endswith(RELEASE):
-            site.source = older_source(RELEASE)
+        if name.endswith("release"):
+            site.source = older_source()
         report.check(CASES[name](site))
         report.check(site.check_end())

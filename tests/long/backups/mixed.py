@@ -1,12 +1,12 @@
-"""Workers of an earlier release and of this checkout share one backup, under load."""
+"""Workers of the latest release and of this checkout share one backup, under load."""
 
 from contrib import SOURCE
 from tests.long.backups.load import busy_tenants, repeating, send_all
-from tests.releases.catalog import RELEASES
+from tests.releases.catalog import LATEST
 from tests.support.older_release import older_source
 from uring import __version__
 
-RELEASE = RELEASES[-1].name
+RELEASE = LATEST.version
 
 
 def _use(site, version):
@@ -15,7 +15,7 @@ def _use(site, version):
 
 def _restore_with_both(site):
     send_all(site, "write")
-    for version in (site.release, __version__):
+    for version in (RELEASE, __version__):
         _use(site, version)
         site.restores.expect_every_write()
         site.restores.check()
@@ -46,24 +46,24 @@ def _lose_disk(site, name, version):
 
 
 def mixed_releases(site):
-    _start(site, "a", site.release)
+    _start(site, "a", RELEASE)
     with busy_tenants(site), repeating(site.restores.restore_any_vnode):
         _start(site, "b", __version__)
         _remove(site, "a")
-        _start(site, "c", site.release)
+        _start(site, "c", RELEASE)
         _remove(site, "b")
-        _start(site, "d", site.release)
+        _start(site, "d", RELEASE)
         for name in ("c", "d"):
             _restart(site, name, __version__)
-        _restart(site, "c", site.release)
+        _restart(site, "c", RELEASE)
         # Each release takes over files that the other one has backed up.
         _lose_disk(site, "c", __version__)
-        _lose_disk(site, "d", site.release)
+        _lose_disk(site, "d", RELEASE)
 
 
 def only_worker_upgraded(site):
     """No worker of the release is left to vouch for its backup."""
-    _start(site, "a", site.release)
-    for version in (__version__, site.release, __version__):
+    _start(site, "a", RELEASE)
+    for version in (__version__, RELEASE, __version__):
         _restart(site, "a", version)
     _start(site, "b", __version__)

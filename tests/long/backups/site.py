@@ -11,7 +11,7 @@ from pathlib import Path
 
 from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
-from tests.long.backups import RELEASE, RING, VNODES
+from tests.long.backups import RING, VNODES
 from tests.long.backups.breakpoints import request_file
 from tests.long.backups.history import History, Journal
 from tests.long.backups.restores import Restores
@@ -83,21 +83,10 @@ class Worker(Program):
 
 
 class Site(Deployment):
-    def __init__(
-        self,
-        directory,
-        nodes,
-        *,
-        ttl=TTL_SECONDS,
-        source=SOURCE,
-        release=RELEASE,
-        **storage_options,
-    ):
+    def __init__(self, directory, nodes, *, ttl=TTL_SECONDS, source=SOURCE, **storage_options):
         super().__init__(directory, nodes)
         self.ttl = ttl
         self.program = "blocking"
-        self.release = release
-        """The earlier release that some scenarios mix with this checkout."""
         self.source = source
         """The folder from which commands and starting workers import uring."""
         self.storage_options = {

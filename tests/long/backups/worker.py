@@ -1,6 +1,6 @@
 """A worker process: ``python -m tests.long.backups.worker NAME DISK PORT TTL STORAGE``.
 
-STORAGE has the options of ``FolderStorage`` in JSON.  Release 0.13.0 runs this program, too.
+STORAGE has the options of ``FolderStorage`` in JSON.  The latest release runs this program, too.
 A request is ``POST /ACTION/VNODE/KIND`` with the action's options in JSON, or ``POST /leave``.
 """
 

@@ -1,6 +1,6 @@
 """Send requests to each example while the leader and other nodes are killed.
 
-    tox -e examples -- flask-gevent --requests 200
+    tox -e long -- examples flask-gevent --requests 200
 
 Every request must succeed, and no two may hold the same lock.
 """

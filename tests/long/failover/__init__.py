@@ -1,4 +1,4 @@
-"""Measurements of failover times: ``tox -e failover``.
+"""Measurements of failover times: ``tox -e long -- failover``.
 
 The test covers the three clients, REST, ``uring put`` and the witness. Traffic passes through
 relays on the loopback interface. There are three parts:

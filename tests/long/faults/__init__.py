@@ -1,4 +1,4 @@
-"""Fault injection on real nodes: ``tox -e faults``.
+"""Fault injection on real nodes: ``tox -e long -- faults``.
 
 The test runs three or five nodes, each with its own network address and ext4 file system.
 A seed reproduces the faults, but not their exact timing. The ``--rapid`` option shortens the

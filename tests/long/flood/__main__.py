@@ -1,4 +1,4 @@
-"""``tox -e flood -- --minutes 10``: three nodes, one of them flooded; how are the others served?
+"""``tox -e long -- flood --minutes 10``: floods one node of three, and measures the others.
 
 First the well-behaved use the cluster alone, then under the flood, through the nodes that are not
 flooded.  Afterwards: no election, their 99th percentile within three times what it was, and the

@@ -1,6 +1,6 @@
 """Transactions add and remove items on PostgreSQL, while processes and nodes are killed and paused.
 
-    tox -e items -- django --transactions 500
+    tox -e long -- items django --transactions 500
 
 In the end, the items that the workers serve must equal the committed rows.  No owner may commit
 after a later one.

@@ -1,1 +1,1 @@
-"""The largest legal states and requests on three real nodes: ``tox -e limits``."""
+"""The largest legal states and requests on three real nodes: ``tox -e long -- limits``."""

@@ -38,7 +38,9 @@ if __name__ == "__main__":
     parser.add_size("--parallel", "drill", 2, "how many sites run at a time")
     parser.add_argument("--steps", help="drill: only these steps, as in 2,5")
     parser.add_argument("--cells", default="", help="table: words in their names, as in one,root")
-    parser.add_argument("--release", help="the product, instead of this checkout")
+    parser.add_argument(
+        "--release", action="store_true", help="run the latest release instead of this checkout"
+    )
     parser.add_argument("--story", action="store_true", help="also tell it if nothing fails")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="uring-shared-") as shared, Report() as report:

@@ -16,7 +16,6 @@ from tests.long.operators.product import product_of
 from tests.long.operators.site import ONE, THREE, Site
 from tests.long.operators.stores import STORES
 from tests.long.operators.unknowable import excuse_unknowable
-from tests.releases.catalog import RELEASES
 from tests.runner.forking import forked_starts
 from tests.support.shared_folders import built_once
 
@@ -64,17 +63,17 @@ def obey_permissions():
 
 
 class Drill:
-    """:param release: The product's, or None for this checkout."""
+    """:param is_release: Whether the product is the latest release, instead of this checkout."""
 
-    def __init__(self, directory, plan, release=None):
+    def __init__(self, directory, plan, is_release=False):
         self.plan = plan
         self.faults = []
         self.counts = Counter()
         self.outcomes = {}
         """The kind of the first alarm in each step, if it had one."""
-        self._product = product_of(release)
+        self._product = product_of(is_release)
         has_upgrade = [UPGRADE] in plan.steps.values()
-        first = product_of(RELEASES[-1].name) if has_upgrade else self._product
+        first = product_of(is_release=True) if has_upgrade else self._product
         self.site = Site(directory, plan.shape, first, plan.has_bucket)
         self.site.staging = partial(_staging, plan.shape, self._product)
 
@@ -147,4 +146,4 @@ def _staging(shape, product, workers=()):
                 for kind, store in machine.stores.items():
                     store.copy_to(folder / machine.name / kind)
 
-    return built_once(f"operators-staging-{shape}-{product.release}-{''.join(workers)}", build)
+    return built_once(f"operators-staging-{shape}-{product.folder.name}-{''.join(workers)}", build)

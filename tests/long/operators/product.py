@@ -34,25 +34,23 @@ WAITS = {
 
 class Product(NamedTuple):
     folder: Path
-    release: str | None
-    """None for this checkout."""
 
     def variables(self, path):
         return {"PYTHONPATH": f"{self.folder}:{ROOT}", "PATH": f"{self.folder / 'bin'}:{path}"}
 
 
-def product_of(release=None):
+def product_of(is_release=False):
     def build(folder):
-        source = older_source(release) if release else SOURCE
+        source = older_source() if is_release else SOURCE
         shutil.copytree(source, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.pyc"))
         for pattern, waits in WAITS.items():
-            _shorten(list((folder / "uring").glob(pattern)), waits, is_exact=not release)
+            _shorten(list((folder / "uring").glob(pattern)), waits, is_exact=not is_release)
         compileall.compile_dir(folder, quiet=1)
         (folder / "bin").mkdir()
         (folder / "bin/uring").write_text(f'#!/bin/sh\nexec {sys.executable} -m uring "$@"\n')
         (folder / "bin/uring").chmod(0o755)
 
-    return Product(built_once(f"operators-{release or 'checkout'}", build), release)
+    return Product(built_once("operators-release" if is_release else "operators-checkout", build))
 
 
 def _shorten(paths, waits, is_exact):

@@ -45,7 +45,7 @@ def run_seed(asked, report, seed):
     drill = _run(report, f"seed {seed}", plan, asked)
     if drill is None or drill.faults:
         options = ["--first-seed", str(seed), "--seeds", "1", "--events", str(asked.events)]
-        options += ["--release", asked.release] if asked.release else []
+        options += ["--release"] if asked.release else []
         steps = ",".join(map(str, plan.steps))
         print(f"to repeat it: tox -e long -- operators drill {shlex.join(options)} --steps {steps}")
     return Counter() if drill is None else drill.counts

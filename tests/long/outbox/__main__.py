@@ -1,6 +1,6 @@
 """Transactions set, replace, cancel and roll back timers on PostgreSQL, under faults.
 
-    tox -e outbox -- django --transactions 1000
+    tox -e long -- outbox django --transactions 1000
 
 Each name must end in the state of its last commit, and each timer that was left alone must have
 one effect.  Then the cluster is down while requests fill the outbox with 10,000 rows.

@@ -1,4 +1,4 @@
-"""Tests of real worker processes that share partitions: ``tox -e partitions``.
+"""Tests of real worker processes that share partitions: ``tox -e long -- partitions``.
 
 Each worker logs the periods in which it was certain that it owned a partition. Two workers' periods
 must never overlap for the same partition. tests/long/README.md describes the timed scenarios. The

@@ -1,4 +1,4 @@
-"""``tox -e protections -- [WORD]`` runs the proofs of the tests with WORD in their names.
+"""``tox -e long -- protections [WORD]`` runs the proofs of the tests with WORD in their names.
 
 Bugs are planted in a copy of the source code, so that the processes of a test have them, too.
 """

@@ -1,4 +1,4 @@
-"""The table of proofs; ``tox -e protections`` runs them."""
+"""The table of proofs; ``tox -e long -- protections`` runs them."""
 
 from __future__ import annotations
 

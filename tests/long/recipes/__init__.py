@@ -1,4 +1,4 @@
-"""Tests of the recipes in real processes that are killed: ``tox -e recipes``.
+"""Tests of the recipes in real processes that are killed: ``tox -e long -- recipes``.
 
 The run covers schedules, locks and elections, and has these scenarios for timers and rate limits:
 

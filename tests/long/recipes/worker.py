@@ -8,6 +8,7 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
+from uring.client import Snooze
 from uring.client.sync import Client
 from uring.errors import UringError
 
@@ -156,8 +157,6 @@ def postponing(turn):
         if turn == "successor":
             log("finished", name, run.id)
             return
-        from uring.client import Snooze  # the successor may be a release without it
-
         log("postponed", name, run.id)
         raise Snooze(8) if name.startswith("snoozed") else OSError("try again later")
 

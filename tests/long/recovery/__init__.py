@@ -1,4 +1,4 @@
-"""Drills in which the cluster or the database goes back in time: ``tox -e recovery``.
+"""Drills in which the cluster or the database goes back in time: ``tox -e long -- recovery``.
 
 ``drills.py`` has the scenarios that must raise the alarm and be repaired, and ``harmless.py`` those
 that must not raise it.  ``large_sets.py`` reconciles thousands of timers.  ``site.py`` runs the

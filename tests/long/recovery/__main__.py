@@ -1,6 +1,6 @@
 """The cluster or PostgreSQL goes back in time under load, and the application is reconciled.
 
-    tox -e recovery -- standby emptied-restarted --framework django
+    tox -e long -- recovery standby emptied-restarted --framework django
 
 In the scenarios that end in "-restarted", no process of the application sees the loss happen.
 """

@@ -10,7 +10,6 @@ from tests.support.postgres import running_standby
 from tests.support.programs import killed, paused
 from tests.support.waiting import wait_until
 
-RELEASE = "0.6.0"
 OUTAGE_SECONDS = 6
 QUIET_SECONDS = 12
 """Longer than the interval at which a worker compares the stores."""
@@ -69,7 +68,7 @@ def failover(site):
 
 def upgrade(site):
     """Processes of the release run first, then beside new ones, then alone, and finally stop."""
-    site.start_application("old-", PYTHONPATH=site.path_of(RELEASE))
+    site.start_application("old-", PYTHONPATH=site.path_of_release())
     site.start_application()
     site.wait_for_load(200)
     with killed(site.workers[1], site.webs[1]):

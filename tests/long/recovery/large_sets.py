@@ -10,7 +10,6 @@ from tests.long.recovery.ledger import UNPAID, Ledger
 from tests.long.runner import none_of
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
-RELEASE = "0.8.0"
 DUE_TIMERS = 5000
 DUE_SECONDS = 50
 COMPARISON_SECONDS = 60
@@ -23,7 +22,7 @@ def falling_due(site):
     ledger = Ledger(site)
     workers = [
         site.start_role("worker", "bill_worker"),
-        site.start_role("old-worker", "bill_worker", PYTHONPATH=site.path_of(RELEASE)),
+        site.start_role("old-worker", "bill_worker", PYTHONPATH=site.path_of_release()),
     ]
     ledger.add_due_bills(DUE_TIMERS, after=15, within=DUE_SECONDS)
     postgres.rows(SHIFT_DUE_TIMES)

@@ -52,9 +52,9 @@ class Site(Deployment):
     def start_role(self, name, role, **variables):
         return self.start(name, self._command(role), env=os.environ | variables)
 
-    def path_of(self, release):
-        """Return the PYTHONPATH with which the program runs on a release."""
-        return f"{older_source(release)}{os.pathsep}{ROOT}"
+    def path_of_release(self):
+        """Return the PYTHONPATH with which the program runs on the latest release."""
+        return f"{older_source()}{os.pathsep}{ROOT}"
 
     def start_application(self, name="", **variables):
         """Start a worker and a web process, and wait until they are at work."""

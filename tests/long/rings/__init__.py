@@ -1,4 +1,4 @@
-"""Drills for ``client.ring`` with real processes: ``tox -e rings``.
+"""Drills for ``client.ring`` with real processes: ``tox -e long -- rings``.
 
 Blocking, asyncio and Twisted workers share one ring.  The Twisted worker is
 ``examples/sharded_store``.  In every scenario, clients keep writing new keys and reading earlier

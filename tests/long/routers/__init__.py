@@ -25,7 +25,7 @@ write in threads.  The prefix ``ring_`` runs each of these with a ``RingRouter``
 - ``end_stop``: a worker gets SIGTERM.  Every lifespan's exit must begin in time.
 - ``end_recycle``, ``end_reload``: the same for gunicorn's ``--max-requests``, and for its SIGHUP.
 - ``end_outage``: all nodes are paused for longer than ``ttl``.  In a ring, a worker then leaves.
-- ``mixed``: a worker of 0.13.0 and one of this checkout forward to each other, and both restart.
+- ``mixed``: workers of the latest release and of this checkout forward to each other, and restart.
 
 With the same service, only for ``RingRouter``:
 

@@ -4,7 +4,6 @@ import asyncio
 import hashlib
 import os
 import random
-import subprocess
 from collections import Counter
 from itertools import permutations
 from pathlib import Path
@@ -16,26 +15,11 @@ from tests.long.routers.load import counting, new_session, no_failures, nothing_
 from tests.long.routers.stubborn_calls import new_request
 from tests.long.routers.stubborn_site import StubbornSite, url_of
 from tests.long.runner import none_of
-from tests.releases.catalog import BY_NAME
-from tests.releases.installation import install_release
+from tests.support.older_release import older_source
 from uring.integrations.asgi import RingRouter, Router
 
-RELEASE = BY_NAME["0.13.0"]
 UPLOAD = random.Random(0).randbytes(3_000_000)
 PIECE_BYTES = 500_000
-
-
-def _package_of_release():
-    command = [install_release(RELEASE), "-I", "-c", "import uring; print(uring.__file__)"]
-    return Path(subprocess.check_output(command, text=True).strip()).resolve().parent
-
-
-def _path_with(package, directory):
-    """Return a PYTHONPATH with only this package, whose own environment has no server."""
-    folder = directory / "release"
-    folder.mkdir()
-    (folder / package.name).symlink_to(package)
-    return f"{folder}{os.pathsep}{ROOT}"
 
 
 # -- exchanges, which return "ok" or what has happened instead -------------------------------------
@@ -125,14 +109,14 @@ async def _mixed(site, router):
         async with new_session() as session, session.post(f"{site.url}/counters/{key}") as response:
             return Path((await response.json())["package"])
 
-    released = await asyncio.to_thread(_package_of_release)
+    released = Path(await asyncio.to_thread(older_source))
     stubborn = StubbornSite(site, router)
-    await stubborn.add(1, PYTHONPATH=_path_with(released, site.directory))
+    await stubborn.add(1, PYTHONPATH=f"{released}{os.pathsep}{ROOT}")
     await stubborn.add(1)
     await stubborn.settle()
     old, new = site.workers
-    names = {old: RELEASE.name, new: "this checkout"}
-    packages = {old: released, new: (SOURCE / "uring").resolve()}
+    names = {old: "the release", new: "this checkout"}
+    packages = {old: (released / "uring").resolve(), new: (SOURCE / "uring").resolve()}
     checks = []
     # A stopping uvicorn resets the connections that it has not read yet.
     async with counting(f"{site.url}/retrying", keys=12, pause=0.3) as replies:

@@ -1,6 +1,6 @@
 """Calls that ignore their disconnect or write in threads, behind a router with default options.
 
-ROUTER is "Router" or "RingRouter".  Release 0.13.0 runs this service, too.
+ROUTER is "Router" or "RingRouter".  The latest release runs this service, too.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Run the shop on PostgreSQL and Redis, under gunicorn, while processes are killed and paused.
 
-    tox -e shop -- --requests 200 --due-times 50
+    tox -e long -- shop --requests 200 --due-times 50
 
 No update may be lost, and each due time, reminder and receipt must have one effect.
 """

@@ -1,6 +1,6 @@
 """Run the example on PostgreSQL, under ``uvicorn --workers 3``, while its workers are killed.
 
-    tox -e trials -- --tenants 100
+    tox -e long -- trials --tenants 100
 
 Each trial must expire once, unless its tenant has subscribed, and each tenant must get one report.
 """

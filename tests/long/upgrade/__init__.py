@@ -1,13 +1,13 @@
-"""A rolling upgrade and downgrade of three real nodes under load: ``tox -e upgrade``.
+"""A rolling upgrade and downgrade of three real nodes under load: ``tox -e long -- upgrade``.
 
-The test starts from the latest release in ``tests/releases/releases.toml``, or from ``--release``.
-Clients must not lose any writes, locks or watch events. For 0.4.0 and later, old and new
-workers must also take over each other's jobs and run each attempt exactly once. For 0.8.0 and
-later, old and new ring members keep handing vnodes to each other, and must lose no write.
+The run starts from the latest release in ``tests/releases/releases.toml``.  Clients must not lose
+any writes, locks or watch events.  Old and new workers must take over each other's jobs, and run
+each attempt exactly once.  Old and new ring members keep handing vnodes to each other, and must
+lose no write.
 
 ``scenario.py`` contains the steps, ``participant.py`` the clients, and ``checks.py`` the checks.
 ``job_worker.py`` and ``job_checks.py`` contain the workers and checks for timers and schedules.
 ``ring_worker.py`` and ``ring_checks.py`` contain those for the ring.
-``mixed_workers.py`` is a separate run, which kills workers of several releases.
+``mixed_workers.py`` is a separate run, which kills workers of both versions.
 ``named_ring`` is another one, which upgrades a named ring and its workers.
 """

@@ -1,7 +1,6 @@
 """Upgrade three nodes from the latest release while clients of both versions use them."""
 
 import os
-from itertools import product
 from pathlib import Path
 from unittest.mock import patch
 
@@ -9,7 +8,7 @@ from twisted.internet.task import react
 
 from tests.long.runner import Parser, Report, none_of
 from tests.long.upgrade.scenario import Upgrade
-from tests.releases.catalog import BY_NAME, RELEASES
+from tests.releases.catalog import LATEST
 from tests.releases.installation import ENVIRONMENTS, install_release
 from uring.core.auth.tokens import digest, new_id_and_secret
 
@@ -21,29 +20,23 @@ SCENARIOS = {
 }
 """The nodes' options.  The first two differ in how a restarted node catches up."""
 VARIABLES = {"tokens": {"URING_TOKEN": f"{TOKEN_ID}.{SECRET}", "URING_PEER_SECRET": SECRET[::-1]}}
-ROLLING = [release.name for release in RELEASES if release.storage_format > 1]
-"""The releases that can be upgraded node by node."""
 
 
 async def main(reactor):
     parser = Parser(__doc__, SCENARIOS)
     parser.add_argument(
-        "--release", action="append", choices=ROLLING, help="can be repeated; default: the latest"
-    )
-    parser.add_argument(
         "--environments",
         type=Path,
         default=ENVIRONMENTS,
-        help="the folder in which the releases are installed; default: within this environment",
+        help="the folder in which the release is installed; default: within this environment",
     )
     asked = parser.parse_args()
-    releases = [BY_NAME[name] for name in asked.release or ROLLING[-1:]]
-    pythons = {release: install_release(release, asked.environments) for release in releases}
+    python = install_release(LATEST, asked.environments)
     with Report() as report:
-        for release, name in product(releases, asked.scenarios):
+        for name in asked.scenarios:
             variables = patch.dict(os.environ, VARIABLES.get(name, {}))
-            with report.scenario(f"{release.name}-{name}") as directory, variables:
-                upgrade = Upgrade(reactor, directory, release, pythons[release], SCENARIOS[name])
+            with report.scenario(name) as directory, variables:
+                upgrade = Upgrade(reactor, directory, LATEST, python, SCENARIOS[name])
                 figures, wrong = await upgrade.run()
                 print(*figures, sep="\n")
                 report.check([none_of("violations", wrong)])

@@ -1,6 +1,6 @@
 """A worker that shares timers and schedules with one of another version, and notes each attempt.
 
-It runs with the client of any release from 0.4.0 on, so it imports nothing else from this checkout:
+It runs with the client of either release, so it imports nothing else from this checkout:
 
     python job_worker.py NAME NOTES ENDPOINT...
 

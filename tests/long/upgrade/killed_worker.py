@@ -1,4 +1,4 @@
-"""A worker for ``mixed_workers``.  It runs with the client of any release from 0.4.0 on.
+"""A worker for ``mixed_workers``.  It runs with the client of either release.
 
     python killed_worker.py DIRECTORY LABEL
 

@@ -1,8 +1,4 @@
-"""Workers of several releases and of this checkout share a set of timers, and are killed in turn.
-
-In the scenario ``keyed``, 0.5.1 sets, cancels and recovers timers that have concurrency keys.  In
-``give-up``, workers with ``on_give_up`` run beside 0.6.0, and the leader is killed too.
-"""
+"""Workers of the latest release and of this checkout share timers, and are killed in turn."""
 
 import time
 from collections import defaultdict
@@ -13,17 +9,14 @@ from pathlib import Path
 from tests.long.deployment import run_deployed
 from tests.long.runner import Parser, none_of
 from tests.long.upgrade import killed_worker
-from tests.long.upgrade.given_up_timers import give_up_timers
-from tests.long.upgrade.keyed_timers import change_keyed_timers
 from tests.long.upgrade.killed_worker import EVENTS, TIMERS
 from tests.long.upgrade.kills import kill_in_turn
 from tests.long.upgrade.programs import CURRENT
-from tests.releases.catalog import BY_NAME, RELEASES
+from tests.releases.catalog import LATEST
 from tests.releases.installation import ENVIRONMENTS, install_release
 from tests.support.programs import environment_for
 from tests.support.waiting import wait_until
 
-OLDER = [BY_NAME["0.4.1"], BY_NAME["0.5.1"], BY_NAME["0.6.0"], RELEASES[-1]]
 RATE = 60
 """The one-time timers that are due each second."""
 RECURRING = 5
@@ -53,7 +46,7 @@ def run_of(event):
 
 
 def share_timers(site, pythons, seconds):
-    labels = [*pythons, "new"]  # new workers also share with each other
+    labels = [*pythons] * 2  # workers of one version also share with each other
     workers = [start_worker(site, label, pythons[label]) for label in labels]
     wait_until(lambda: len(site.events(EVENTS, "ready")) == len(workers))
     timers = site.client.timers(TIMERS)
@@ -90,27 +83,17 @@ def check_repetitions(began, killed, labels):
 
 
 def main():
-    parser = Parser(__doc__, ["mixed-workers", "keyed", "give-up"])
+    parser = Parser(__doc__, ["mixed-workers"])
     parser.add_argument("--seconds", type=int, default=25, help="the duration of the kills")
     parser.add_argument(
         "--environments",
         type=Path,
         default=ENVIRONMENTS,
-        help="the folder in which the releases are installed; default: within this environment",
+        help="the folder in which the release is installed; default: within this environment",
     )
     asked = parser.parse_args()
-    pythons = {"new": CURRENT}
-    for release in OLDER:
-        pythons[release.version] = install_release(release, asked.environments)
-
-    def checks(scenario, site):
-        if scenario == "keyed":
-            return change_keyed_timers(site, pythons["0.5.1"])
-        if scenario == "give-up":
-            return give_up_timers(site, pythons["0.6.0"], asked.seconds)
-        return share_timers(site, pythons, asked.seconds)
-
-    run_deployed(asked.scenarios, checks)
+    pythons = {"new": CURRENT, "old": install_release(LATEST, asked.environments)}
+    run_deployed(asked.scenarios, lambda _, site: share_timers(site, pythons, asked.seconds))
 
 
 if __name__ == "__main__":

@@ -85,16 +85,13 @@ class Upgrade:
             node.python = self.pythons["old"]
             node.on_exit = lambda node, code: self.ended_nodes.append(node)
         await form(self.cluster)
-        if self.release.is_at_least("0.8.0"):
-            await self.client.set_ring_size(ring_worker.SIZE)
-            for name, python in self.pythons.items():
-                notes = self.start_program(ring_worker, f"{name}-ring-worker", python)
-                self.ring_notes.append(notes)
+        await self.client.set_ring_size(ring_worker.SIZE)
+        for name, python in self.pythons.items():
+            self.ring_notes.append(self.start_program(ring_worker, f"{name}-ring-worker", python))
         for name, python in self.pythons.items():
             self.notes.append(self.start_program(participant, name, python))
-            if self.release.has_timers:
-                await self.leave_jobs(name, python)
-                self.job_notes.append(self.start_program(job_worker, f"{name}-worker", python))
+            await self.leave_jobs(name, python)
+            self.job_notes.append(self.start_program(job_worker, f"{name}-worker", python))
         await self.progress()
         if len({notes.of["program"][0][0] for notes in self.notes}) != len(self.notes):
             raise Stuck("the participants run the same program")
@@ -148,7 +145,8 @@ class Upgrade:
             return (await self.status(node_id))["leader"] == node_id
 
         async def has_version():
-            return {(await self.status(each))["feature_level"] for each in self.nodes} == {version}
+            found = {(await self.status(each))["cluster_version"] for each in self.nodes}
+            return found == {version}
 
         await self.until(f"node {node_id} does not lead", leads)
         await self.progress()
@@ -170,8 +168,6 @@ class Upgrade:
 
     async def finish_ring(self):
         """Upgrade the release's ring worker, end both workers, and return what is wrong."""
-        if not self.ring_notes:
-            return []
         print("the release's ring worker: SIGKILL, then this checkout", flush=True)
         self.programs[OLD_RING_WORKER].kill()
         self.start_program(ring_worker, OLD_RING_WORKER, CURRENT)
@@ -208,8 +204,6 @@ class Upgrade:
 
     async def wrong_jobs(self):
         notes = [each.read() for each in self.job_notes]
-        if not notes:
-            return []
         timers = await self.client.timers(job_worker.TIMERS).list()
         return [
             *job_checks.wrong_attempts(notes),
@@ -279,8 +273,7 @@ class Upgrade:
             for (notes, kind), count in ring_counts.items():
                 if len(notes.read().of[kind]) == count:
                     lacking.append(f"{notes.name}: {kind}")
-            if self.ring_notes:
-                await ring_checks.keep_moving(self.client, OLD_RING_WORKER)
+            await ring_checks.keep_moving(self.client, OLD_RING_WORKER)
             return not lacking
 
         try:

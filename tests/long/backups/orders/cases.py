@@ -34,8 +34,6 @@ CASES = {
     "unreachable-backup": machines.unreachable_backup,
     "skip-damaged": machines.damaged_chunk,
     "start-empty": partial(machines.damaged_chunk, starts_empty=True),
-    "older-workers": machines.older_workers,
-    "older-nodes": mistakes.older_nodes,
     "wrong-commands": mistakes.wrong_commands,
     "killed-owner": rollbacks.killed_owner,
     "open-file": rollbacks.open_file,

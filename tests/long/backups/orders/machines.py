@@ -2,15 +2,13 @@
 
 from pathlib import Path
 
-from contrib import SOURCE
-from tests.long.backups import RELEASE, RING
+from tests.long.backups import RING
 from tests.long.backups.breakpoints import IN_A_LOAD
 from tests.long.backups.load import send, send_all, steady_writes
 from tests.long.backups.orders import commands
-from tests.long.backups.orders.commands import begin, lose, no_failures, refused, run, still_closed
+from tests.long.backups.orders.commands import begin, lose, no_failures, run, still_closed
 from tests.long.backups.tenants import Tenant, of_vnodes, other_than
 from tests.long.rings.operations import replace_cluster
-from tests.support.older_release import older_source
 from tests.support.waiting import wait_until
 from uring.cli.exit_codes import CONFLICT, OK
 from uring.client.named_rings.backups.shared.restoring import Reader
@@ -153,22 +151,3 @@ def damaged_chunk(site, starts_empty=False):
             (skipped,) = run(site, *loss.arguments, "--skip-damaged")["skipped"]
             yield "the command names the file", skipped.startswith(f"{tenant}: ")
     yield no_failures(failures, loss.vnodes)
-
-
-def older_workers(site):
-    site.source = older_source(RELEASE)
-    begin(site, "a", "b", "c")
-    tenant = Tenant(site.vnodes_of("a")[0], "wal")
-    mistake = commands.make_mistake(site, [tenant])
-    site.source = SOURCE
-    with steady_writes(site) as failures:
-        yield refused(site, "cannot load from a backup", *mistake.arguments)
-        first = lose(site, "b")
-        yield "they keep the vnodes closed", still_closed(site, *first.arguments) == first.vnodes
-        site.add("d")
-        site.restores.wait_until_current()
-        second = lose(site, "c")
-        yield second.recover(site)
-        site.wait_until_balanced()
-        yield "the older worker gets its share by handoff", site.owners().count("a") == 3
-    yield no_failures(failures, first.vnodes + second.vnodes)

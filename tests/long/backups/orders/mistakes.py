@@ -5,15 +5,7 @@ import time
 
 from msgspec.structs import replace
 
-from tests.long.backups import RELEASE, VNODES
-from tests.long.backups.load import steady_writes
-from tests.long.backups.orders.commands import begin, lose, refused
-from tests.long.rings.operations import replace_cluster
-from tests.support.etcd import wait_until_healthy
-from tests.support.older_release import older_source
-from tests.support.programs import killed
-from tests.support.waiting import wait_until
-from uring.client.internal import ring_state_of
+from tests.long.backups.orders.commands import begin, refused
 from uring.client.named_rings.backups.shared.format import read_header, write_header
 from uring.client.named_rings.backups.shared.location import open_store
 
@@ -43,24 +35,3 @@ def wrong_commands(site):
     rollback = "rollback", "--from", site.backup
     yield refused(site, "before", *rollback, "--key", "ada", "--before", time.time() - 3600)
     yield refused(site, "matches 'typo'", *rollback, *now, "--file", "wal", "--file", "typo")
-
-
-def older_nodes(site):
-    for node in site.nodes:
-        node.server.environment = {"PYTHONPATH": older_source(RELEASE)}
-    replace_cluster(site.nodes)
-    site.ring.create(VNODES)
-    begin(site, "a", "b")
-    with steady_writes(site):
-        loss = lose(site, "b")
-        source = "--from", site.backup
-        text = "on all nodes"
-        yield refused(site, text, "recover", *source, "--everything")
-        yield refused(site, text, "rollback", *source, "--vnode", 0, "--before", time.time())
-        for node in site.nodes:
-            yield refused(site, text, *loss.arguments)
-            with killed(node):
-                node.server.environment = {}
-            wait_until_healthy(site.nodes)
-        wait_until(lambda: ring_state_of(site.ring).knows_orders, "the cluster's upgrade")
-        yield loss.recover(site)

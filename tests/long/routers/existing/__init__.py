@@ -16,7 +16,8 @@ It needs nginx, Chromium, Node.js 26 with npm, git's history and the package ind
 - ``kill``: 90 sessions spread, and after ``kill -9``, only that worker's start again.
 - ``many``: 100,000 sessions cause no write but the workers' reports, and the memory levels off.
 - ``carts``: a global dictionary survives ten idle minutes, and two restarts of another worker.
-- ``kill-SETUP``, ``drain-SETUP``: on etcd, with nodes of 0.11.0, and with only uring-client.
+- ``kill-SETUP``, ``drain-SETUP``: on etcd, on the latest release's nodes, and with only
+  uring-client.
 
 ``sources.py`` takes the code from the guide and from ``apps``, ``serving.py`` and ``setups.py``
 start the processes, and ``clients.py``, ``visitor.py`` and ``mcp_sessions.mjs`` have the clients.

@@ -40,7 +40,7 @@ def all_scenarios():
     rolling = partial(drains.drain, "sessions", "rolling")
     for name, scenario in (("kill", endurance.kill), ("drain", rolling)):
         yield f"{name}-etcd", scenario, setups.etcd
-        yield f"{name}-0.11.0", scenario, setups.older_nodes
+        yield f"{name}-older-nodes", scenario, setups.older_nodes
         yield f"{name}-client", setups.with_only_the_client(scenario), setups.one_node
 
 

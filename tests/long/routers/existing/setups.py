@@ -23,7 +23,7 @@ def etcd(directory):
 
 @contextmanager
 def older_nodes(directory):
-    source = older_source("0.11.0")
+    source = older_source()
     cluster = BlockingCluster(directory, free_ports(3))
     servers = [each.server for each in cluster.nodes]
     for server in servers:

@@ -1,4 +1,4 @@
-"""The job layer in the simulator: ``tox -e sim-jobs``.
+"""The job layer in the simulator: ``tox -e long -- sim-jobs``.
 
 A run has one or three real nodes, and a few machines whose processes run the real client.  The seed
 chooses one workload:

@@ -1,4 +1,4 @@
-"""The workers of ``client.ring`` in the simulator: ``tox -e sim-rings``.
+"""The workers of ``client.ring`` in the simulator: ``tox -e long -- sim-rings``.
 
 A run has one or three real nodes, a small ring, and a few machines whose processes run the real
 client.  Each process serves requests that read a vnode and append a unique write to it.  Some of

@@ -1,4 +1,4 @@
-"""The ownership of ``Router``'s keys in the simulator: ``tox -e sim-routers``.
+"""The ownership of ``Router``'s keys in the simulator: ``tox -e long -- sim-routers``.
 
 A run has one or three real nodes, a few keys, and two or three machines whose processes run the
 real client and the real ``RecordedOwners``.  The middleware and its connections need asyncio, so

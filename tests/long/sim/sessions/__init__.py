@@ -1,4 +1,4 @@
-"""``SessionRouter`` and its drain in the simulator: ``tox -e sim-sessions``.
+"""``SessionRouter`` and its drain in the simulator: ``tox -e long -- sim-sessions``.
 
 The cluster and the machines are those of the package ``routers``.  Their processes run the real
 ``SessionOwners`` and ``Drain``.  ``process.py`` and ``forwarding.py`` replace the middleware and

@@ -1,14 +1,14 @@
-"""Upgrade a named ring with its workers and nodes, while the workers keep writing."""
+"""Upgrade a named ring's workers and nodes, while the workers keep writing."""
 
 from pathlib import Path
 
 from tests.long.runner import Parser, Report
-from tests.long.upgrade.named_ring import RELEASE, backups, rolling
+from tests.long.upgrade.named_ring import rolling
 from tests.long.upgrade.named_ring.site import Site
-from tests.releases.catalog import BY_NAME
+from tests.releases.catalog import LATEST
 from tests.releases.installation import ENVIRONMENTS, install_release
 
-SCENARIOS = {"rolling": rolling.on_nodes, "etcd": rolling.on_etcd, "backups": backups.run}
+SCENARIOS = {"rolling": rolling.on_nodes, "etcd": rolling.on_etcd}
 
 if __name__ == "__main__":
     parser = Parser(__doc__, SCENARIOS)
@@ -19,7 +19,7 @@ if __name__ == "__main__":
         help="the folder in which the release is installed; default: within this environment",
     )
     asked = parser.parse_args()
-    python = install_release(BY_NAME[RELEASE], asked.environments)
+    python = install_release(LATEST, asked.environments)
     with Report() as report:
         for name in asked.scenarios:
             with report.scenario(name) as directory, Site(directory, python) as site:

@@ -39,11 +39,3 @@ def upgrade_node(node):
             return node.is_leader()
 
         wait_until(leads, "the transfer of the leadership", ignoring=UringError, interval=0.2)
-
-
-def cluster_versions(nodes):
-    found = set()
-    for node in nodes:
-        with Client(node.address) as client:
-            found.add(client.status()["feature_level"])
-    return found

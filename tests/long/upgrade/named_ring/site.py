@@ -89,10 +89,6 @@ class Site(ExitStack):
         self.settle()
         return f"{name} serves its {len(owned)} vnodes with the {age} code", served == owned
 
-    def refusal(self, name, age):
-        """Start a worker that must not join, and return the last line of its error."""
-        return self._run(age, "work", self.disk(name), age).stderr.strip().rpartition("\n")[2]
-
     def look_up(self, age):
         """Return what a client finds out about the ring, or its error."""
         done = self._run(age, "look-up")
@@ -144,10 +140,6 @@ class Site(ExitStack):
     def values(self, name, vnode):
         path = program.Files(self.disk(name), None, None).path(vnode)
         return set(path.read_text().split()) if path.exists() else set()
-
-    def is_upgraded(self, name):
-        """Return whether a worker's directory has the new format."""
-        return json.loads((self.disk(name) / "ring" / "ring.json").read_text())["format"] == 2
 
     def noted(self, kind):
         return [tuple(it) for notes in self.notes.values() for it in notes.read().of[kind]]
