@@ -67,7 +67,6 @@ class Installation:
         self.python = python
         self.folder = folder
         self.ports = free_ports(3)
-        self.twistd = python.with_name("twistd")
         self.has_format_1 = release.storage_format == 1
         self.has_timers = release.has_timers
 
@@ -75,7 +74,7 @@ class Installation:
     def node(self, name, node_id, *options, end=signal.SIGKILL):
         """Run a node; yield its address."""
         address = f"127.0.0.1:{self.ports[node_id - 1]}"
-        command = [self.twistd, "-n", "--pidfile=", "uring", "-e", address, "-i", str(node_id)]
+        command = [self.python, "-P", "-m", "twisted", "uring", "-e", address, "-i", str(node_id)]
         command += ["-d", name, *options, *([] if self.has_format_1 else ["--journal-mb=16"])]
         process = subprocess.Popen(
             command, cwd=self.folder, env=environment_for(self.python), stdout=subprocess.DEVNULL

@@ -8,6 +8,7 @@ import gc
 import json
 import os
 import subprocess
+import sys
 import time
 from contextlib import nullcontext
 from functools import wraps
@@ -25,6 +26,8 @@ from uring.testing.node import Host
 
 GC_THRESHOLDS = (10_000, 20, 20)
 """With the defaults, a worker spends much of its time scanning the modules that it has imported."""
+MODULES_PER_FREEZE = 300
+_frozen_modules = 0
 
 
 def supervise_tests(measurements):
@@ -48,6 +51,7 @@ def supervise_tests(measurements):
 
 
 def _supervise(test, result, meter, measurements):
+    _freeze_imports()
     baseline = leftovers.Baseline()
     leftovers.process_used.clear()
     began = time.monotonic()
@@ -57,6 +61,7 @@ def _supervise(test, result, meter, measurements):
         baseline.check()
     except leftovers.LeftBehind:
         result.addError(test, Failure())
+    leftovers.pause_idle_servers()
     measurement = {
         "name": test.id(),
         "seconds": round(time.monotonic() - began, 3),
@@ -66,6 +71,15 @@ def _supervise(test, result, meter, measurements):
     }
     with open(measurements, "a") as file:
         file.write(json.dumps(measurement) + "\n")
+
+
+def _freeze_imports():
+    """Hide what has been imported from the collector, which hundreds of tests run explicitly."""
+    global _frozen_modules
+    if len(sys.modules) >= _frozen_modules + MODULES_PER_FREEZE:
+        _frozen_modules = len(sys.modules)
+        gc.collect()
+        gc.freeze()
 
 
 def _call_before(owner, name, function):

@@ -34,10 +34,13 @@ class Edit:
     old: list[str] = field(factory=list)
     new: list[str] = field(factory=list)
 
+    def target(self) -> Any:
+        found = resolve_name(self.function)
+        return found.fget if isinstance(found, property) else found
+
     def changed(self) -> tuple[Any, str]:
         """Return the function and the source that it has with the bug."""
-        found = resolve_name(self.function)
-        function: Any = found.fget if isinstance(found, property) else found
+        function = self.target()
         source = textwrap.dedent(inspect.getsource(function))
         old, new = "\n".join(self.old), "\n".join(self.new)
         if source.count(old) != 1:

@@ -80,13 +80,6 @@ class BugTests(SynchronousTestCase):
         self.assertGreaterEqual(len(LAYER_BUGS["nodes"]), 24)
 
     @slow
-    def test_bugs_fit(self) -> None:
-        """Every bug still has its place in the code: each can be planted."""
-        for name in BUGS:
-            with planted(name):
-                pass
-
-    @slow
     def test_no_bug_is_found_only_because_it_uses_an_outdated_name(self) -> None:
         for name, edits in BUGS.items():
             for function, code in (edit.compiled() for edit in edits):
@@ -95,9 +88,12 @@ class BugTests(SynchronousTestCase):
                 self.assertEqual(used - {*function.__globals__, *vars(builtins)}, set(), name)
 
     @slow
-    def test_planted_bugs_leave_no_trace(self) -> None:
-        self.test_bugs_fit()
-        self.assertEqual(simulate(1).problem, "")
+    def test_each_bug_can_be_planted_and_leaves_no_trace(self) -> None:
+        for name, edits in BUGS.items():
+            before = [edit.target().__code__ for edit in edits]
+            with planted(name):
+                self.assertNotEqual([edit.target().__code__ for edit in edits], before, name)
+            self.assertEqual([edit.target().__code__ for edit in edits], before, name)
 
     @slow
     def test_quick_bugs(self) -> None:
