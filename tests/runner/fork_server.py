@@ -74,6 +74,7 @@ def run(request, descriptors):
     position = sys.orig_argv.index("-m")
     module, *arguments = sys.orig_argv[position + 1 :]
     sys.argv[:] = ["-m", *arguments]  # twist has kept a reference to this list
+    sys.path[:] = dict.fromkeys([*request["path"], *sys.path])
     if "-P" not in sys.orig_argv[:position]:
         sys.path.insert(0, os.getcwd())
     os.write(reply, b"%d" % os.getpid())

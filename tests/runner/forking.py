@@ -20,6 +20,7 @@ from contextlib import contextmanager
 from functools import cache
 
 from twisted.internet.process import Process
+from twisted.trial import _dist
 
 from tests.runner import fork_server
 from tests.runner.preloads import PRELOADS
@@ -104,10 +105,23 @@ def _fork(command, environment, directory, streams, has_own_session=False):
         "environment": variables,
         "directory": os.path.abspath(directory or "."),
         "has_own_session": has_own_session,
+        "path": [],
     }
-    at_startup = frozenset(it for it in variables.items() if it[0].startswith(_STARTUP_VARIABLES))
+    at_startup = {name: it for name, it in variables.items() if name.startswith(_STARTUP_VARIABLES)}
+    path = at_startup.get("PYTHONPATH", "").split(os.pathsep)
+    # A path that only repeats the usual folders leads to the same modules, and needs no new server.
+    if _usual_folders().issuperset(path):
+        del at_startup["PYTHONPATH"]
+        request["path"] = path
     with _lock:
-        return _server(preloads, at_startup).fork(request, streams)
+        return _server(preloads, frozenset(at_startup.items())).fork(request, streams)
+
+
+@cache
+def _usual_folders():
+    """Return Python's default path, and the folder that trial's workers add to theirs."""
+    command = [sys.executable, "-E", "-P", "-c", "import sys; print(*sys.path, sep='\\n')"]
+    return {*subprocess.check_output(command, text=True).splitlines(), *_dist.__path__}
 
 
 class _Server:

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+import sysconfig
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
@@ -35,6 +36,8 @@ sys.exit(7)
 """
 COMMAND = python("-m", "probe", "ä b", "-m")
 VARIABLES = {"LANG": "C.UTF-8", "COLOR": "grün"}
+OTHER_PATH = VARIABLES | {"PYTHONPATH": "/elsewhere"}
+USUAL_PATH = VARIABLES | {"PYTHONPATH": sysconfig.get_path("purelib")}
 
 
 @real_starts
@@ -53,12 +56,21 @@ class ForkTests(TestCase):
         return json.loads(done.stdout)
 
     def test_a_fork_differs_only_in_its_imports(self):
-        other_path = VARIABLES | {"PYTHONPATH": "/elsewhere"}
-        for options in ({}, {"start_new_session": True}, {"env": other_path}):
+        for options in ({}, {"start_new_session": True}, {"env": OTHER_PATH}, {"env": USUAL_PATH}):
             real = self.probe(**options)
             self.assertFalse(real["is_forked"])
             with forked_starts():
                 self.assertEqual(self.probe(**options), real | {"is_forked": True})
+
+    def test_only_a_path_with_unusual_folders_gets_a_server_of_its_own(self):
+        Path(self.folder, "probe.py").write_text("print(hash('a'))")
+
+        def hash_of_server(variables):
+            with forked_starts():
+                return subprocess.check_output(COMMAND, cwd=self.folder, env=variables)
+
+        self.assertEqual(hash_of_server(USUAL_PATH), hash_of_server(VARIABLES))
+        self.assertNotEqual(hash_of_server(OTHER_PATH), hash_of_server(VARIABLES))
 
     async def test_the_reactor_gets_the_output_and_exit_code_of_a_fork(self):
         with forked_starts():
