@@ -47,21 +47,15 @@ class RunTests(TestCase):
             self.assertRegex(output, rf"\| {workload} \| [0-9.,]+ \|\n")
 
     @slow
-    async def test_baseline_may_have_other_internal_modules(self) -> None:
+    async def test_another_interpreter_and_a_baseline_with_other_modules_are_compared(self) -> None:
         baseline = Path(self.mktemp()).absolute()
         shutil.copytree(SOURCE, baseline / "src", ignore=shutil.ignore_patterns("local_cluster"))
+        others = f"--baseline={baseline}", f"--python={sys.executable}"
         output, errors, code = await self.bench(
-            "put-1", f"--baseline={baseline}", "--rounds=1", "--seconds=0.2", "--keys=10"
+            "put-1", *others, "--rounds=1", "--seconds=0.2", "--keys=10"
         )
         self.assertEqual(code, 0, errors)
-        self.assertRegex(output, r"\| put-1( \| [0-9.,]+){2} \|")
-
-    @slow
-    async def test_another_interpreter_is_compared_and_named(self) -> None:
-        output, errors, code = await self.bench(
-            "put-1", f"--python={sys.executable}", "--rounds=1", "--seconds=0.2", "--keys=10"
-        )
-        self.assertEqual(code, 0, errors)
+        self.assertRegex(output, r"\| put-1( \| [0-9.,]+){3} \|")
         self.assertIn("| uring / other Python |", output)
         self.assertRegex(output, r"other Python: Python 3\S+ \(sysconfig: .*PGO, .*LTO\)")
 
