@@ -65,7 +65,7 @@ class Participant:
         """Create a key by a put or by a transaction.  Either shows if it is applied twice."""
         key, value = f"{PREFIX}{self.name}/{number}", random.randbytes(50).hex()
         if number % 2:
-            revision = await self.client.store(key, value)
+            revision = await self.client.put(key, value)
         else:
             done = await self.client.txn([compare(key, "revision", 0)], then=[put_op(key, value)])
             revision = done.revision if done.succeeded else 0
@@ -87,7 +87,7 @@ class Participant:
         """Attach keys to a lease, which is then revoked, or expires."""
         lease = await self.client.grant(ttl=3)
         for number in range(3):
-            await self.client.store(f"leased/{lease}/{number}", self.name, lease=lease)
+            await self.client.put(f"leased/{lease}/{number}", self.name, lease=lease)
         if lease % 2:
             await self.client.revoke(lease)
         await asyncio.sleep(0.5)

@@ -185,7 +185,7 @@ class Upgrade:
 
     async def finish(self):
         """End the participants and the nodes, and return what is wrong."""
-        end = await self.client.store(END, "")
+        end = await self.client.put(END, "")
 
         def have_ended():
             return all(each.has_exited for each in self.programs.values())
