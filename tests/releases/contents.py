@@ -41,6 +41,5 @@ def contents(address, token):
         "workers": [only(each, "node", "address", "alive") for each in handoffs["nodes"]],
         "handoffs": [only(each, "vnode", "owner", "target") for each in unfinished],
         "transfers": [only(h, "vnode", "owner", "target", "began") for h in transfers],
-        "limits": handoffs.get("limits"),
         "tokens": sorted(get("/tokens"), key=lambda each: each["id"]),
     }
