@@ -10,12 +10,18 @@ from tempfile import TemporaryDirectory
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.releases import samples, service_program
-from tests.releases.catalog import RELEASES
+from tests.releases.catalog import BY_NAME, RELEASES
 from tests.releases.fixture import extract, recorded
 from tests.releases.service_program import PARTITIONS, PAUSED, RING, VNODES
 from tests.selection import slow
+from uring.client.named_rings.backups.shared.restoring import Reader, activity_of
 
 PYTHON = Path(sys.executable)
+ACTIVITIES = {
+    "0.15.1": "94ff1fc2b7dd7f5b794905bd15aae5b97415b49b617da8fe698dd34f4869ffb6",
+    "0.19.1": "5a6382e7598acfe506557f15d8ead2d80c6849a61ad5fa404dbc16da7af2373d",
+}
+"""The hashes that these releases compute of their samples' backups, and store with a restore."""
 
 
 class ServiceChecks:
@@ -68,6 +74,15 @@ def class_for(release):
 
 SAMPLED = [release for release in RELEASES if release.has_service_sample]
 globals().update({each.__name__: each for each in map(class_for, SAMPLED)})
+
+
+class ActivityTests(SynchronousTestCase):
+    def test_an_unchanged_backup_has_the_activity_that_its_release_has_stored(self):
+        for name, activity in ACTIVITIES.items():
+            folder = Path(self.enterContext(TemporaryDirectory()))
+            extract(BY_NAME[name].service_sample.read_bytes(), folder)
+            backup = Reader(str(folder / "backup"), RING, None).backup
+            self.assertEqual(activity_of(backup, backup.read_progress()[0]), activity, name)
 
 
 @slow

@@ -7,7 +7,6 @@ import os
 import shlex
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -23,14 +22,10 @@ from tests.client.named_rings.backups.support import (
     failing,
 )
 from tests.client.named_rings.folders.support import content, fill
-from tests.selection import slow
-from tests.support.older_release import older_source
-from tests.support.waiting import WAIT_SECONDS
 from uring.cli.ring_restore.target import filling
 from uring.client.named_rings.backups.child_process import identity
 from uring.client.named_rings.backups.shared.format import BackupFolder, Owner
 from uring.client.named_rings.backups.shared.messages import Download, StoreProgress
-from uring.client.named_rings.backups.shared.restoring import activity_of
 from uring.client.named_rings.errors import BackupError, CopiedDisk
 from uring.client.named_rings.folders.root import RECORD_NAME, is_sequence_name
 from uring.client.named_rings.folders.swapping import Swap
@@ -39,14 +34,6 @@ from uring.core.recipes.rings import Order
 from uring.core.recipes.worker_reports import BackupReport
 from uring.utils.inputs.local_time import local_time
 from uring.utils.system import durable_files
-
-PRINT_ACTIVITY = """
-import sys
-from uring.client.named_rings.backups.reading.restoring import Reader
-from uring.client.named_rings.backups.reading.silence import activity_of
-backup = Reader(*sys.argv[1:], None).backup
-print(activity_of(backup, backup.read_progress()[0]))
-"""
 
 
 class Killed(BaseException):
@@ -492,15 +479,3 @@ class RestoreTests(SequenceTestCase):
         with filling(self.b.root) as staged:
             self.reader().restore(1, staged)
         self.assertEqual(sorted(os.listdir(self.b.root)), ["1", RECORD_NAME])
-
-    @slow
-    def test_release_0_15_1_computes_the_same_activity(self):
-        done = subprocess.run(
-            [sys.executable, "-c", PRINT_ACTIVITY, self.backup, RING],
-            env=os.environ | {"PYTHONPATH": older_source("0.15.1")},
-            capture_output=True,
-            check=True,
-            text=True,
-            timeout=WAIT_SECONDS,
-        )
-        self.assertEqual(done.stdout.strip(), activity_of(self.reader().backup, [self.record()]))
