@@ -30,8 +30,7 @@ class SeedTests(SynchronousTestCase):
             self.assertEqual(outcomes[-1].problem, "", command(seed, Options()))
         return outcomes
 
-    def test_faults_and_answers(self) -> None:
-        """The seeds inject faults, and clients are answered all the same."""
+    def test_clients_are_answered_under_faults_and_each_script_is_played(self) -> None:
         outcomes = self.simulate(range(15))
         for kind in ("partition", "crash at", "remove", "late copy", "migration: restore"):
             self.assertGreater(sum(each.faults[kind] for each in outcomes), 0, kind)
@@ -39,13 +38,13 @@ class SeedTests(SynchronousTestCase):
             counts = [outcome.operations[kind] for outcome in outcomes]
             self.assertGreater(min(counts), 5, kind)
             self.assertGreater(sum(counts), 20 * len(counts), kind)
+        self.play_other_scripts({name for it in outcomes for name in SCRIPTS if it.faults[name]})
 
-    def test_scripts(self) -> None:
+    def play_other_scripts(self, played: set[str]) -> None:
         """Every scenario is played in some seed: one that never begins tests nothing.
 
         Each seed plays only scenarios that no earlier seed has played.
         """
-        played: set[str] = set()
         for seed in range(15, 300):
             options = Options(nodes=5 - seed % 2 * 2, without=frozenset(played))
             if played != SCRIPTS.keys() and World(seed, options).scripts.is_open:

@@ -13,8 +13,10 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring
+from tests.long.sim import __main__ as sim_command
 from tests.long.sim.__main__ import command, main, shrink
 from tests.long.sim.bugs import BUGS, LAYER_BUGS, find, planted
+from tests.long.sim.faults import RATES
 from tests.long.sim.runs import simulate
 from tests.long.sim.world import Options
 from tests.selection import slow
@@ -120,6 +122,8 @@ class CommandTests(SynchronousTestCase):
     @slow
     def test_shrink(self) -> None:
         """A shrunk seed still fails, with fewer kinds of faults."""
+        # Each kind costs a run, and those of the other layers make no difference.
+        self.patch(sim_command, "KINDS", tuple(RATES))
         name = "acknowledged before the sync"
         found = find(name, Options(), range(60))
         assert found is not None

@@ -21,23 +21,24 @@ from tests.selection import slow
 
 RINGS = Options(layer="rings")
 SEEDS = range(8)
-BUGS = (
-    "a worker drops whatever the cluster says is not its own",
-    "a forced recovery does not list the losing copies",
-    "a directory forgets the IDs of its unanswered joins",
-    "a sender dumps while blocks are open",
-)
-EVICTION_BUGS = (
-    "a key's block ends before its lifespan has saved",
-    "an eviction never ends a stream",
-    "a move does not wait for downloads and tasks",
-    "a ring's key does not linger for its abandoned calls",
-)
+BUGS = {
+    "a worker drops whatever the cluster says is not its own": 16,
+    "a forced recovery does not list the losing copies": 16,
+    "a directory forgets the IDs of its unanswered joins": 8,
+    "a sender dumps while blocks are open": 0,
+}
+"""Planted bugs, and the first seeds to try: those before them do not find the bug."""
+EVICTION_BUGS = {
+    "a key's block ends before its lifespan has saved": 0,
+    "an eviction never ends a stream": 6,
+    "a move does not wait for downloads and tasks": 9,
+    "a ring's key does not linger for its abandoned calls": 157,
+}
 
 
-def seeds_with_routers(count):
-    seeds = (seed for seed in range(1000) if RingWorld(seed, RINGS).key_options is not None)
-    return list(islice(seeds, count))
+def seeds_with_routers(count, first=0):
+    seeds = (seed for seed in range(first, 1000) if RingWorld(seed, RINGS).key_options is not None)
+    return islice(seeds, count)
 
 
 def seeds_with(fault, count):
@@ -45,9 +46,20 @@ def seeds_with(fault, count):
     return islice(seeds, count)
 
 
-def digest_of_traces():
-    traces = [simulate(seed, Options(layer="rings", trace=True)).trace for seed in SEEDS]
-    return hashlib.sha256(repr(traces).encode()).hexdigest()
+def traced_outcomes():
+    return [simulate(seed, Options(layer="rings", trace=True)) for seed in SEEDS]
+
+
+def digest_of(outcomes):
+    return hashlib.sha256(repr([each.trace for each in outcomes]).encode()).hexdigest()
+
+
+def digest_in_another_process():
+    program = f"import {__name__} as tests; print(tests.digest_of(tests.traced_outcomes()))"
+    path = os.pathsep.join(filter(None, sys.path))
+    environment = {**os.environ, "PYTHONHASHSEED": "17", "PYTHONPATH": path}
+    words = [sys.executable, "-c", program]
+    return subprocess.check_output(words, env=environment, text=True).strip()
 
 
 class RingSeedTests(SynchronousTestCase):
@@ -61,18 +73,19 @@ class RingSeedTests(SynchronousTestCase):
             self.assertEqual(simulate(seed, RINGS).problem, "", command(seed, RINGS))
 
     @slow
-    def test_workers_keep_their_guarantees_under_faults(self):
+    def test_workers_keep_their_guarantees_under_faults_and_each_seed_is_repeatable(self):
         operations = Counter()
         faults = Counter()
-        for seed in SEEDS:
-            outcome = simulate(seed, RINGS)
-            self.assertEqual(outcome.problem, "", command(seed, RINGS))
+        outcomes = traced_outcomes()
+        for outcome in outcomes:
+            self.assertEqual(outcome.problem, "", command(outcome.seed, RINGS))
             operations += outcome.operations
             faults += outcome.faults
         for kind in ("writes", "load", "NotOwner", "recover"):
             self.assertGreater(operations[kind], 0, kind)
         for kind in ("fault at commit", "lost reply", "join ring", "change weight"):
             self.assertGreater(faults[kind], 0, kind)
+        self.assertEqual(digest_in_another_process(), digest_of(outcomes))
 
     @slow
     def test_workers_keep_their_guarantees_under_each_rare_fault(self):
@@ -99,9 +112,8 @@ class RingSeedTests(SynchronousTestCase):
 
     @slow
     def test_planted_bugs_in_evictions_are_found(self):
-        seeds = seeds_with_routers(30)
-        for name in EVICTION_BUGS:
-            self.assertIsNotNone(find(name, RINGS, seeds), name)
+        for name, first in EVICTION_BUGS.items():
+            self.assertIsNotNone(find(name, RINGS, seeds_with_routers(30, first)), name)
 
     @slow
     def test_planted_deletion_of_files_without_a_mark_is_found(self):
@@ -109,14 +121,6 @@ class RingSeedTests(SynchronousTestCase):
         self.assertIsNotNone(find("a worker deletes files without a mark", RINGS, seeds))
 
     @slow
-    def test_seed_gives_the_same_trace_in_another_process(self):
-        program = f"import {__name__} as tests; print(tests.digest_of_traces())"
-        path = os.pathsep.join(filter(None, sys.path))
-        environment = {**os.environ, "PYTHONHASHSEED": "17", "PYTHONPATH": path}
-        other = subprocess.check_output([sys.executable, "-c", program], env=environment, text=True)
-        self.assertEqual(other.strip(), digest_of_traces())
-
-    @slow
     def test_planted_bugs_are_found(self):
-        for name in BUGS:
-            self.assertIsNotNone(find(name, RINGS, range(200)), name)
+        for name, first in BUGS.items():
+            self.assertIsNotNone(find(name, RINGS, range(first, first + 200)), name)

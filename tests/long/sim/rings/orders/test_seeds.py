@@ -14,16 +14,21 @@ from tests.selection import slow
 
 ORDERS = Options(layer="orders")
 BUGS = {
-    "an order does not skip a generation": incidents.LostWorker,
-    "a load deletes the files that it replaces": incidents.TenantRollback,
-    "a lost worker's directory can join again": incidents.LostWorker,
-    "a lost ring's directory can join its successor": incidents.LostSite,
-    "recovering everything skips the vnodes that have started empty": incidents.EmptySuccessor,
+    "an order does not skip a generation": (incidents.LostWorker, 2),
+    "a load deletes the files that it replaces": (incidents.TenantRollback, 36),
+    "a lost worker's directory can join again": (incidents.LostWorker, 14),
+    "a lost ring's directory can join its successor": (incidents.LostSite, 0),
+    "recovering everything skips the vnodes that have started empty": (
+        incidents.EmptySuccessor,
+        15,
+    ),
 }
+"""Planted bugs, with the incident that reveals each, and the first seed to try."""
 
 
-def seeds_with(*faults):
-    return (it for it in range(300) if OrderWorld(it, ORDERS).plot.faults[: len(faults)] == faults)
+def seeds_with(*faults, first=0):
+    seeds = range(first, first + 300)
+    return (it for it in seeds if OrderWorld(it, ORDERS).plot.faults[: len(faults)] == faults)
 
 
 class OrderSeedTests(SynchronousTestCase):
@@ -46,5 +51,5 @@ class OrderSeedTests(SynchronousTestCase):
 
     @slow
     def test_planted_bugs_are_found(self):
-        for name, incident in BUGS.items():
-            self.assertIsNotNone(find(name, ORDERS, seeds_with(incident)), name)
+        for name, (incident, first) in BUGS.items():
+            self.assertIsNotNone(find(name, ORDERS, seeds_with(incident, first=first)), name)
