@@ -38,5 +38,5 @@ docs/reference/websocket.md, and test it in tests/server/api/test_session.py.
 
 To offer the command over REST, add a route that passes it to ``self.run``, as in
 ``server/api/rest/multi_key.py``.  Document the route in docs/reference/rest.md and in
-``server/api/rest/openapi.json``, which ``tox -e schema`` checks against a real cluster.
+``server/api/rest/openapi.json``, which ``tox -e long -- schema`` checks against a real cluster.
 """
