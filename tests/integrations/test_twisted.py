@@ -2,11 +2,12 @@
 
 from twisted.application.service import IService
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from tests.support.stoppable_clock import StoppableClock
-from uring.integrations.twisted import AsyncService
+from uring.integrations.twisted import STUCK_SECONDS, AsyncService
 from uring.utils.runtime.twisted import TwistedRuntime
 
 
@@ -40,6 +41,13 @@ class AsyncServiceTests(SynchronousTestCase):
         self.assertEqual(len(self.flushLoggedErrors(kind)), 1)
         (reason,) = self.reasons
         self.assertIn(f"main has failed: {kind.__name__}", reason)
+
+    def test_a_function_that_does_not_stop_is_named_in_the_log(self):
+        stopping = self.start(self.main).stopService()
+        with capturedLogs() as events:
+            self.reactor.advance(STUCK_SECONDS)
+        self.assertEqual([each["name"] for each in events], [self.main.__qualname__])
+        self.assertNoResult(stopping)
 
     def test_the_function_gets_the_reactor_and_the_arguments(self):
         verifyObject(IService, self.start(self.main, "a", 1))

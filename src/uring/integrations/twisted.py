@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 from twisted.application.service import Service
@@ -14,6 +15,9 @@ from uring.utils.runtime.twisted_exit import stop_with_failure
 from uring.utils.runtime.twisted_shutdown import is_in_service
 
 __all__ = ["AsyncService", "exit_process"]
+
+STUCK_SECONDS = 10
+"""How long a service may take to stop before the log names it."""
 
 
 def exit_process(reason: str) -> None:
@@ -68,7 +72,20 @@ class AsyncService(Service):
             return succeed(None)
         if was_running:  # a second cancellation would interrupt the cleanup
             self._task.cancel()
-        return Deferred.fromCoroutine(self._task.wait())
+        return Deferred.fromCoroutine(self._until_stopped(self._task))
+
+    async def _until_stopped(self, task: Task[None]) -> None:
+        text = "the service {name} is still running {seconds} s after its cancellation"
+        warn = partial(self._runtime.log.warn, text, name=self._title, seconds=STUCK_SECONDS)
+        timer = self._runtime.call_later(STUCK_SECONDS, warn)
+        try:
+            await task.wait()
+        finally:
+            timer.cancel()
+
+    @property
+    def _title(self) -> str:
+        return self.name or str(getattr(self._main, "__qualname__", repr(self._main)))
 
     async def _run(self) -> None:
         is_in_service.set(True)
@@ -78,6 +95,6 @@ class AsyncService(Service):
             raise
         except BaseException as error:
             if self.running or not isinstance(error, CancelledError):
-                name = self.name or getattr(self._main, "__qualname__", repr(self._main))
+                name = self._title
                 self._runtime.log.failure("the service {name} has failed", name=name)
                 self._on_failure(f"the service {name} has failed: {error!r}")

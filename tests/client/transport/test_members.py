@@ -174,6 +174,27 @@ class FollowingTests(LivenessTestCase):
             self.failureResultOf(calling, Unavailable)
             self.assert_got_nothing(self.b)
 
+    def test_an_endpoint_whose_member_was_removed_cannot_lead_to_another_cluster(self):
+        client = self.connected()
+        self.b.addresses, self.c.is_down = ["b:1"], True
+        self.a.go_down()
+        self.within(1, client.put("k", "v"))
+        self.a.cluster, self.a.is_down, self.a.requests = OTHER, False, []
+        self.b.go_down()
+        self.wait(TICK)
+        self.assert_fails(client)
+        self.assert_got_nothing(self.a)
+        self.b.is_down = False
+        self.within(1, client.put("k", "v"))
+
+    def test_the_error_of_an_outage_names_the_current_members(self):
+        client = self.connected()
+        self.a.sockets[0].say({"Addresses": {"members": ["d:1"]}})
+        for node in self.nodes:
+            node.go_down()
+        self.wait(TICK)
+        self.assertIn("the members at d:1 have failed too", str(self.assert_fails(client)))
+
     def test_a_leftover_member_does_not_keep_the_client_from_a_restored_cluster(self):
         client = self.connected()
         self.b.is_leaderless = self.c.is_leaderless = True

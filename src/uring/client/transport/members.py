@@ -58,6 +58,8 @@ class Members:
         self.digest = ""
         """Identifies the cluster that they belong to."""
         self.listeners: WeakKeyDictionary[Listener, None] = WeakKeyDictionary()
+        self.former: set[str] = set()
+        """The endpoints whose members have left.  Even the client's own then count as learned."""
         self._removed: dict[str, None] = {}
         self._cluster = cluster
         self._following = following
@@ -77,6 +79,8 @@ class Members:
             with suppress(ValueError):
                 found.append(self._following.endpoint(source, str(address)))
         earlier = self.endpoints if digest == self.digest else []
+        if any(found):
+            self.former = {*self.former, *earlier}.difference(found)
         self._set(digest, list(dict.fromkeys(filter(None, [*found, *earlier])))[:ADDRESSES_MAX])
 
     def note_removed(self, endpoint: str) -> None:
@@ -101,6 +105,7 @@ class Members:
 
     def cluster_replaced(self) -> None:
         self._removed.clear()
+        self.former.clear()
         self._set("", [])
 
     def _set(self, digest: str, endpoints: list[str]) -> None:

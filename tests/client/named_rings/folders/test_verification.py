@@ -166,6 +166,11 @@ class RefusalTests(VerificationTestCase):
             piece = msgspec.msgpack.encode([replace(part, header=header)])
             self.check_refused("victim has arrived without its header", [first, piece])
 
+    def test_two_pieces_in_one_are_refused(self):
+        self.victim.write_bytes(b"x")
+        parts = [part for piece in self.source.dump(1) for part in decode(piece)]
+        self.check_refused("has arrived out of order", [msgspec.msgpack.encode(parts * 2)])
+
     def test_a_view_as_long_as_its_piece_is_never_read(self):
         def decode_like_msgspec_0_19(piece):
             return [replace(part, data=memoryview(piece)) for part in decode(piece)]
