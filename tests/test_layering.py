@@ -27,9 +27,10 @@ LAYERS = {
     "server": "server.api request_handlers etcd_engine raft_node core utils errors",
     "server.api": "request_handlers core utils errors",
     "client": (
-        "core.recipes utils.runtime utils.inputs utils.batching utils.backoff errors utils.system"
+        "core.rate_limits core.recipes utils.runtime utils.inputs utils.batching utils.backoff"
+        " errors utils.system"
     ),
-    "request_handlers": "core utils.inputs utils.batching errors",
+    "request_handlers": "core utils.runtime utils.inputs utils.batching errors",
     "etcd_engine": "core utils errors",
     "raft_node.format1": "raft_node core utils.system",
     "raft_node": "raft_node core utils.batching utils.backoff errors utils.system",
@@ -44,6 +45,7 @@ LAYERS = {
     "core.auth": "core.recipes core.keyspace errors",
     "core.watch": "core.recipes core.keyspace errors",
     "core.diagnosis": "core.recipes utils.inputs errors",
+    "core.rate_limits": "core.recipes utils.runtime errors",
     "core.recipes": "utils.batching utils.backoff errors",
     "core.keyspace": "",
     "core.placement": "",
@@ -133,8 +135,11 @@ PURE = (
 )
 """Packages without input, output and time."""
 
-CALENDAR = ("uring.core.recipes.due_times", "datetime")
-"""A pure module that computes with dates, and is given the time."""
+CALENDAR = [
+    (f"uring.core.recipes.{module}", "datetime")
+    for module in ("due_times", "argument_checks", "time_arguments", "timer_arguments")
+]
+"""The pure modules that compute with dates and durations, and are given the time."""
 
 IMPURE = frozenset(
     (
@@ -422,7 +427,7 @@ class LayeringTests(SynchronousTestCase):
             for module in self.modules
             for target in sorted(self.imported(module))
             if below(module, PURE) and target.partition(".")[0] in IMPURE
-            if (module, target) != CALENDAR
+            if (module, target) not in CALENDAR
         ]
         self.assertEqual(wrong, [])
 

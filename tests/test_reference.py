@@ -84,7 +84,7 @@ class CopiedLimitsTests(SynchronousTestCase):
         for copy, original in {
             "cli.commands.ring:SIZE_MAX": "core.mring.model:SIZE_MAX",
             "cli.ring_nodes:WEIGHT_MAX": "core.mring.plans:WEIGHT_MAX",
-            "client.argument_checks:KEY_BYTES_MAX": "core.keyspace.limits:KEY_BYTES_MAX",
+            "core.recipes.argument_checks:KEY_BYTES_MAX": "core.keyspace.limits:KEY_BYTES_MAX",
             "client.jobs.batching:OPERATIONS_MAX": "core.keyspace.limits:TXN_OPERATIONS_MAX",
         }.items():
             self.assertEqual(resolve_name(f"uring.{copy}"), resolve_name(f"uring.{original}"), copy)

@@ -19,6 +19,7 @@ FILES = (
     "uring/errors.py",
     "uring/utils/inputs",
     "uring/utils/system",
+    "uring/core/rate_limits",
     "uring/core/recipes",
     "uring/utils/runtime",
     "uring/client",

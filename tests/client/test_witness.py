@@ -26,11 +26,11 @@ from tests.platforms.features import needs_witness
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 from uring.client import Client
-from uring.client.argument_checks import TTL_SECONDS_MAX
 from uring.client.leases.abandoned import FormerLeases
 from uring.client.leases.renewal import HeldLease
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import BY_WORKER, TIMES_BYTES, LeaseWatcher, seconds
+from uring.core.recipes.argument_checks import TTL_SECONDS_MAX
 from uring.errors import Unavailable
 from uring.utils.runtime.twisted import TwistedRuntime
 

@@ -14,7 +14,7 @@ from tests.end_to_end.base import CommandTestCase, Running
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client
-from uring.client.calls.values import to_json
+from uring.core.recipes.values import to_json
 from uring.errors import Unauthorized
 
 

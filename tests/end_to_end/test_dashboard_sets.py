@@ -3,7 +3,7 @@
 from tests.end_to_end.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import call_keys, given_up_keys, timer_keys
-from uring.client.transactions import put_op
+from uring.core.recipes.transactions import put_op
 
 CANCEL = "#job-timer-list [aria-label^='Cancel']"
 GIVEN_UP = {"error": "OSError: no route", "failed": True, "attempts": 1}

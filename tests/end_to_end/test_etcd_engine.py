@@ -15,7 +15,7 @@ from tests.support.etcd import shared_etcd
 from tests.support.job_keys import given_up_keys, timer_keys
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, LockTimeout
-from uring.client.transactions import put_op
+from uring.core.recipes.transactions import put_op
 from uring.testing import start_node
 
 

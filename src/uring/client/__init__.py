@@ -52,7 +52,7 @@ _MODULES = {
         *("WrongHost",),
     ),
     "jobs.retry_options": ("GiveUp", "Snooze"),
-    "rate_limits.errors": ("RateLimited",),
+    ".core.rate_limits.errors": ("RateLimited",),
     "rate_limits.rate_limit": ("RateLimit",),
     "results": ("Item", "Owner", "Page", "Reply", "RingNode", "Swap", "TxnResult"),
     "health": ("Health", "HealthProblem"),
@@ -64,12 +64,13 @@ _MODULES = {
     "jobs.timers.editing.filters": ("NO_KEY",),
     "jobs.timers.records": ("Timer", "TimerArguments"),
     "jobs.timers.timers": ("Timers",),
-    "transactions": ("compare", "delete_op", "get_op", "put_op"),
+    ".core.recipes.transactions": ("compare", "delete_op", "get_op", "put_op"),
     "twisted": ("Client",),
     "watches.subscription": ("Subscription",),
     "watches.watch": ("Change", "Snapshot", "Watch"),
     "websocket_session": ("WebSocketSession",),
 }
+"""The public names, by their module's name in a relative import without its first dot."""
 
 if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
     __all__ = sorted(name for names in _MODULES.values() for name in names)
@@ -78,6 +79,6 @@ if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt 
         """Import a public name on first use, because most programs need only a few names."""
         for module, names in _MODULES.items():
             if name in names:
-                globals()[name] = getattr(import_module(f"{__name__}.{module}"), name)
+                globals()[name] = getattr(import_module(f".{module}", __name__), name)
                 return globals()[name]
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

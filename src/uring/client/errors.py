@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
+from uring.core.recipes.errors import InvalidType as InvalidType
 from uring.core.recipes.errors import InvalidValue as InvalidValue
 from uring.errors import BadRequest, Forbidden, Unauthorized, UringError, error_class
 from uring.utils.runtime.errors import CertificateExpired as CertificateExpired
@@ -20,10 +21,6 @@ from uring.utils.runtime.errors import WrongCertificate as WrongCertificate
 RETRY_SECONDS = 0.25
 MALFORMED = (AttributeError, KeyError, TypeError, ValueError)
 """The exceptions that parsing can raise if a response has an unexpected structure."""
-
-
-class InvalidType(BadRequest, TypeError):
-    """An argument has the wrong type; nothing was sent."""
 
 
 class ProtocolError(UringError):

@@ -7,8 +7,6 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from uring.client.argument_checks import check_flag, check_length, check_text, check_ttl
-from uring.client.calls.values import Value, check_value
 from uring.client.context_managers import InLoop, end_block
 from uring.client.leases.session import Session
 from uring.client.locks.queue import check_name, read_queue
@@ -16,7 +14,9 @@ from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.problems import Problem
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.client.workers.joining import JoinLoop, join_once
+from uring.core.recipes.argument_checks import check_flag, check_length, check_text, check_ttl
 from uring.core.recipes.locks import GROUPS_PREFIX, SUFFIX_LENGTH
+from uring.core.recipes.values import Value, check_value
 
 if TYPE_CHECKING:
     from uring.client.context import Context

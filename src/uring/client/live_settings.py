@@ -17,12 +17,12 @@ from collections.abc import (
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Self
 
-from uring.client.argument_checks import check_length, check_text
-from uring.client.calls.values import Decoded
 from uring.client.errors import InvalidType
 from uring.client.problems import Problem
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.argument_checks import check_length, check_text
+from uring.core.recipes.values import Decoded
 from uring.errors import Unavailable, UringError
 from uring.utils.runtime.base import Condition, Task
 

@@ -7,9 +7,9 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from uring.client.calls.values import Value, from_json, key_from_json
 from uring.client.errors import MALFORMED, parsing
 from uring.client.transport.requests import Status
+from uring.core.recipes.values import Value, from_json, key_from_json
 
 
 @frozen

@@ -24,8 +24,8 @@ except ImportError as error:
         "uring's Sentry integration needs sentry-sdk 3.1 or later; install the extra 'sentry'"
     ) from error
 
-from uring.client.argument_checks import check_flag
 from uring.client.workers.tracing import Attempt, Attributes, Headers, SpanOutcome
+from uring.core.recipes.argument_checks import check_flag
 from uring.integrations.instrumentation import add_tracer, checked_context
 from uring.integrations.private_parts import HANDLED_BY_SENTRY
 

@@ -16,7 +16,6 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.argument_checks import check_seconds
 from uring.client.calls.keys import KeyCalls
 from uring.client.context_managers import InLoop
 from uring.client.endpoint_override import redirected_to
@@ -25,6 +24,7 @@ from uring.client.jobs.time_travel import TestNode, Worker
 from uring.client.locks.holders import holders_of
 from uring.client.locks.queue import queue_of
 from uring.client.sync import Client
+from uring.core.recipes.argument_checks import check_seconds
 from uring.errors import NotFound
 from uring.utils.runtime.base import monotonic
 from uring.utils.runtime.threaded import run

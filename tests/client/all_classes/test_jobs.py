@@ -12,7 +12,7 @@ from tests.client.all_classes.on_etcd import OnEtcd
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import GiveUp, LockLost, RateLimited, Snooze
-from uring.client.rate_limits.planning import BACKDATE_SECONDS_MAX
+from uring.core.rate_limits.planning import BACKDATE_SECONDS_MAX
 from uring.errors import NotFound
 
 

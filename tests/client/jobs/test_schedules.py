@@ -10,10 +10,10 @@ from uring.client import compare, put_op
 from uring.client.jobs.schedules.claim_order import Offer, Ranking, digest
 from uring.client.jobs.schedules.writer import Writer
 from uring.client.jobs.session import JobSession
-from uring.client.jobs.time_arguments import make_timetable
 from uring.client.results import Item
 from uring.core.recipes.schedules.keys import STATE
 from uring.core.recipes.schedules.state import State, WorkerInfo, encode
+from uring.core.recipes.time_arguments import make_timetable
 from uring.errors import BadRequest
 
 

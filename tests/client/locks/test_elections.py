@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.client.base import TTL, MemoryClusterTestCase
 from uring.client import Leader, Leadership, LockLost
-from uring.client.transactions import put_op
+from uring.core.recipes.transactions import put_op
 
 
 class ElectionTests(MemoryClusterTestCase):

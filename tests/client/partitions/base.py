@@ -13,8 +13,8 @@ from twisted.internet.defer import Deferred
 
 from tests.client.base import MemoryClusterTestCase
 from uring.client import Client, Partition, Partitions
-from uring.client.transactions import delete_op, put_op
 from uring.core.partitions.keeper import SETTLE_SECONDS, Keeper
+from uring.core.recipes.transactions import delete_op, put_op
 
 TTL = 3.0
 

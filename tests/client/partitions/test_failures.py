@@ -15,8 +15,8 @@ from tests.selection import slow
 from uring.client import Partition, TxnResult
 from uring.client.calls.keys import KeyCalls
 from uring.client.partitions.partitions import HURRY_SECONDS
-from uring.client.transactions import delete_op
 from uring.client.workers.restarts import PAUSE_SECONDS_MAX
+from uring.core.recipes.transactions import delete_op
 from uring.errors import OutcomeUnknown
 
 

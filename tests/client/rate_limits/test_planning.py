@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.rate_limits.planning import Round, Waiter
-from uring.client.rate_limits.storage import Now
+from uring.core.rate_limits.planning import Round, Waiter
+from uring.core.rate_limits.storage import Now
 from uring.core.recipes.rate_limits import LimitedCall, State
 
 

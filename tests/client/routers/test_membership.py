@@ -7,10 +7,10 @@ from tests.long.sim.routers.plots import Replacement
 from uring.client import problems
 from uring.client.routers import recorded_owners
 from uring.client.routers.calls import RouterCalls
-from uring.client.transactions import put_op
 from uring.client.workers.joining import REFUSED_SECONDS
 from uring.client.workers.port_options import PortOptions
 from uring.core.recipes.routers import workers_prefix
+from uring.core.recipes.transactions import put_op
 from uring.errors import Forbidden, Unavailable
 
 

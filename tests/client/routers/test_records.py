@@ -8,8 +8,8 @@ from uring.client.routers import records
 from uring.client.routers.live_key import LiveKey
 from uring.client.routers.membership import Membership
 from uring.client.routers.stages import Stage
-from uring.client.transactions import put_op
 from uring.core.recipes.routers import record_of
+from uring.core.recipes.transactions import put_op
 from uring.errors import Conflict, OutcomeUnknown, Unavailable
 
 SWEEP_SECONDS = 3

@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client.routers.releases import BATCH_MAX, GATHER_SECONDS, Releases
-from uring.client.transactions import compare, delete_op
+from uring.core.recipes.transactions import compare, delete_op
 from uring.errors import Unavailable
 from uring.utils.runtime.twisted import TwistedRuntime
 

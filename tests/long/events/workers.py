@@ -17,7 +17,7 @@ from contrib import ROOT
 from contrib.cluster import free_ports
 from tests.support.programs import Program, environment, paused
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.argument_checks import TTL_SECONDS
+from uring.core.recipes.argument_checks import TTL_SECONDS
 
 TWISTD = Path(sys.executable).with_name("twistd")
 COMMAND = [TWISTD, "--pidfile=", "-ny", ROOT / "examples/events/events.tac"]

@@ -9,7 +9,7 @@ from tests.long.recipes import start_worker, wait_ready
 from tests.support.nodes import leader_of
 from tests.support.programs import killed
 from tests.support.waiting import wait_until
-from uring.client.rate_limits.queue import LATE_SECONDS
+from uring.core.rate_limits.queue import LATE_SECONDS
 from uring.errors import UringError
 
 PROCESSES, KILL_SECONDS, KILLS_PER_LEADER = 8, 3, 3

@@ -30,11 +30,11 @@ from uring.cli.commands.export import Export
 from uring.cli.exit_codes import Stop
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
-from uring.client.transactions import delete_op
 from uring.core.keyspace import history, keys, leases
 from uring.core.keyspace.commands import Put, RaiseCounters
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.keyspace.successor_revision import EPOCH, clock_revision
+from uring.core.recipes.transactions import delete_op
 from uring.errors import NoLeader, UringError
 from uring.raft_node.backup.backup_file import BackupReader
 from uring.server import new_cluster, recover, restore

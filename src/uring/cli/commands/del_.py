@@ -14,9 +14,9 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import delete_op
 from uring.client.base import BaseClient
-from uring.client.calls.values import key_to_json, to_json
 from uring.client.sync import Client
 from uring.client.wrappers import core_of
+from uring.core.recipes.values import key_to_json, to_json
 from uring.utils.runtime import threaded
 
 _PAGE = 1000

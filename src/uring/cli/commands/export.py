@@ -19,9 +19,9 @@ from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
-from uring.client.calls.values import key_bytes
 from uring.client.sync import Client
 from uring.core.recipes import ephemeral_keys, rate_limits
+from uring.core.recipes.values import key_bytes
 
 PAGE_KEYS = 1000
 LEFT_OUT = "{count} keys of running locks, elections and workers were left out"

@@ -12,8 +12,8 @@ from uring.cli.output import show_json, show_text
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Item
-from uring.client.calls.values import key_to_json, to_json
 from uring.client.sync import Client
+from uring.core.recipes.values import key_to_json, to_json
 
 revision_option = click.option(
     "--revision",

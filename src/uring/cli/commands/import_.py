@@ -26,10 +26,10 @@ from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
-from uring.client.calls.values import key_bytes
 from uring.client.internal import raise_revision
 from uring.client.sync import Client
 from uring.core.recipes.ephemeral_keys import is_running
+from uring.core.recipes.values import key_bytes
 from uring.errors import Conflict, Forbidden, NotFound
 
 TOKENS = (

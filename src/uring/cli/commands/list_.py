@@ -9,8 +9,8 @@ from uring.cli.output import show_json, show_table, show_text
 from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.calls.values import key_to_json
 from uring.client.sync import Client
+from uring.core.recipes.values import key_to_json
 
 
 @click.command("list")

@@ -13,9 +13,9 @@ from uring.cli.output import age, key_text, one_line, show_json, show_list
 from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import group_with_default, with_client
-from uring.client.calls.values import key_bytes, key_from_json
 from uring.client.sync import Client
 from uring.core.recipes.locks import is_lock_key
+from uring.core.recipes.values import key_bytes, key_from_json
 
 _HEADS = ("state", "process", "for", "token", "limit")
 

@@ -10,9 +10,9 @@ from uring.cli.output import show
 from uring.cli.parameter_types import Duration, UserFile
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.argument_checks import TTL_SECONDS_MAX, TTL_SECONDS_MIN
 from uring.client.sync import Client
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
+from uring.core.recipes.argument_checks import TTL_SECONDS_MAX, TTL_SECONDS_MIN
 from uring.errors import UringError
 from uring.utils.inputs.files import read_limited
 

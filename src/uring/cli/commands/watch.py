@@ -13,8 +13,8 @@ from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Change
-from uring.client.calls.values import key_from_json
 from uring.client.sync import Client
+from uring.core.recipes.values import key_from_json
 
 
 @click.command()

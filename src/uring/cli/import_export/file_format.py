@@ -15,10 +15,10 @@ from typing import IO, Any
 from attrs import field, frozen
 
 from uring.cli.json_input import Place, read_objects
-from uring.client.argument_checks import TTL_SECONDS_MAX, TTL_SECONDS_MIN
-from uring.client.calls.values import Value, key_bytes, key_to_json, to_json
 from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from uring.core.recipes import ephemeral_keys, locks
+from uring.core.recipes.argument_checks import TTL_SECONDS_MAX, TTL_SECONDS_MIN
+from uring.core.recipes.values import Value, key_bytes, key_to_json, to_json
 from uring.utils.inputs.files import InputError
 from uring.utils.inputs.misspellings import quoted, suggestion
 from uring.utils.inputs.units import format_duration, format_size, parse_duration

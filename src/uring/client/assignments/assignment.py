@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Generic
 
-from uring.client.calls.values import Data
 from uring.client.leases.fencing import FencedKey
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
-from uring.client.transactions import compare, holds
+from uring.core.recipes.items import item_fences, item_token
+from uring.core.recipes.transactions import holds
+from uring.core.recipes.values import Data
 from uring.utils.runtime.base import Condition
 
 
@@ -31,9 +32,7 @@ class Assignment(FencedKey, Generic[Data]):
         super().__init__()
         self.name = name
         self.data = None  # type: ignore[assignment]  # set before the work is called
-        # Include the item's revision, so that the fencing token increases when the item is removed
-        # and added again.  The partition's token alone would stay the same.
-        self.token = max(part.token, stored.revision)
+        self.token = item_token(part.token, stored.revision)
         self._part = part
         self._stored = stored
         self._on_loss = on_loss
@@ -81,7 +80,7 @@ class Assignment(FencedKey, Generic[Data]):
         raise AttributeError("an item needs two comparisons; use `fences` instead of `fence`")
 
     def _fences(self) -> list[dict[str, Any]]:
-        return [self._part.fence, compare(self.key, "revision", self._stored.revision)]
+        return item_fences(self._part.fence, self.key, self._stored.revision)
 
     async def _confirm(self) -> None:
         """Raise LockLost unless this item's fencing token is lower than any later owner's will be.

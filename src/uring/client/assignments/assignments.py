@@ -8,37 +8,36 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic
 
-import msgspec
 from attrs import evolve, frozen
 
-from uring.client.argument_checks import (
-    check_flag,
-    check_name,
-    check_number,
-    check_text,
-    check_timeout,
-    encode_data,
-)
 from uring.client.assignments.assignment import Assignment
 from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
-from uring.client.calls.values import Data
 from uring.client.data_types import DataType
-from uring.client.errors import InvalidValue
 from uring.client.partitions.partitions import Partitions
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.results import Item, Owner
-from uring.client.transactions import compare, delete_op, put_op
-from uring.client.transport import json_text
 from uring.client.workers.tracing import WorkScopes
+from uring.core.recipes.argument_checks import (
+    check_flag,
+    check_number,
+    check_text,
+    check_timeout,
+)
 from uring.core.recipes.assignments import (
-    COUNT_MAX,
-    NAME_BYTES_MAX,
-    SET_NAME_BYTES_MAX,
     AssignmentKeys,
     Failure,
     ItemRecord,
 )
+from uring.core.recipes.items import (
+    add_item,
+    check_item_name,
+    check_set_name,
+    item_token,
+    partition_count,
+    remove_item,
+)
+from uring.core.recipes.values import Data
 from uring.errors import NotFound
 
 if TYPE_CHECKING:
@@ -81,15 +80,10 @@ class Assignments(Generic[Data]):
         grace: float | timedelta,
         data_type: Any = None,
     ) -> None:
-        check_name("the name of a set of items", name, SET_NAME_BYTES_MAX)
-        if "/" in name or not name.isprintable():
-            raise InvalidValue(f"{name!r}: a set's name must be printable and contain no /")
-        self.name = name
+        self.name = check_set_name(name)
         self._context = context
         self._keys = AssignmentKeys(name)
-        # Round the count up to a power of two.  Each partition's items then share a key prefix of
-        # their own, so a partition does not have to watch other partitions' items.
-        self._count = 1 << (check_number("count", count, 1, COUNT_MAX) - 1).bit_length()
+        self._count = partition_count(count)
         self._worker = evolve(worker, balance="load")
         self._grace = grace
         self._data_type = DataType(data_type)
@@ -130,11 +124,8 @@ class Assignments(Generic[Data]):
         KiB, or a value of the set's ``data_type``.  Dictionaries are stored with their keys sorted.
         Raises ValueError or TypeError for an invalid argument.
         """
-        key = self._keys.item(check_item_name(name))
-        record = encode_item(self._data_type.to_json(data))
-        store = [put_op(key, record), delete_op(self._keys.error(name))]
-        done = await self._context.calls.txn([compare(key, "value", record)], [], store)
-        return not done.succeeded
+        txn = add_item(self._keys, name, self._data_type.to_json(data))
+        return not (await self._context.calls.txn(*txn)).succeeded
 
     async def remove(self, name: str) -> bool:
         """Remove the item ``name``, and return whether it existed.
@@ -142,10 +133,7 @@ class Assignments(Generic[Data]):
         This method does not wait for the item's work to stop.  However, any further ``put`` or
         ``txn`` on the worker's :class:`Assignment` raises LockLost.
         """
-        key = self._keys.item(check_item_name(name))
-        delete = [delete_op(key), delete_op(self._keys.error(name))]
-        done = await self._context.calls.txn([compare(key, "created", 0, ">")], delete)
-        return done.succeeded
+        return (await self._context.calls.txn(*remove_item(self._keys, name))).succeeded
 
     async def get(self, name: str) -> AssignmentInfo[Data] | None:
         """Return an :class:`AssignmentInfo` for the item ``name``, or None if it does not exist."""
@@ -185,7 +173,7 @@ class Assignments(Generic[Data]):
         item = await self._context.calls.get(self._keys.item(check_item_name(name)), detail=True)
         with suppress(NotFound):  # raised if no worker has ever started
             if item is not None and (owner := await self.partitions.owner(name)):
-                return evolve(owner, token=max(owner.token, item.revision))
+                return evolve(owner, token=item_token(owner.token, item.revision))
         return None
 
     # -- as a worker -----------------------------------------------------------------------------
@@ -284,13 +272,3 @@ class Assignments(Generic[Data]):
             self._background.stop()
         else:
             self.partitions.stop()
-
-
-def check_item_name(name: str) -> str:
-    return check_name("the name of an item", name, NAME_BYTES_MAX)
-
-
-def encode_item(data: Any) -> str:
-    """Encode an item's data as JSON with sorted keys, so that equal data gives equal text."""
-    record = ItemRecord(json_text.decode(encode_data(data)))
-    return msgspec.json.encode(record, order="deterministic").decode()

@@ -7,8 +7,9 @@ from typing import Any
 from uring.client.errors import is_transient
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
-from uring.client.transactions import compare, delete_op, put_op
 from uring.core.recipes.assignments import AssignmentKeys, Failure, group
+from uring.core.recipes.items import item_fences
+from uring.core.recipes.transactions import delete_op, put_op
 from uring.errors import UringError
 from uring.utils.runtime.base import Cancellable, Condition
 
@@ -76,5 +77,5 @@ class ErrorStore:
             del self._pending[key]
 
     async def _write(self, item: Item, operation: dict[str, Any]) -> bool:
-        fences = [self._part.fence, compare(item.key, "revision", item.revision)]
+        fences = item_fences(self._part.fence, item.key, item.revision)
         return (await self._calls.txn(fences, [operation], repeatable=True)).succeeded

@@ -10,14 +10,14 @@ from datetime import timedelta
 from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, overload
 
-from uring.client.argument_checks import check_flag, check_number, check_text, check_ttl
-from uring.client.calls.values import Value, from_json, key_from_json, to_json
 from uring.client.errors import InvalidValue, field, parsing
-from uring.client.transactions import as_list
 from uring.client.transport.commands import Command
 from uring.client.transport.failover import Limits, Transport
 from uring.client.transport.json_text import Encode, encode
 from uring.client.transport.requests import Answer
+from uring.core.recipes.argument_checks import check_flag, check_number, check_text, check_ttl
+from uring.core.recipes.transactions import as_list
+from uring.core.recipes.values import Value, from_json, key_from_json, to_json
 from uring.errors import NotFound, NotSupported, Unavailable
 
 if TYPE_CHECKING:

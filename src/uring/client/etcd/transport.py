@@ -7,7 +7,6 @@ from copy import copy
 from functools import partial
 from typing import Any
 
-from uring.client.calls.values import from_json, value_bytes
 from uring.client.configuration import Configuration
 from uring.client.etcd.connection import Conversation, DirectConnection
 from uring.client.etcd.engine import EngineHost
@@ -18,6 +17,7 @@ from uring.client.transport.requests import Answer, Sendable
 from uring.client.transport.rest_operations import Operation
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.core.recipes.known_cluster import REPLACED, KnownCluster
+from uring.core.recipes.values import from_json, value_bytes
 from uring.errors import TooLarge, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress, parse
 from uring.etcd_engine.engine import WithoutMembers

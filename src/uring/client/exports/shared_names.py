@@ -17,7 +17,6 @@ from uring.client.locks.errors import LockUnavailable as LockUnavailable
 from uring.client.locks.errors import SelfDeadlock as SelfDeadlock
 from uring.client.named_rings.errors import NotOwner as NotOwner
 from uring.client.named_rings.storage import VnodeStorage as VnodeStorage
-from uring.client.rate_limits.errors import RateLimited as RateLimited
 from uring.client.results import Item as Item
 from uring.client.results import Owner as Owner
 from uring.client.results import Page as Page
@@ -25,10 +24,11 @@ from uring.client.results import Reply as Reply
 from uring.client.results import RingNode as RingNode
 from uring.client.results import Swap as Swap
 from uring.client.results import TxnResult as TxnResult
-from uring.client.transactions import compare as compare
-from uring.client.transactions import delete_op as delete_op
-from uring.client.transactions import get_op as get_op
-from uring.client.transactions import put_op as put_op
 from uring.client.watches.watch import Change as Change
 from uring.client.watches.watch import Snapshot as Snapshot
+from uring.core.rate_limits.errors import RateLimited as RateLimited
 from uring.core.recipes.timer_filters import NO_KEY as NO_KEY
+from uring.core.recipes.transactions import compare as compare
+from uring.core.recipes.transactions import delete_op as delete_op
+from uring.core.recipes.transactions import get_op as get_op
+from uring.core.recipes.transactions import put_op as put_op

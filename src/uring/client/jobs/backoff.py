@@ -7,8 +7,8 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import Any, TypeAlias
 
-from uring.client.argument_checks import check_seconds
 from uring.client.errors import InvalidType, InvalidValue
+from uring.core.recipes.argument_checks import check_seconds
 from uring.core.recipes.retry_and_crash_rules import retry_pause
 from uring.utils.backoff import backoff_delay
 

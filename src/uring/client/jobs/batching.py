@@ -11,15 +11,15 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeAlias
 
 from uring.client.calls.keys import KeyCalls
-from uring.client.calls.values import key_from_json
 from uring.client.errors import RETRY_SECONDS, is_transient, parsing
 from uring.client.jobs.session import JobSession
 from uring.client.results import Item
-from uring.client.transactions import get_op, holds
 from uring.client.transport.commands import Command
 from uring.client.transport.json_text import Encode, encode, encode_trusted
 from uring.client.transport.requests import Answer
 from uring.core.recipes.timer_store import CHARACTERS_MAX
+from uring.core.recipes.transactions import get_op, holds
+from uring.core.recipes.values import key_from_json
 from uring.errors import DiskFull, UringError
 from uring.utils.runtime.base import Condition
 

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, NoReturn, P
 from attrs import define, field
 
 from uring.client.calls.keys import KeyCalls
-from uring.client.calls.values import Data
 from uring.client.data_types import UNTYPED, DataType
 from uring.client.errors import InvalidValue
 from uring.client.jobs.log_filter import log_fields
 from uring.client.leases.fencing import FencedKey
 from uring.client.leases.renewal import HeldLease
 from uring.client.results import TxnResult
+from uring.core.recipes.values import Data
 from uring.utils.runtime.base import Condition, Runtime
 from uring.utils.runtime.thread_pool import InThread
 

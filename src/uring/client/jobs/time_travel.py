@@ -73,3 +73,8 @@ def job_time(context: Context) -> float:
     if offsets:
         now += sum(seconds for node, seconds in list(offsets.items()) if node.serves(context))
     return now
+
+
+def now_ms(context: Context) -> int:
+    """Return the job clock's current time, in milliseconds since the Unix epoch."""
+    return int(job_time(context) * 1000)

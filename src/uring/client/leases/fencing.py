@@ -12,11 +12,11 @@ from typing import Any, ParamSpec, TypeVar
 
 from attrs import define, field
 
-from uring.client.argument_checks import check_timeout
 from uring.client.calls.keys import KeyCalls
-from uring.client.calls.values import Value, key_from_json
 from uring.client.results import TxnResult
-from uring.client.transactions import as_list, compare, get_op, holds, put_op
+from uring.core.recipes.argument_checks import check_timeout
+from uring.core.recipes.transactions import as_list, compare, get_op, holds, put_op
+from uring.core.recipes.values import Value, key_from_json
 from uring.errors import Conflict
 from uring.utils.runtime.base import Condition, Future, Runtime, resolve
 

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Literal
 
 from attrs import define, field
 
-from uring.client.calls.values import Value
 from uring.client.leases.abandoned import LeaseCalls
 from uring.client.witness.program import BY_WITNESS, BY_WORKER, KILL_AT, MARGIN
 from uring.core.recipes.known_cluster import REPLACED
+from uring.core.recipes.values import Value
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Runtime
 

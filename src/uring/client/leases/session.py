@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
-from uring.client.calls.values import Value
 from uring.client.errors import RETRY_SECONDS
 from uring.client.leases.renewal import RELEASE_SECONDS, RENEWALS, HeldLease
 from uring.client.results import Item
-from uring.client.transactions import put_op
 from uring.client.workers.joining import JoinLoop
 from uring.core.recipes.locks import lock_key
+from uring.core.recipes.transactions import put_op
+from uring.core.recipes.values import Value
 from uring.errors import Conflict, UringError
 from uring.utils.runtime.base import Condition, Task
 

@@ -9,8 +9,8 @@ from functools import wraps
 from string import Formatter
 from typing import Any
 
-from uring.client.argument_checks import check_text
 from uring.client.errors import InvalidType, InvalidValue
+from uring.core.recipes.argument_checks import check_text
 
 
 def decorator(name: str, lock: Callable[[str], Any], is_blocking: bool) -> Callable[[Any], Any]:

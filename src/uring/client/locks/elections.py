@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import define, field, frozen
 
-from uring.client.argument_checks import check_ttl
-from uring.client.calls.values import Value, check_value
 from uring.client.context import process_name
 from uring.client.leases.fencing import FencedKey, LockLost
 from uring.client.locks.lock import Lock
@@ -18,8 +16,10 @@ from uring.client.locks.queue import Place, check_name, read_queue
 from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.problems import LapsingProblem
 from uring.client.results import Item
-from uring.client.transactions import put_op
 from uring.client.workers.joining import JoinLoop
+from uring.core.recipes.argument_checks import check_ttl
+from uring.core.recipes.transactions import put_op
+from uring.core.recipes.values import Value, check_value
 from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:

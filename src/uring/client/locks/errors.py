@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from uring.client.calls.values import Value
+from uring.core.recipes.values import Value
 from uring.errors import Conflict, Unavailable
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from uring.client.calls.keys import KeyCalls
-from uring.client.calls.values import Value, key_bytes, value_bytes
 from uring.client.locks.queue import read_queue
 from uring.client.results import Item
 from uring.core.recipes.locks import count_holders, is_lock_key, split_limit
+from uring.core.recipes.values import Value, key_bytes, value_bytes
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.utils.runtime.base import Runtime
 

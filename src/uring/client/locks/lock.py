@@ -10,8 +10,6 @@ from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field, setters
 
-from uring.client.argument_checks import check_timeout, check_ttl
-from uring.client.calls.values import Value, check_value
 from uring.client.context_managers import InLoop, end_block
 from uring.client.leases.fencing import FencedKey, LockLost
 from uring.client.leases.renewal import RELEASE_SECONDS, HeldLease
@@ -20,7 +18,9 @@ from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock
 from uring.client.locks.holders import describe, read_holders, value_of
 from uring.client.locks.queue import Place, check_name
 from uring.client.locks.semaphores import SharedPlace
+from uring.core.recipes.argument_checks import check_timeout, check_ttl
 from uring.core.recipes.locks import count_holders, lock_key
+from uring.core.recipes.values import Value, check_value
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Task
 

@@ -15,17 +15,15 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from uring.client.argument_checks import check_length, check_text
 from uring.client.calls.keys import KeyCalls, read_pages
-from uring.client.calls.values import Value, key_bytes, to_json
 from uring.client.errors import InvalidValue, parsing
 from uring.client.leases.renewal import HeldLease
 from uring.client.results import Item
-from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.transport.commands import Command
 from uring.client.transport.failover import PAUSE_SECONDS
 from uring.client.transport.requests import Answer, Feed
 from uring.client.watches.watch import Snapshot, watch
+from uring.core.recipes.argument_checks import check_length, check_text
 from uring.core.recipes.locks import (
     NAME_RULE,
     SUFFIX_LENGTH,
@@ -34,6 +32,8 @@ from uring.core.recipes.locks import (
     lock_key,
     new_lease_id,
 )
+from uring.core.recipes.transactions import compare, delete_op, get_op, put_op
+from uring.core.recipes.values import Value, key_bytes, to_json
 from uring.errors import Conflict, NotFound, NotSupported, Unavailable, UringError
 from uring.utils.runtime.base import Condition
 

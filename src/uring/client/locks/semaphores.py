@@ -9,13 +9,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from uring.client.calls.values import Value
 from uring.client.leases.renewal import HeldLease
 from uring.client.locks.holders import limit_of
 from uring.client.locks.queue import Place, read_queue
 from uring.client.transport.failover import PAUSE_SECONDS
 from uring.client.watches.watch import Snapshot, watch
 from uring.core.recipes.locks import count_holders, with_limit
+from uring.core.recipes.values import Value
 from uring.errors import Unavailable
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.argument_checks import check_number, check_text, check_ttl
 from uring.client.configuration import Configuration
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.workers.port_options import PortOptions, Terms, check_port_options
+from uring.core.recipes.argument_checks import check_number, check_text, check_ttl
 from uring.core.recipes.partitions import WEIGHT_MAX
 from uring.core.recipes.rings import NAME_BYTES_MAX, VALUE_BYTES_MAX
 from uring.utils.system.windows import refuse_windows

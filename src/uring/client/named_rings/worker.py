@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field
 
-from uring.client.argument_checks import check_number, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.leases.renewal import RELEASE_SECONDS
@@ -32,6 +31,12 @@ from uring.client.workers.errors import StepFailed
 from uring.client.workers.handshake import FORWARDING, TRANSFER
 from uring.client.workers.joining import join_once
 from uring.client.workers.port import Port
+from uring.core.recipes.argument_checks import (
+    check_number,
+    check_seconds,
+    check_text,
+    check_timeout,
+)
 from uring.core.recipes.partitions import partition_number
 from uring.errors import Unavailable, UringError
 from uring.utils.runtime.base import Task

@@ -2,31 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from itertools import count
 from typing import Any
 
-import msgspec
 from attrs import define, field
 
 from uring.client.calls.keys import KeyCalls
 from uring.client.partitions.load_meter import SAMPLE_SECONDS, LoadMeter
-from uring.client.transactions import put_op
+from uring.core.recipes.partition_workers import REPORT_DELAY_SECONDS, Report, has_changed
+from uring.core.recipes.transactions import put_op
 from uring.errors import UringError
 from uring.utils.runtime.base import Cancellable, Runtime
 
-DELAY_SECONDS = 1.0
-"""How long to wait before storing a report.  The delay batches changes, and lets the work on new
-partitions start first.
-"""
-FAILING_MAX = 100
 REPORT_SAMPLES = 3
 """The minimum number of samples between load reports, which amounts to 12 seconds."""
-NOTICEABLE = 0.06
-"""A load report is sent when the partitions' loads have changed by this fraction of the total load.
-Increases and decreases both count, and do not cancel out."""
-NOTICEABLE_SUM = 0.02
-"""A report is also sent when the total load changes by this fraction."""
 _GOLDEN = 0x9E3779B97F4A7C15
 """2**64 divided by the golden ratio.  Multiplying by it spreads consecutive lease IDs evenly."""
 
@@ -41,40 +30,31 @@ class LoadReporter:
     _lease: int
     meters: dict[int, LoadMeter] = field(factory=dict, init=False)
     """Maps each partition number to the meter that measures its load."""
-    _seen: int = field(default=0, init=False)
-    """The fencing token of the newest partition that the worker has received."""
-    _failing: set[int] = field(factory=set, init=False)
-    """The numbers of the partitions whose work keeps failing."""
-    _item_counts: dict[int, int] = field(factory=dict, init=False)
-    _loads: dict[int, float] = field(factory=dict, init=False)
+    _report: Report = field(factory=Report, init=False)
     _storing: Cancellable | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
 
     def put_op(self) -> dict[str, Any]:
-        value = {"seen": self._seen, "failing": sorted(self._failing)[:FAILING_MAX]}
-        text = msgspec.json.encode({**value, "loads": self._loads} if self._loads else value)
-        return put_op(self._key, text.decode(), self._lease)
+        return put_op(self._key, self._report.encode(), self._lease)
 
     def received(self, token: int) -> None:
-        if token > self._seen:
-            self._seen = token
+        if token > self._report.seen:
+            self._report.seen = token
             self._store_soon()
 
     def set_failing(self, number: int, is_failing: bool) -> None:
-        if is_failing != (number in self._failing):
-            self._failing ^= {number}
+        if is_failing != (number in self._report.failing):
+            self._report.failing ^= {number}
             self._store_soon()
 
     def set_item_count(self, number: int, items: int) -> None:
         """Report a partition's items as its load, which then needs no periodic measurement."""
-        self._item_counts[number] = items
-        if _has_changed(self._loads, self._item_counts):
-            self._loads = dict(self._item_counts)
+        if self._report.count_items(number, items):
             self._store_soon()
 
     def forget(self, number: int) -> None:
         self.meters.pop(number, None)
-        self._item_counts.pop(number, None)
+        self._report.item_counts.pop(number, None)
         self.set_failing(number, False)
 
     def report_loads(self) -> None:
@@ -96,7 +76,7 @@ class LoadReporter:
     async def _store(self) -> None:
         stored = None
         while stored != self.put_op():
-            await self._runtime.sleep(DELAY_SECONDS)
+            await self._runtime.sleep(REPORT_DELAY_SECONDS)
             put = self.put_op()
             if await self._try(put):
                 stored = put
@@ -120,8 +100,8 @@ class LoadReporter:
             if number % REPORT_SAMPLES:
                 continue
             loads = {n: it for n, meter in self.meters.items() if (it := meter.load()) is not None}
-            if _has_changed(self._loads, loads) or stored != self.put_op():
-                self._loads = loads
+            if has_changed(self._report.loads, loads) or stored != self.put_op():
+                self._report.loads = loads
                 put = self.put_op()
                 if await self._try(put):
                     stored = put
@@ -133,12 +113,3 @@ class LoadReporter:
             self._runtime.log.info("could not store a worker's report: {error}", error=error)
             return False
         return True
-
-
-def _has_changed(old: Mapping[int, float], new: Mapping[int, float]) -> bool:
-    """Return whether the loads have changed enough to justify a new report."""
-    if old.keys() != new.keys():
-        return True
-    changes = [new[number] - old[number] for number in new]
-    total = sum(old.values())
-    return sum(map(abs, changes)) > NOTICEABLE * total or abs(sum(changes)) > NOTICEABLE_SUM * total

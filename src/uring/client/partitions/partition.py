@@ -7,7 +7,6 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Any, TypeVar
 
-import msgspec
 from attrs import define, field
 
 from uring.client.calls.keys import KeyCalls
@@ -16,7 +15,7 @@ from uring.client.leases.fencing import FencedKey
 from uring.client.leases.renewal import HeldLease
 from uring.client.partitions.load_meter import LoadMeter
 from uring.client.partitions.worker_problems import WorkerProblems
-from uring.client.transactions import put_op
+from uring.core.recipes.partition_workers import release_op
 from uring.utils.runtime.base import Condition, Runtime
 
 T = TypeVar("T")
@@ -169,9 +168,7 @@ class Partition(FencedKey):
 
         :meta private:
         """
-        value = {"count": self.count, "next": self.next, "released": True}
-        text = msgspec.json.encode({**value, "failed": self._has_failed}).decode()
-        return put_op(self.key, text)
+        return release_op(self.key, self.count, self.next, self._has_failed)
 
     def _check(self) -> None:
         self._lease.check()

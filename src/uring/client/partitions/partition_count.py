@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import shlex
 
-from uring.client.argument_checks import check_number
 from uring.client.calls.keys import KeyCalls
-from uring.client.transactions import compare, get_op, put_op
+from uring.core.recipes.argument_checks import check_number
 from uring.core.recipes.assignments import count_max
+from uring.core.recipes.partition_workers import create_set
 from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys
+from uring.core.recipes.transactions import compare, put_op
 from uring.errors import BadRequest, Conflict, NotFound
 
 
@@ -18,9 +19,7 @@ def check_count(count: int | None) -> int | None:
 
 async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
     """Return the stored number of partitions, first storing ``wanted`` if the set is new."""
-    key = PartitionKeys(name).count
-    then = [] if wanted is None else [put_op(key, str(wanted))]
-    done = await calls.txn([compare(key, "created", 0)], then, [get_op(key)], repeatable=True)
+    done = await calls.txn(*create_set(PartitionKeys(name), wanted), repeatable=True)
     found = None if done.succeeded else done.results[0]
     if found is not None:
         return int(found.value)

@@ -10,9 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field
 
-from uring.client.argument_checks import check_length, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
-from uring.client.errors import InvalidValue
 from uring.client.leases.abandoned import LeaseCalls
 from uring.client.partitions import partition_count
 from uring.client.partitions.owner_lookup import OwnerMap
@@ -25,7 +23,13 @@ from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.results import Owner
 from uring.client.workers.joining import REFUSED_SECONDS, JoinLoop, join_once
 from uring.client.workers.tracing import WorkScopes
-from uring.core.recipes.partitions import COUNT_MAX, PartitionKeys, partition_number
+from uring.core.recipes.argument_checks import (
+    check_seconds,
+    check_text,
+    check_timeout,
+)
+from uring.core.recipes.partition_workers import check_set_name
+from uring.core.recipes.partitions import partition_number
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, Task
 
@@ -35,14 +39,6 @@ if TYPE_CHECKING:
 
 HURRY_SECONDS = 2.0
 """If a worker is cancelled while it is leaving, it gets this long to hand over its partitions."""
-
-
-def check_name(name: str) -> str:
-    if not check_text("the name of a partition set", name) or "/" in name or not name.isprintable():
-        raise InvalidValue(f"{name!r}: a partition set's name must be printable and contain no /")
-    return check_length(
-        "the name of a partition set", name, len(PartitionKeys("").owner(2**53, COUNT_MAX))
-    )
 
 
 def _check_grace(grace: float | timedelta) -> float:
@@ -62,7 +58,7 @@ class Partitions:
     """
 
     _context: Context
-    name: str = field(converter=check_name)
+    name: str = field(converter=check_set_name)
     """The name of the partition set."""
     _wanted: int | None = field(converter=check_count)
     """The number of partitions to create if the set does not exist yet."""

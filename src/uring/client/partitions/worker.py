@@ -17,14 +17,15 @@ from uring.client.partitions.load_meter import LoadMeter
 from uring.client.partitions.load_reports import LoadReporter
 from uring.client.partitions.namesakes import report_namesake
 from uring.client.partitions.partition import Partition
-from uring.client.partitions.worker_options import State, WorkerOptions
+from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.results import Item
-from uring.client.transactions import compare, delete_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.assignments import holds_items
 from uring.core.recipes.known_cluster import REPLACED
+from uring.core.recipes.partition_workers import State, is_awaited, reserve_op
 from uring.core.recipes.partitions import PartitionKeys
+from uring.core.recipes.transactions import compare, delete_op, put_op
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
 
@@ -156,7 +157,7 @@ class Membership:
         seconds, even if the process is killed in the meantime.
         """
         self._is_leaving = True
-        self._keeps_parts = bool(self._worker.name and grace and not self.is_drained)
+        self._keeps_parts = is_awaited(self._worker.name, grace, self.is_drained)
         if not self.has_ended:
             try:
                 if self._keeps_parts:
@@ -228,9 +229,8 @@ class Membership:
         The reservation has its own lease, so it outlives the worker's lease.
         """
         waiting = await self._calls.grant(max(1.0, grace))
-        text = msgspec.json.encode({"worker": self._lease.id}).decode()
-        key = self._keys.stopped + self._worker.name
-        await self._calls.txn(then=[put_op(key, text, waiting)], repeatable=True)
+        reserve = reserve_op(self._keys, self._worker.name, self._lease.id, waiting)
+        await self._calls.txn(then=[reserve], repeatable=True)
 
     async def _retire(self, grace: float) -> None:
         """End the reservation if some work is still running after ``grace`` seconds.

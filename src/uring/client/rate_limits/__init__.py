@@ -1,4 +1,1 @@
-"""Rate limits that all processes share.
-
-Start with ``queue.py``.  The algorithm is in :mod:`uring.core.recipes.rate_limits`.
-"""
+"""The client's side of :mod:`uring.core.rate_limits`."""

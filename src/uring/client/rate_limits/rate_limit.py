@@ -8,20 +8,21 @@ from contextvars import ContextVar
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from uring.client.argument_checks import (
-    check_length,
-    check_number,
-    check_seconds,
-    check_text,
+from uring.client.rate_limits.storage import ClientStorage
+from uring.core.rate_limits.arguments import (
+    call_interval,
+    check_duration,
+    check_limit_name,
+    limited_call,
+)
+from uring.core.rate_limits.errors import RateLimited as RateLimited
+from uring.core.rate_limits.planning import TimeSlot
+from uring.core.rate_limits.queue import Queue
+from uring.core.rate_limits.storage import Now
+from uring.core.recipes.argument_checks import (
     check_timeout,
 )
-from uring.client.errors import InvalidType, InvalidValue
-from uring.client.rate_limits.errors import REFILL_SECONDS_MAX
-from uring.client.rate_limits.errors import RateLimited as RateLimited
-from uring.client.rate_limits.planning import TimeSlot
-from uring.client.rate_limits.queue import Queue
-from uring.client.rate_limits.storage import Now, Storage
-from uring.core.recipes.rate_limits import POSTPONE_SECONDS, PREFIX, LimitedCall, State
+from uring.core.recipes.rate_limits import POSTPONE_SECONDS, LimitedCall, State
 from uring.errors import UringError
 
 if TYPE_CHECKING:
@@ -41,19 +42,19 @@ class RateLimit:
     def __init__(
         self, context: Context, name: str, rate: float, per: float | timedelta, burst: int
     ) -> None:
-        what = "the name of a rate limit"
-        if not check_length(what, check_text(what, name), len(PREFIX)):
-            raise InvalidValue(f"{what} must not be empty")
-        if isinstance(rate, bool) or not isinstance(rate, int | float):
-            raise InvalidType(f"rate must be a number of calls, not {rate!r}")
-        if not 0 < rate < math.inf:
-            raise InvalidValue(f"rate must be a positive number of calls, not {rate!r}")
         self._context = context
-        self.name = name
-        self._interval = _check_duration("per", per, 0.001) / rate
-        self._burst = check_number("burst", burst, 1)
-        if self._burst * self._interval > REFILL_SECONDS_MAX:
-            raise InvalidValue(f"rate={rate!r} is too low: a burst would take more than 100 years")
+        self.name = check_limit_name(name)
+        self._interval = call_interval(rate, per, burst)
+        self._burst = burst
+
+    @property
+    def _queue(self) -> Queue:
+        context = self._context
+        queues = context.state.shared(Queue)
+        if self.name not in queues:
+            queues[self.name] = Queue(context.runtime, ClientStorage.of(context), self.name, queues)
+            context.state.resources[queues[self.name]] = None
+        return queues[self.name]
 
     async def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
         """Wait until the rate limit allows another call, and count that call against the limit.
@@ -71,8 +72,7 @@ class RateLimit:
             be longer, RateLimited is raised immediately and nothing is counted.  None waits for as
             long as necessary.
         """
-        if check_number("cost", cost, 1) > self._burst:
-            raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")
+        limited_call(cost, self._burst, self._interval)
         wait = check_timeout("wait", wait)
         # Read this before the first await, while a blocking call is still in the job's thread.
         granted = granted_limits.get(set())
@@ -81,11 +81,11 @@ class RateLimit:
 
     async def _acquire(self, cost: int, wait: float) -> TimeSlot:
         call = LimitedCall(cost, self._burst, self._interval)
-        return await Queue.of(self._context, self.name).acquire(call, wait)
+        return await self._queue.acquire(call, wait)
 
     def _refund(self, slot: TimeSlot) -> None:
         """Return the capacity of a granted ``slot`` to the limit, because the call was not made."""
-        Queue.of(self._context, self.name).refund(slot)
+        self._queue.refund(slot)
 
     async def _exhausted_until(self) -> float:
         """Return the time on the monotonic clock from which the limit allows another call."""
@@ -95,7 +95,7 @@ class RateLimit:
             slot = state.at_rate(now.wall, call.interval).slot(now.wall, call)
             return state, now.to_monotonic(slot)
 
-        return await Storage.of(self._context).update(self.name, read)
+        return await ClientStorage.of(self._context).update(self.name, read)
 
     @property
     def _identity(self) -> tuple[str, float, int]:
@@ -109,8 +109,8 @@ class RateLimit:
 
         The pause also delays callers that are already waiting.
         """
-        duration = _check_duration("the pause", seconds, 0)
-        storage = Storage.of(self._context)
+        duration = check_duration("the pause", seconds, 0)
+        storage = ClientStorage.of(self._context)
         await storage.update(self.name, lambda state, now: (state.pause(now.wall + duration), None))
 
 
@@ -125,9 +125,5 @@ async def join_queue(context: Context, refusal: RateLimited) -> float:
     if not refusal._interval:
         return refusal.retry_after
     with suppress(UringError):
-        return await Storage.of(context).update(refusal.name, postpone)
+        return await ClientStorage.of(context).update(refusal.name, postpone)
     return min(refusal.retry_after, POSTPONE_SECONDS)
-
-
-def _check_duration(name: str, duration: float | timedelta, least: float) -> float:
-    return check_seconds(name, duration, least, 366 * 24 * 3600)

@@ -8,11 +8,16 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
-from uring.client.argument_checks import TTL_SECONDS_MAX, check_number, check_seconds, check_text
 from uring.client.configuration import Configuration
 from uring.client.errors import InvalidValue
 from uring.client.routers.descriptors import DescriptorCounter, Usage
 from uring.client.workers.port_options import PortOptions, Terms, check_port_options
+from uring.core.recipes.argument_checks import (
+    TTL_SECONDS_MAX,
+    check_number,
+    check_seconds,
+    check_text,
+)
 from uring.core.recipes.routers import KEYS_MAX, name_problem
 
 Lifespan: TypeAlias = Callable[[Any], AbstractAsyncContextManager[Any]]

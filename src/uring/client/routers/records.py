@@ -28,8 +28,8 @@ from uring.client.routers.membership import Membership
 from uring.client.routers.refusal import NO_CLUSTER, STOPPING, Refusal
 from uring.client.routers.releases import Releases, delete_records
 from uring.client.routers.stages import Stage
-from uring.client.transactions import compare, get_op, put_op
 from uring.core.recipes.routers import key_of, record_of, worker_subject
+from uring.core.recipes.transactions import compare, get_op, put_op
 from uring.errors import Conflict, UringError
 from uring.utils.runtime.base import Condition
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from uring.client.calls.keys import KeyCalls
 from uring.client.leases.renewal import HeldLease
 from uring.client.routers.membership import Membership
-from uring.client.transactions import compare, delete_op
+from uring.core.recipes.transactions import compare, delete_op
 from uring.errors import UringError
 from uring.utils.runtime.base import Task
 

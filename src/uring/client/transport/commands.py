@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Self
 
-from uring.client.calls.values import from_json
 from uring.client.errors import field
 from uring.client.transport.json_text import Encode, encode
 from uring.client.transport.requests import Answer, Request, unanswered
+from uring.core.recipes.values import from_json
 from uring.errors import NotFound, NotSupported, UringError
 
 if TYPE_CHECKING:

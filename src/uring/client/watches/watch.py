@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from attrs import define, field, frozen
 
-from uring.client.calls.values import Value, from_json, key_from_json
 from uring.client.errors import InvalidValue, TlsNotSpoken, error_from
 from uring.client.results import Item, parse_item
 from uring.client.transport.requests import Feed
 from uring.client.watches.sources import open_watch
 from uring.client.watches.subscription import Subscription
 from uring.core.recipes.known_cluster import KnownCluster
+from uring.core.recipes.values import Value, from_json, key_from_json
 from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError
 from uring.utils.backoff import backoff_delay
 from uring.utils.runtime.base import Condition, Task

@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from uring.client.argument_checks import check_flag, check_text
 from uring.client.configuration import Configuration
 from uring.client.errors import InvalidValue
+from uring.core.recipes.argument_checks import check_flag, check_text
 from uring.utils.runtime.endpoints import SECURE, endpoint, host_and_port
 
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from uring.client.leases.renewal import HeldLease
-from uring.client.transactions import put_op
 from uring.core.recipes.routers import report_key
+from uring.core.recipes.transactions import put_op
 from uring.core.recipes.worker_reports import (
     REPORT_SECONDS,
     BackupReport,

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from attrs import define, field, frozen
 
-from uring.client.calls.values import Data
 from uring.client.context import Context
 from uring.client.internal import serve_items
 from uring.client.jobs.background import BackgroundWorker
 from uring.client.wrappers import core_of
+from uring.core.recipes.values import Data
 from uring.errors import NotFound
 from uring.integrations.application.base import Application
 from uring.integrations.application.jobs import STORED, Caller, Job

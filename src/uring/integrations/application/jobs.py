@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
-from uring.client.argument_checks import check_flag
+from uring.core.recipes.argument_checks import check_flag
 from uring.integrations.application.base import Application
 
 Caller: TypeAlias = Callable[..., Any]

@@ -7,10 +7,10 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
-from uring.client.argument_checks import check_number, check_timeout
 from uring.client.jobs.backoff import Backoff
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX, Limits
+from uring.core.recipes.argument_checks import check_number, check_timeout
 from uring.utils.runtime.base import Runtime
 
 if TYPE_CHECKING:

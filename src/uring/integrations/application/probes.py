@@ -14,8 +14,8 @@ from threading import Event, Lock, Thread
 from typing import Any, TypeAlias
 
 from uring.client import Health
-from uring.client.argument_checks import check_number, check_text
 from uring.client.transport import json_text
+from uring.core.recipes.argument_checks import check_number, check_text
 
 LOOPBACK = "127.0.0.1"
 LOOP_SECONDS = 5.0

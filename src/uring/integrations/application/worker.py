@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from uring.client import Health
-from uring.client.argument_checks import check_timeout
 from uring.client.health import worker_health
 from uring.client.internal import limit_shutdown
 from uring.client.jobs.background import BackgroundWorker
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.problems import Problem
 from uring.client.wrappers import core_of
+from uring.core.recipes.argument_checks import check_timeout
 from uring.integrations.application.base import Application
 from uring.integrations.application.jobs import Job
 from uring.integrations.application.probes import serving_probes, touching_file

@@ -10,13 +10,13 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 from http import HTTPStatus
 
-from uring.client.argument_checks import TTL_SECONDS_MAX, check_seconds
 from uring.client.asyncio import Client
 from uring.client.errors import InvalidType
 from uring.client.internal import context_of
 from uring.client.routers.counting.monitor import Monitor
 from uring.client.routers.counting.traffic import Tally
 from uring.client.routers.owners import Owners
+from uring.core.recipes.argument_checks import TTL_SECONDS_MAX, check_seconds
 from uring.integrations.asgi.bypass import inside_router, refuse_bypass
 from uring.integrations.asgi.claims import Claims
 from uring.integrations.asgi.draining import closing_connection, drained_on_sigterm

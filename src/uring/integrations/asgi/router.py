@@ -9,7 +9,6 @@ from typing import cast
 
 from attrs import evolve
 
-from uring.client.argument_checks import check_timeout, check_ttl
 from uring.client.asyncio import Client
 from uring.client.routers.options import (
     SUCCESSOR_SECONDS,
@@ -18,6 +17,7 @@ from uring.client.routers.options import (
     check_router_name,
 )
 from uring.client.routers.recorded_owners import RecordedOwners
+from uring.core.recipes.argument_checks import check_timeout, check_ttl
 from uring.integrations.asgi.claims import keep_for_caller
 from uring.integrations.asgi.interface import App
 from uring.integrations.asgi.keyed_middleware import KeyedMiddleware, KeyLifespan, for_live_keys

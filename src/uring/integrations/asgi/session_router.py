@@ -11,7 +11,6 @@ from typing import Literal, cast
 
 from attrs import evolve
 
-from uring.client.argument_checks import check_ttl
 from uring.client.asyncio import Client
 from uring.client.errors import InvalidType
 from uring.client.routers.counting.monitor import Monitor
@@ -25,6 +24,7 @@ from uring.client.routers.options import (
 from uring.client.routers.owners import Owners
 from uring.client.routers.session_owners import HERE, SessionOwners
 from uring.client.routers.tags import session_key, tag_of
+from uring.core.recipes.argument_checks import check_ttl
 from uring.integrations.asgi.headers import header_values
 from uring.integrations.asgi.host import Host
 from uring.integrations.asgi.interface import App, Scope

@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import TypeAlias
 
-from uring.client.argument_checks import check_text
 from uring.client.errors import InvalidValue
 from uring.client.routers.tags import tag_of
+from uring.core.recipes.argument_checks import check_text
 from uring.integrations.asgi.exchange import STARTS
 from uring.integrations.asgi.headers import NAME, cookie_values, header_values
 from uring.integrations.asgi.interface import Message, Scope, Send

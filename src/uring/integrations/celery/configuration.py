@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 from celery import Celery
 from celery.exceptions import ImproperlyConfigured
 
-from uring.client.argument_checks import TTL_SECONDS, check_text, check_ttl
 from uring.client.internal import context_of
 from uring.client.sync import Client
+from uring.core.recipes.argument_checks import TTL_SECONDS, check_text, check_ttl
 from uring.integrations.celery.django_project import django_settings
 from uring.integrations.instrumentation import follow_instrumented_clients
 

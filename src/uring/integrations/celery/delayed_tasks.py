@@ -13,9 +13,9 @@ from celery.canvas import Signature
 from celery.local import Proxy
 
 from uring.client import InvalidType, InvalidValue, endpoint_override
-from uring.client.jobs.timers.records import Replace, check_replace
 from uring.client.sync import Timers
 from uring.core.recipes.celery_names import delayed_tasks
+from uring.core.recipes.timer_arguments import Replace, check_replace
 from uring.integrations.celery import eager
 from uring.integrations.celery.configuration import (
     Configuration,

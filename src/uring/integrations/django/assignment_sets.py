@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, overload
 from attrs import define, field
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.client.calls.values import Data
+from uring.core.recipes.values import Data
 from uring.integrations.application.item_sets import BaseAssignmentSet
 from uring.integrations.application.options import AssignmentOptions, ItemHandlerOptions
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database

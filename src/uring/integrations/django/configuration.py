@@ -10,8 +10,8 @@ from typing import Any
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
-from uring.client.argument_checks import check_number
 from uring.client.configuration import Configuration, configure
+from uring.core.recipes.argument_checks import check_number
 from uring.integrations.sql.fence_table import KEEP_DAYS
 
 _SDKS = ("sentry", "opentelemetry")

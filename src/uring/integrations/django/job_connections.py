@@ -14,7 +14,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 from django.dispatch import receiver
 
-from uring.client.argument_checks import check_timeout
+from uring.core.recipes.argument_checks import check_timeout
 from uring.integrations.private_parts import (
     AUTOCOMMIT,
     EXECUTE_WRAPPERS,

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.client.argument_checks import TTL_SECONDS
 from uring.client.wrappers import core_of
+from uring.core.recipes.argument_checks import TTL_SECONDS
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client

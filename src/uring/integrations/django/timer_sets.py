@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast, overload
 from attrs import define, field
 
 from uring.client import TimerArguments
-from uring.client.argument_checks import TTL_SECONDS
-from uring.client.calls.values import Data
-from uring.client.jobs.timers.records import Replace
+from uring.core.recipes.argument_checks import TTL_SECONDS
+from uring.core.recipes.timer_arguments import Replace
+from uring.core.recipes.values import Data
 from uring.integrations.application.options import HandlerOptions
 from uring.integrations.application.timer_sets import BaseTimerSet
 from uring.integrations.django.outbox import Target

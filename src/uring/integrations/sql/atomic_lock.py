@@ -10,7 +10,7 @@ from datetime import timedelta
 from functools import partial
 
 from uring.client import LockLost, LockTimeout
-from uring.client.argument_checks import check_timeout
+from uring.core.recipes.argument_checks import check_timeout
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import FenceTable, Holder, require_held
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row

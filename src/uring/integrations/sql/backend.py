@@ -12,8 +12,8 @@ from logging import Logger
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 from urllib.parse import quote_from_bytes, unquote
 
-from uring.client.calls.values import key_bytes
 from uring.client.workers.tracing import without_root_spans
+from uring.core.recipes.values import key_bytes
 from uring.integrations.sql.bounded_calls import BoundedCalls
 from uring.integrations.sql.database_errors import driver_codes, is_read_only
 from uring.integrations.sql.deadlines import deadline, is_closed

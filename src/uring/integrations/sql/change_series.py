@@ -19,10 +19,10 @@ import msgspec
 from attrs import frozen
 from msgspec.structs import replace
 
-from uring.client.jobs.timers.editing.changes import TimerChange
-from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
 from uring.core.recipes.due_times import TIME_MAX
 from uring.core.recipes.stored_json import Stored, decode
+from uring.core.recipes.timer_arguments import UNLESS_WAITING, Replace
+from uring.core.recipes.timer_changes import TimerChange
 from uring.core.recipes.timers import ClaimInfo, Record
 
 

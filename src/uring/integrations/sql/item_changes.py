@@ -14,16 +14,17 @@ from typing import Any
 import msgspec
 
 from uring.client import Item, compare, delete_op, get_op, put_op
-from uring.client.assignments.assignments import check_item_name, encode_item
 from uring.client.calls.keys import KeyCalls
 from uring.client.internal import context_of, data_type_of, tries_of
-from uring.client.jobs.timers.editing.changes import Changed, TimerChange
-from uring.client.transactions import holds
+from uring.client.jobs.timers.editing.changes import Changed
 from uring.client.wrappers import core_of
 from uring.core.recipes.assignments import AssignmentKeys
 from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.items import check_item_name, encode_item
+from uring.core.recipes.timer_changes import TimerChange
 from uring.core.recipes.timer_store import CHARACTERS_MAX, OPERATIONS_MAX
 from uring.core.recipes.timers import Record
+from uring.core.recipes.transactions import holds
 from uring.integrations.sql.backend import quoted
 from uring.integrations.sql.item_backend import outbox_name
 from uring.integrations.sql.outbox_table import Row, timer_digest

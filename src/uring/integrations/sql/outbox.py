@@ -30,7 +30,7 @@ from attrs import frozen
 
 from uring.client import endpoint_override
 from uring.client.calls.keys import KeyCalls
-from uring.client.jobs.time_arguments import now_ms
+from uring.client.jobs.time_travel import now_ms
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.item_backend import ItemBackend, item_set_name

@@ -25,11 +25,12 @@ from attrs import define, evolve, field
 
 from uring.client import get_op
 from uring.client.calls.keys import KeyCalls
-from uring.client.jobs.time_arguments import now_ms
-from uring.client.jobs.timers.editing.changes import Changed, TimerChange, change_timers
+from uring.client.jobs.time_travel import now_ms
+from uring.client.jobs.timers.editing.changes import Changed, change_timers
 from uring.client.jobs.timers.history import store_keep
 from uring.core.recipes import assignments
 from uring.core.recipes.quota_hints import Hint
+from uring.core.recipes.timer_changes import TimerChange
 from uring.errors import DiskFull
 from uring.integrations.sql.change_series import Series
 from uring.integrations.sql.divergence.detector import note_activity

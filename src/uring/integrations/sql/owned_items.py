@@ -10,9 +10,9 @@ from typing import Any, Generic, cast
 
 from attrs import define, frozen
 
-from uring.client.calls.values import Data
 from uring.client.internal import data_type_of
 from uring.client.problems import Problem
+from uring.core.recipes.values import Data
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import FenceTable, atomic_while_held, require_held
 from uring.integrations.sql.item_connections import turn_to_connect

@@ -19,10 +19,10 @@ from sqlalchemy.pool import Pool
 from sqlalchemy.util import greenlet_spawn
 
 from uring.client import Health
-from uring.client.argument_checks import check_number, check_text
 from uring.client.asyncio import Client as AsyncioClient
 from uring.client.internal import context_of
 from uring.client.sync import Client as BlockingClient
+from uring.core.recipes.argument_checks import check_number, check_text
 from uring.integrations.application.base import Application
 from uring.integrations.application.registry import Registry
 from uring.integrations.sql.atomic_lock import fenced_lock

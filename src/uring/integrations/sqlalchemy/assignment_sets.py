@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, Unpack, overload
 
 from sqlalchemy.orm import Session
 
-from uring.client.calls.values import Data
+from uring.core.recipes.values import Data
 from uring.integrations.application.item_sets import BaseAssignmentSet
 from uring.integrations.application.options import ItemHandlerOptions
 from uring.integrations.sql.owned_items import BaseOwnedItem

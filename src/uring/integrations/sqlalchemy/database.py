@@ -12,9 +12,9 @@ from sqlalchemy import MetaData
 from sqlalchemy.orm import Session
 
 from uring.client import Health
-from uring.client.argument_checks import TTL_SECONDS
-from uring.client.calls.values import Data
 from uring.client.sync import Client, Lock, Run
+from uring.core.recipes.argument_checks import TTL_SECONDS
+from uring.core.recipes.values import Data
 from uring.integrations.application.jobs import STORED, run_locally
 from uring.integrations.application.options import AssignmentOptions, ScheduleOptions
 from uring.integrations.application.probes import LOOPBACK

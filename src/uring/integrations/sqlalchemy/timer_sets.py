@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, Unpack, overload
 from sqlalchemy.orm import Session
 
 from uring.client import TimerArguments
-from uring.client.calls.values import Data
-from uring.client.jobs.timers.records import Replace
+from uring.core.recipes.timer_arguments import Replace
+from uring.core.recipes.values import Data
 from uring.integrations.application.options import HandlerOptions
 from uring.integrations.application.timer_sets import BaseTimerSet
 

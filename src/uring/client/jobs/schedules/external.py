@@ -19,12 +19,12 @@ from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_h
 from uring.client.jobs.schedules.claim_order import digest
 from uring.client.jobs.schedules.session import ScheduleSession
 from uring.client.results import Item
-from uring.client.transactions import delete_op, put_op
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.retry_and_crash_rules import INTERRUPTED
 from uring.core.recipes.schedules.history import all_keys
 from uring.core.recipes.schedules.keys import REMOVED, RUN, STATE
 from uring.core.recipes.schedules.state import Attempt, Offer, State, encode
+from uring.core.recipes.transactions import delete_op, put_op
 from uring.errors import UringError
 
 if TYPE_CHECKING:

@@ -21,9 +21,8 @@ from uring.client.jobs.run import Run
 from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
 from uring.client.jobs.schedules.claim_order import Order, digest
 from uring.client.jobs.schedules.session import ScheduleWorker
-from uring.client.jobs.time_arguments import now_ms
+from uring.client.jobs.time_travel import now_ms
 from uring.client.results import Item
-from uring.client.transactions import delete_op, put_op
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED
 from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE
@@ -37,6 +36,7 @@ from uring.core.recipes.schedules.state import (
     encode,
     run_id,
 )
+from uring.core.recipes.transactions import delete_op, put_op
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
 from uring.utils.runtime.thread_pool import ReusedThreads

@@ -10,13 +10,6 @@ from zoneinfo import ZoneInfo
 
 from attrs import evolve
 
-from uring.client.argument_checks import (
-    check_length,
-    check_number,
-    check_text,
-    check_timeout,
-    check_ttl,
-)
 from uring.client.calls.keys import KeyCalls
 from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.job import Job
@@ -26,15 +19,23 @@ from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules.runner import Runner
 from uring.client.jobs.store import ClientStore
-from uring.client.jobs.time_arguments import check_time, make_timetable, now_ms
+from uring.client.jobs.time_travel import now_ms
 from uring.client.locks.queue import check_name
-from uring.client.transactions import compare, delete_op, get_op
+from uring.core.recipes.argument_checks import (
+    check_length,
+    check_number,
+    check_text,
+    check_timeout,
+    check_ttl,
+)
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.job_actions import update_schedule
 from uring.core.recipes.retry_and_crash_rules import outcome_of
 from uring.core.recipes.schedules.history import all_keys, history_key, history_keys, past_attempts
 from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE
 from uring.core.recipes.schedules.state import Crashes, Missed, State, run_id, unknown_schedule
+from uring.core.recipes.time_arguments import check_time, make_timetable
+from uring.core.recipes.transactions import compare, delete_op, get_op
 from uring.errors import Conflict, NotFound
 
 if TYPE_CHECKING:

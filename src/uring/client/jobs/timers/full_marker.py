@@ -7,8 +7,8 @@ from typing import Any
 
 from uring.client.jobs.batching import Found, Step
 from uring.client.jobs.timers.state import WorkerState
-from uring.client.transactions import delete_op, put_op
 from uring.core.recipes.timer_limits import Capacity
+from uring.core.recipes.transactions import delete_op, put_op
 
 REFUSED_SECONDS = 30.0
 """How long a worker stops trying to store its marker key after the cluster ran out of space."""

@@ -23,10 +23,10 @@ from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.service import TimerService
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.results import Item
-from uring.client.transactions import compare
 from uring.client.wrappers import core_of
 from uring.core.recipes.give_up_calls import calls_name, is_withdrawn, timer_of
 from uring.core.recipes.timers import Record, TimerKeys
+from uring.core.recipes.transactions import compare
 
 if TYPE_CHECKING:
     from uring.client.context import Context

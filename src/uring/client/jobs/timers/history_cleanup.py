@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 from uring.client.calls.keys import KeyCalls
 from uring.client.errors import InvalidValue
-from uring.client.jobs.time_arguments import now_ms
+from uring.client.jobs.time_travel import now_ms
 from uring.client.jobs.timers.history import store_keep
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
-from uring.client.transactions import compare, delete_op, get_op
 from uring.client.transport.rest_operations import Operation
 from uring.core.recipes.timer_history import NAMES_MAX, History
 from uring.core.recipes.timers import TimerKeys
+from uring.core.recipes.transactions import compare, delete_op, get_op
 from uring.errors import NotFound
 from uring.utils.runtime.base import Condition
 

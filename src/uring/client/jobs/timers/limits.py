@@ -7,10 +7,10 @@ from typing import Any, Self
 
 from attrs import frozen
 
-from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidType
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.wrappers import core_of
+from uring.core.recipes.argument_checks import check_number
 from uring.utils.runtime.base import Runtime
 
 CONCURRENCY_MAX = 1000

@@ -1,52 +1,18 @@
-"""Converts a timer's arguments into a stored record, and a record into a public Timer."""
+"""The public types of a timer and its arguments."""
 
 from __future__ import annotations
 
-import math
-import os
 from datetime import datetime, timedelta
-from typing import Any, Final, Generic, Literal, TypeAlias, TypedDict
+from typing import Generic, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
-import msgspec
 from attrs import field, frozen
 
-from uring.client.argument_checks import check_name, check_seconds, encode_data
-from uring.client.calls.values import Data
 from uring.client.data_types import UNTYPED, DataType
-from uring.client.errors import InvalidType, InvalidValue
-from uring.client.jobs.time_arguments import check_time, check_zone, make_timetable
-from uring.core.recipes.due_times import TIME_MAX, Timetable
-from uring.core.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
+from uring.client.errors import InvalidValue
+from uring.core.recipes.timer_arguments import Replace
 from uring.core.recipes.timers import Record
-
-UNLESS_WAITING: Final = "unless_waiting"
-Replace: TypeAlias = bool | Literal["unless_waiting"]
-"""Whether setting a timer replaces an existing one."""
-_NO_DATA = msgspec.Raw(b"null")
-
-
-def check_replace(replace: Any) -> Replace:
-    """Validate the ``replace`` argument, and return a bool or "unless_waiting".
-
-    Any value is converted to a bool, except that unknown strings are rejected.  Otherwise, a
-    misspelling of "unless_waiting" would count as True.
-    """
-    if replace == UNLESS_WAITING:
-        return UNLESS_WAITING
-    if isinstance(replace, str) and replace.lower() not in ("", "1", "on", "true", "yes"):
-        raise InvalidType(f'replace must be True or False, or "{UNLESS_WAITING}", not {replace!r}')
-    return bool(replace)
-
-
-def check_concurrency_key(key: Any) -> str | None:
-    if key is None:
-        return None
-    if not isinstance(key, str):
-        raise InvalidType(f"concurrency_key must be a string, such as 'tenant/7', not {key!r:.100}")
-    if not key:
-        raise InvalidValue("concurrency_key must not be empty; pass None for a timer without a key")
-    return check_name("concurrency_key", key, CONCURRENCY_KEY_BYTES_MAX)
+from uring.core.recipes.values import Data
 
 
 class TimerArguments(TypedDict, Generic[Data], total=False):
@@ -126,35 +92,3 @@ def as_timer(name: str, record: Record, data_type: DataType = UNTYPED) -> Timer:
         None if record.failed else timetable.for_display(record.start),
         record.concurrency_key,
     )
-
-
-def make_record(
-    now: float,
-    after: float | timedelta | None,
-    at: datetime | None,
-    cron: str | None,
-    every: float | timedelta | None,
-    zone: str | ZoneInfo,
-    missed: Literal["all", "last"],
-    data: Any,
-    concurrency_key: str | None = None,
-) -> Record:
-    """Build a new timer's record.  ``now`` is the current Unix time in seconds.
-
-    Raises ValueError or TypeError if an argument is invalid.
-    """
-    if [after is None, at is None, cron is None, every is None].count(False) != 1:
-        raise InvalidValue("a timer needs exactly one of after=SECONDS, at=, cron= and every=")
-    if missed not in ("all", "last"):
-        raise InvalidValue(f'for a timer, missed must be "all" or "last", not {missed!r}')
-    timetable = Timetable(None, None, check_zone(zone))
-    if at is not None:
-        due = check_time("at", at)
-    elif after is not None:
-        due = math.ceil((now + check_seconds("after", after, 0, TIME_MAX / 1000 - now)) * 1000)
-    else:
-        timetable = make_timetable(cron, every, zone, int(now * 1000))
-        due = timetable.after(int(now * 1000))
-    encoded = _NO_DATA if data is None else msgspec.Raw(encode_data(data))
-    key = check_concurrency_key(concurrency_key)
-    return Record(os.urandom(12).hex(), due, due, timetable, missed, encoded, concurrency_key=key)

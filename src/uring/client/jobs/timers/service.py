@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from uring.client.calls.keys import KeyCalls
 from uring.client.data_types import DataType
 from uring.client.jobs.lifecycle import Service
-from uring.client.jobs.time_arguments import now_ms
+from uring.client.jobs.time_travel import now_ms
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.core.recipes.keyed_timers import PERIOD_MS
 from uring.core.recipes.timers import TimerKeys

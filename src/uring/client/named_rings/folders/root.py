@@ -21,12 +21,12 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidValue
 from uring.client.named_rings.backups.shared.options import WRAPPED
 from uring.client.named_rings.errors import StorageRefused
 from uring.client.named_rings.folders.files import LITESTREAM_SUFFIX, has_files, shown
 from uring.client.named_rings.storage import Binding, StorageLink, open_links
+from uring.core.recipes.argument_checks import check_number
 from uring.core.recipes.rings import SIZE_MAX, load_command, ring_command
 from uring.core.recipes.stored_json import Stored
 from uring.errors import Conflict

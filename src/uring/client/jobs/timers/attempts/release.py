@@ -18,7 +18,6 @@ from uring.client.jobs.store import as_operations
 from uring.client.jobs.timers.queues.due_queue import Due
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
-from uring.client.transactions import compare, delete_op, get_op
 from uring.client.workers.error_text import describe_error
 from uring.core.recipes.give_up_calls import add_call
 from uring.core.recipes.quota_hints import Hint
@@ -26,6 +25,7 @@ from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outc
 from uring.core.recipes.timer_endings import Ending, apparent_ending
 from uring.core.recipes.timer_history import Event, add_event
 from uring.core.recipes.timers import ClaimInfo, Entry, Record
+from uring.core.recipes.transactions import compare, delete_op, get_op
 
 RETRY_MS = 30_000
 """How many milliseconds a timer is postponed if this worker cannot read or use its record."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from typing import Any, TypeAlias
 
-from uring.client.argument_checks import check_text
 from uring.client.errors import InvalidValue
-from uring.client.jobs.timers.records import check_concurrency_key
+from uring.core.recipes.argument_checks import check_text
+from uring.core.recipes.timer_arguments import check_concurrency_key
 from uring.core.recipes.timer_filters import NO_KEY, TIMER_STATES, NoKey, TimerFilter
 
 KeyFilter: TypeAlias = str | NoKey | None

@@ -25,7 +25,6 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from uring.client.calls.keys import read_pages
-from uring.client.calls.values import Value, from_json, key_from_json
 from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
@@ -37,6 +36,7 @@ from uring.client.watches.recipe_watch import Raises, RecipeWatch
 from uring.client.watches.watch import Change
 from uring.core.recipes.due_times import TIME_MAX
 from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
+from uring.core.recipes.values import Value, from_json, key_from_json
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
 

@@ -14,7 +14,6 @@ from zlib import crc32
 
 from attrs import define, field
 
-from uring.client.calls.values import Value, from_json, key_from_json
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.timers.queues.unusable_timers import UnusableTimers
 from uring.client.results import Page
@@ -23,6 +22,7 @@ from uring.client.watches.watch import Change
 from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.core.recipes.timer_status import is_late
 from uring.core.recipes.timers import Entry, TimerKeys
+from uring.core.recipes.values import Value, from_json, key_from_json
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
 

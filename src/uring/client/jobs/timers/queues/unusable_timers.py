@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from uring.client.calls.values import Value
 from uring.client.jobs.clock import JobClock
 from uring.client.problems import LapsingProblem, Problem
 from uring.core.recipes.due_times import is_known_zone
 from uring.core.recipes.timer_status import is_late
 from uring.core.recipes.timers import Entry
+from uring.core.recipes.values import Value
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -22,9 +22,9 @@ from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX
 from uring.client.jobs.timers.queues.due_queue import Due
 from uring.client.problems import LapsingProblem
-from uring.client.rate_limits.planning import TimeSlot
-from uring.client.rate_limits.queue import LATE_SECONDS
 from uring.client.rate_limits.rate_limit import RateLimit
+from uring.core.rate_limits.planning import TimeSlot
+from uring.core.rate_limits.queue import LATE_SECONDS
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
 from uring.core.recipes.timer_limits import Capacity
 from uring.errors import DiskFull, UringError

@@ -13,9 +13,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from uring.client.argument_checks import check_seconds
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.named_rings.backups.shared.location import is_bucket, locate
+from uring.core.recipes.argument_checks import check_seconds
 
 # -- backup_exclude and backup_independent ---------------------------------------------------------
 

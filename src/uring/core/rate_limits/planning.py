@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from attrs import define
 
-from uring.client.rate_limits.storage import Now
+from uring.core.rate_limits.storage import Now
 from uring.core.recipes.rate_limits import ROUNDING_SECONDS, LimitedCall, State
 from uring.utils.runtime.base import Condition
 

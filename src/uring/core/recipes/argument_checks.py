@@ -1,12 +1,12 @@
-"""Validates arguments before the client sends a request or acquires anything."""
+"""Validates the arguments of a call before anything is sent, stored or acquired."""
 
 from __future__ import annotations
 
+import json
 from datetime import timedelta
 from typing import Any
 
-from uring.client.errors import InvalidType, InvalidValue
-from uring.client.transport import json_text
+from uring.core.recipes.errors import InvalidType, InvalidValue
 
 TTL_SECONDS = 10.0
 """The default lease TTL, which is how long a lock stays held after its holder dies."""
@@ -16,6 +16,7 @@ CONCURRENCY = 8
 """The default number of jobs that a timer worker runs at a time."""
 KEY_BYTES_MAX = 4096
 DATA_BYTES_MAX = 64 << 10
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _NEGATIONS = frozenset({"0", "f", "false", "n", "no", "none", "off"})
 
 
@@ -51,8 +52,8 @@ def encode_data(data: Any) -> bytes:
     msgspec is not used, because it would silently convert dates, sets and NaN to other types.
     """
     try:
-        encoded = json_text.encode(data)
-    except InvalidType:
+        encoded = _ENCODER.encode(data).encode()
+    except TypeError, ValueError, RecursionError:
         raise InvalidType(
             "data must be JSON: dictionaries, lists, strings, finite numbers, True, False and "
             f"None; {data!r:.100} is not"

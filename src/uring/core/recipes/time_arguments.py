@@ -5,16 +5,11 @@ from __future__ import annotations
 import re
 from datetime import datetime, timedelta
 from functools import lru_cache
-from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo, available_timezones
 
-from uring.client.argument_checks import check_seconds, check_text
-from uring.client.errors import InvalidType, InvalidValue
-from uring.client.jobs.time_travel import job_time
+from uring.core.recipes.argument_checks import check_seconds, check_text
 from uring.core.recipes.due_times import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
+from uring.core.recipes.errors import InvalidType, InvalidValue
 
 EVERY_SECONDS_MIN = 0.01
 EVERY_SECONDS_MAX = 366 * 24 * 3600
@@ -43,11 +38,6 @@ _NAMES = {
     "weekday": "SUN MON TUE WED THU FRI SAT",
 }
 _RANGE_TO_SUNDAY = re.compile(r"(?i)\b(MON|TUE|WED|THU|FRI|SAT|[1-7])-(?:SUN|0)\b")
-
-
-def now_ms(context: Context) -> int:
-    """Return the job clock's current time, in milliseconds since the Unix epoch."""
-    return int(job_time(context) * 1000)
 
 
 def check_time(name: str, time: datetime) -> int:

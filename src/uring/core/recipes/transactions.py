@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from uring.client.calls.values import Value, from_json, key_to_json, to_json, value_bytes
-from uring.client.errors import InvalidType
+from uring.core.recipes.errors import InvalidType
+from uring.core.recipes.values import Value, from_json, key_to_json, to_json, value_bytes
 
 if TYPE_CHECKING:
-    from uring.client.results import Item
+    from uring.core.recipes.stored_json import HasValue
 
 _OPERATORS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operator.gt}
+
+
+class Transaction(NamedTuple):
+    """The arguments of ``txn``, as a recipe builds them for both a client and a node."""
+
+    compare: Sequence[Mapping[str, Any]] = ()
+    then: Sequence[Mapping[str, Any]] = ()
+    otherwise: Sequence[Mapping[str, Any]] = ()
 
 
 def compare(
@@ -53,7 +61,7 @@ def delete_op(key: str) -> dict[str, Any]:
     return {"Delete": {"key": key_to_json(key)}}
 
 
-def holds(comparison: Mapping[str, Any], item: Item | None) -> bool:
+def holds(comparison: Mapping[str, Any], item: HasValue | None) -> bool:
     """Evaluate a comparison from :func:`compare` against ``item`` locally, as a node would."""
     target = comparison["target"]
     test = _OPERATORS[comparison["op"]]

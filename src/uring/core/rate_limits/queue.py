@@ -1,4 +1,4 @@
-"""Queues the callers in one client that are waiting for a rate limit.
+"""Queues the callers in one process that are waiting for a rate limit.
 
 A caller's *time slot*, the time at which its call is allowed, is reserved in the cluster only
 shortly before that time.  Until then, the caller waits in this local queue, which it can leave at
@@ -9,16 +9,13 @@ from __future__ import annotations
 
 import math
 from copy import copy
-from typing import TYPE_CHECKING
+from typing import Any
 
-from uring.client.rate_limits.errors import RETRY_SECONDS_MAX, RateLimited
-from uring.client.rate_limits.planning import Plan, Round, TimeSlot, Waiter
-from uring.client.rate_limits.storage import Storage
+from uring.core.rate_limits.errors import RETRY_SECONDS_MAX, RateLimited
+from uring.core.rate_limits.planning import Plan, Round, TimeSlot, Waiter
+from uring.core.rate_limits.storage import Storage
 from uring.core.recipes.rate_limits import ROUNDING_SECONDS, LimitedCall, State
-from uring.utils.runtime.base import Condition
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
+from uring.utils.runtime.base import Condition, Runtime
 
 LATE_SECONDS = 0.25
 """A caller that misses its slot by this many seconds, as after a failover, must get a new slot."""
@@ -37,12 +34,14 @@ CLOSE_SECONDS = 2.0
 
 
 class Queue:
-    """One client's queue of callers waiting for a rate limit.  It is discarded once empty."""
+    """The callers that are waiting for a rate limit.  Once empty, it leaves ``queues``."""
 
-    def __init__(self, context: Context, name: str) -> None:
-        self._runtime = context.runtime
-        self._queues = context.state.shared(Queue)
-        self._storage = Storage.of(context)
+    def __init__(
+        self, runtime: Runtime, storage: Storage[Any], name: str, queues: dict[str, Queue]
+    ) -> None:
+        self._runtime = runtime
+        self._queues = queues
+        self._storage = storage
         self._name = name
         self._waiters: dict[Waiter, None] = {}
         self._unused: list[TimeSlot] = []
@@ -53,14 +52,6 @@ class Queue:
         self._is_in_round = False
         self._is_serving = False
         self._changed = Condition(self._runtime)
-
-    @classmethod
-    def of(cls, context: Context, name: str) -> Queue:
-        queues = context.state.shared(cls)
-        if name not in queues:
-            queues[name] = cls(context, name)
-            context.state.resources[queues[name]] = None
-        return queues[name]
 
     # -- in the caller's task --------------------------------------------------------------------
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from typing import Any, TypeVar
 
-from uring.client.errors import InvalidType
+from uring.core.recipes.errors import InvalidType
 
 Value = str | bytes
 """A stored value: a string, or bytes if the value is not valid UTF-8."""

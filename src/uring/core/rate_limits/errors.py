@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from uring.client.argument_checks import check_seconds, check_text
+from uring.core.recipes.argument_checks import check_seconds, check_text
 
 REFILL_SECONDS_MAX = 100 * 366 * 24 * 3600
 RETRY_SECONDS_MAX = 2 * REFILL_SECONDS_MAX
