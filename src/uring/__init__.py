@@ -17,6 +17,7 @@ A node, from its ports down to its disk:
 - ``request_handlers``: what each command does, for both REST and WebSocket: its arguments,
   permissions and reply, and a WebSocket's order of commands and its subscriptions.  It also decides
   a node's readiness, and counts, searches and cancels jobs, and finds those that are late or hang.
+  ``websocket/work`` acts for the workers of other languages, in partition sets and sets of items.
 - ``core``: the logic that works with any storage.
 
   - ``engine``: the interface to that storage, and the metrics' counters.
@@ -107,7 +108,9 @@ Both:
 - ``core/recipes``: the stored keys and values of locks, jobs, rings and routers, and the rules that
   nodes and clients share: cron expressions and due times, retries, a timer's status and filters,
   triggers, pauses and cancellations, the rate limit formula, the format of the workers' reports,
-  and noticing a replaced cluster.
+  noticing a replaced cluster, and the checks and transactions that set timers, add items and
+  register workers.
+- ``core/rate_limits``: queues the callers of a rate limit, in a client or behind the REST route.
 - ``errors``: the errors that a node returns, with their codes.  Those of connections and
   certificates are in ``utils/runtime``, and the client's own in ``client``.
 - ``utils/runtime``: the three clients' event loops, tasks, threads, sockets and TLS, and how they

@@ -159,6 +159,13 @@ class TooManyFailures(UringError):
     retry_after = 1
 
 
+class TooManyRequests(UringError):
+    """A rate limit has no room for a REST request's call.  Python raises ``RateLimited``."""
+
+    code = "too_many_requests"
+    status = 429
+
+
 class InternalError(UringError):
     """The node failed unexpectedly; see its log for details."""
 

@@ -42,7 +42,7 @@ class Reader:
         self._opened: list[Terminal] = []
         self._busy: set[str] = set()
         self._processes: dict[str, str] = {}
-        """The real ID for each one in the page."""
+        """The real process ID or fencing token for each one in the page."""
         self._variables: dict[str, object] = {}
         self._marks: dict[Path, Block] = {}
         """The file that each saved block creates when it runs."""
@@ -77,7 +77,7 @@ class Reader:
             terminal = self.terminals[self._find(block.terminal, self.terminals)]
             self._expect(terminal, block.text.splitlines(), self.seconds)
         elif block.language == "json" and block.terminal in self._busy:
-            self.terminals[block.terminal].type(block.text.removesuffix("\n"))
+            self.terminals[block.terminal].type(self._complete(block.text.removesuffix("\n")))
         elif not block.commands:
             raise WrongPage(f"no test runs this block:\n{block.text}")
         elif block.text != TEST_COMMAND:

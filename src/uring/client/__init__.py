@@ -46,7 +46,7 @@ _MODULES = {
         *("NotLeader", "NotMember", "NotSupported", "OtherCluster", "OutcomeUnknown"),
         *("Overloaded", "OwnCertificateExpired", "PathTooLong", "PreconditionFailed"),
         *("ProtocolError", "StampExpired", "StillLearning", "TlsFailed"),
-        *("TlsNotSpoken", "TlsRequired", "TooLarge", "TooManyFailures"),
+        *("TlsNotSpoken", "TlsRequired", "TooLarge", "TooManyFailures", "TooManyRequests"),
         *("Unauthorized", "Unavailable", "UnknownMethod", "Unreachable"),
         *("UnsupportedEncoding", "UpgradeRequired", "UringError", "WrongCertificate"),
         *("WrongHost",),

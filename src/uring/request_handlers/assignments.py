@@ -1,4 +1,4 @@
-"""Requests that count the items in each assignment set, or look up one item's owner."""
+"""Requests that add, remove or count the items of a set, or look up one item's owner."""
 
 from __future__ import annotations
 
@@ -7,13 +7,47 @@ from typing import Any
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
+from uring.core.keyspace.commands import Txn, TxnResult
 from uring.core.keyspace.ranges import prefix_range
 from uring.core.recipes import partitions
 from uring.core.recipes.assignments import AssignmentKeys, Failure, ItemRecord, placement
+from uring.core.recipes.items import add_item, check_set_name, remove_item
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
+from uring.request_handlers.kv import Repeatable
 from uring.request_handlers.named_sets import read_keys
 from uring.request_handlers.partitions import GetPartitions
+from uring.request_handlers.recipe_transactions import as_command
+
+
+class AddItem(Repeatable, frozen=True):
+    name: str
+    item: str
+    data: Any
+
+    def command(self) -> Txn:
+        keys = AssignmentKeys(check_set_name(self.name))
+        return as_command(add_item(keys, self.item, self.data))
+
+    def outcome(self, result: TxnResult) -> Outcome:
+        return 200, {"name": self.item, "changed": not result.succeeded}, None
+
+
+class RemoveItem(Repeatable, frozen=True):
+    name: str
+    item: str
+
+    def command(self) -> Txn:
+        return as_command(remove_item(AssignmentKeys(check_set_name(self.name)), self.item))
+
+    def outcome(self, result: TxnResult) -> Outcome:
+        if not result.succeeded:
+            return 404, None, _no_item(self.name, self.item)
+        return 200, {"name": self.item}, None
+
+
+def _no_item(name: str, item: str) -> NotFound:
+    return NotFound(f"the set {name!r} has no item {item!r}")
 
 
 class GetAssignments(ReadingTask, frozen=True):
@@ -32,7 +66,7 @@ class GetAssignment(ReadingTask, frozen=True):
         wanted = keys.item(self.item), keys.error(self.item)
         stored, error = await read_keys(engine, wanted, is_stale)
         if stored is None:
-            raise NotFound(f"the set {self.name!r} has no item {self.item!r}")
+            raise _no_item(self.name, self.item)
         record = ItemRecord.decode(stored.value)
         failure = Failure.of(error)
         workers: Any = None

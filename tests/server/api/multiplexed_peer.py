@@ -23,6 +23,7 @@ class Peer:
             lambda is_busy: None,
             full=lambda: self.room <= 0,
             is_multiplexed=True,
+            clock=engine.clock,
         )
 
     def _send(self, message):

@@ -153,6 +153,7 @@ CASES: dict[tuple[str, str], list[Case]] = {
     ("get", "/watch"): [case(200, "/watch?channel=kv")],
     ("get", "/kv"): [case(200, "/kv?prefix=k&limit=1")],
     ("post", "/kv"): [case(200, "/kv", [{"Get": {"key": "k"}}, 7])],
+    ("delete", "/kv"): [case(200, "/kv?prefix=k"), case(400, "/kv?prefix=")],
     **_key("kv"),
     **_key("data"),
     ("post", "/txn"): [
@@ -232,6 +233,13 @@ CASES: dict[tuple[str, str], list[Case]] = {
         case(404, "/assignments/bots/owner?item=none"),
         case(400, "/assignments/bots/owner"),
     ],
+    ("post", "/assignments/{name}/add"): [case(200, "/assignments/bots/add", {"item": "a"})],
+    ("post", "/assignments/{name}/remove"): [
+        case(code, "/assignments/bots/remove", {"item": "acme"}) for code in (200, 404)
+    ],
+    ("post", "/rate-limits/{name}/acquire"): [
+        case(code, "/rate-limits/api/acquire", {"rate": 1}) for code in (200, 429)
+    ],
     ("get", "/timers/{name}"): [case(200, "/timers/mail"), case(404, "/timers/none")],
     ("get", "/timers/{name}/chart"): [case(200, "/timers/mail/chart")],
     ("get", "/timers/{name}/list"): [case(200, "/timers/mail/list?state=waiting")],
@@ -242,6 +250,7 @@ CASES: dict[tuple[str, str], list[Case]] = {
     **{
         ("post", f"/timers/{{name}}/{action}"): [case(code, f"/timers/mail/{action}", body)]
         for action, code, body in (
+            ("set", 200, {"timer": "b", "after": 5}),
             ("trigger", 200, {"timer": "a"}),
             ("retry", 409, {"timer": "a"}),
             ("cancel", 200, {"timer": "a"}),

@@ -23,6 +23,7 @@ from uring.errors import NotFound, NotSupported, Unavailable
 if TYPE_CHECKING:
     from uring.client.results import Item, Page, Swap, TxnResult
 
+DELETED_PER_REQUEST = 10_000
 _READ_STAMP = Command("Stamp", {})
 
 
@@ -123,6 +124,23 @@ class KeyCalls:
             fields["if_revision"] = check_number("revision", revision)
         answer = (await self._write("Delete", fields)).expect(200, 404)
         return None if answer.code == 404 else from_json(answer.data)
+
+    async def delete_prefix(self, prefix: str) -> int:
+        """Delete all keys that start with ``prefix``, and return how many were deleted.
+
+        Up to 10,000 keys or 16 MiB are deleted atomically, and more in several steps, so repeat the
+        call after an error.  The count leaves out a step whose response was lost.  Raises
+        ValueError if ``prefix`` is empty.
+        """
+        if not check_text("prefix", prefix):
+            raise InvalidValue("the prefix must not be empty, because it would delete every key")
+        deleted = 0
+        while True:
+            fields = {"prefix": prefix, "limit": DELETED_PER_REQUEST}
+            done = (await self._write("DeletePrefix", fields)).expect(200).data
+            deleted += field(done, "deleted")
+            if not field(done, "more"):
+                return deleted
 
     async def cas(self, key: str, check: Value | None, store: Value) -> Swap:
         """Compare and swap: set ``key`` to ``store`` if its current value is ``check``.

@@ -35,6 +35,7 @@ from uring.errors import StillLearning as StillLearning
 from uring.errors import TlsRequired as TlsRequired
 from uring.errors import TooLarge as TooLarge
 from uring.errors import TooManyFailures as TooManyFailures
+from uring.errors import TooManyRequests as TooManyRequests
 from uring.errors import Unauthorized as Unauthorized
 from uring.errors import Unavailable as Unavailable
 from uring.errors import UnknownMethod as UnknownMethod

@@ -138,6 +138,8 @@ def _route(name: str, fields: dict[str, Any]) -> tuple[str, str, Any]:
         return "GET", "/stamp", None
     if name == "List":
         return "GET", f"/kv{query(**fields)}", None
+    if name == "DeletePrefix":
+        return "DELETE", f"/kv{query(**fields)}", None
     target = path("kv", fields.pop("key"))
     if name in ("Get", "Look"):
         detail = {"detail": "true"} if name == "Look" else {}

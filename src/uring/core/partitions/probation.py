@@ -162,7 +162,7 @@ class Crashes:
         suspects.advance(served)
         for worker, about in found.workers.items():
             member = self.members.get(worker) or RunningWorker(program_of(about), round(now, 3))
-            is_leaving = worker in found.stopped or (about.weight <= 0 and not about.drained)
+            is_leaving = worker in found.stopped or about.is_leaving
             self.members[worker] = replace(member, is_leaving=is_leaving)
         self._forget()
 

@@ -37,7 +37,7 @@ class Queue:
     """The callers that are waiting for a rate limit.  Once empty, it leaves ``queues``."""
 
     def __init__(
-        self, runtime: Runtime, storage: Storage[Any], name: str, queues: dict[str, Queue]
+        self, runtime: Runtime, storage: Storage[Any], name: str, queues: dict[Any, Queue]
     ) -> None:
         self._runtime = runtime
         self._queues = queues

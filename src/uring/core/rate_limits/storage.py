@@ -110,7 +110,8 @@ class Storage[Calls](ABC):
         self._waiting.setdefault(name, []).append(request)
         if is_first:
             self._runtime.spawn(self._serve(name))
-        return await request.future
+        result: T = await request.future
+        return result
 
     async def is_paused(self, name: str) -> bool:
         key = await self._read(next(self._tries(name)), name)

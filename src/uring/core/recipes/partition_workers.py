@@ -81,7 +81,7 @@ class Registration:
         }
         if replaces:
             about["replaces"] = replaces
-        return msgspec.json.encode(about | process).decode()
+        return msgspec.json.encode({**about, **process}).decode()
 
 
 def release_op(key: str, count: int, next_: str | None, has_failed: bool) -> dict[str, Any]:

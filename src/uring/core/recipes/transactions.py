@@ -66,7 +66,7 @@ def holds(comparison: Mapping[str, Any], item: HasValue | None) -> bool:
     target = comparison["target"]
     test = _OPERATORS[comparison["op"]]
     if target != "value":
-        return test(getattr(item, target, 0), comparison["to"])
+        return bool(test(getattr(item, target, 0), comparison["to"]))
     return item is not None and test(*map(value_bytes, (item.value, from_json(comparison["to"]))))
 
 

@@ -10,6 +10,7 @@ import msgspec
 
 import uring
 from uring.request_handlers.websocket.messages import CONTROL, PROTOCOLS
+from uring.request_handlers.websocket.work.messages import NOTICES
 
 _CHANNEL = {"$ref": "#/channels/uring"}
 _OBJECT = {"type": "object"}
@@ -48,6 +49,7 @@ def asyncapi() -> bytes:
     received = {title: _command(title, shape, schemas) for title, shape in commands.items()}
     received["Batch"] = {"payload": {"type": "array", "items": _OBJECT, "minItems": 1}}
     sent = {name: _message(name, {**_OBJECT, "required": each}) for name, each in _NOTICES.items()}
+    sent |= {each.__name__: _command(f"Work.{each.__name__}", each, schemas) for each in NOTICES}
     sent |= {
         "Reply": {"payload": _REPLY},
         "Replies": {"payload": {"type": "array", "items": _REPLY}},

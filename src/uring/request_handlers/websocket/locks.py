@@ -7,7 +7,7 @@ those keys, so a client that reconnects can resume on any node.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any
 
 from attrs import define, field
@@ -18,21 +18,17 @@ from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import (
-    Command,
     Compare,
-    GetLease,
-    GrantUnused,
     Put,
     Range,
     RangeResult,
-    Refused,
     Txn,
-    TxnResult,
 )
 from uring.errors import BadRequest, UringError
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.kv import value_bytes
 from uring.request_handlers.websocket.command_order import CommandOrder
+from uring.request_handlers.websocket.leased_keys import commit_with_lease
 from uring.request_handlers.websocket.lock_queue_cache import FollowedQueue, first_page, follow
 from uring.request_handlers.websocket.messages import Lock
 
@@ -129,24 +125,13 @@ class Contender:
         # entry.
         reads = (page,) if self._engine.is_remote else ()
         txn = Txn((Compare(key, "create", "=", 0),), (put, *reads), (Range(key),))
-        commands: list[Command] = [txn]
-        if given.ttl is not None:
-            commands.insert(0, GrantUnused(round(given.ttl * 1000), given.lease, given.stamp or 0))
-        answers: Deferred[Sequence[Any]] = Deferred()
-        self._order.submit(self._engine, commands, answers.callback)
-        *granted, result = await answers
-        if isinstance(result, TxnResult):
-            last: Any = result.results[-1]
-            if result.succeeded:
-                return result.revision, last if reads else None
-            return last.items[0].create_revision, None
-        if isinstance(result, Refused) and result.code == "conflict":
-            ((lease, _),) = await read(self._engine, GetLease(given.lease))
-            if not lease.alive:
-                if not granted or not isinstance(granted[0], Refused | UringError):
-                    return 0, None
-                result = granted[0]
-        raise replies.to_error(result)
+        result = await commit_with_lease(self._engine, self._order, given, txn)
+        if result is None:
+            return 0, None
+        last: Any = result.results[-1]
+        if result.succeeded:
+            return result.revision, last if reads else None
+        return last.items[0].create_revision, None
 
     # -- changes of the queue --------------------------------------------------------------------
 

@@ -34,15 +34,17 @@ from uring.request_handlers.cluster import members
 from uring.request_handlers.encoding.decode import decode
 from uring.request_handlers.encoding.values import key_name
 from uring.request_handlers.kv import Base64
+from uring.request_handlers.prefix_deletion import DeletePrefix
 from uring.request_handlers.rings import mring as ring
 from uring.request_handlers.rings import named_rings
+from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
 
 RID_MIN = -(1 << 63)
 RID_MAX = (1 << 64) - 1
 _FIELDS = dict[str, Raw]
 
 Channel: TypeAlias = Literal["kv", "mring", "ring", "uring"]
-Protocol: TypeAlias = Literal["KV", "MRing", "URing", "Status", "Version"]
+Protocol: TypeAlias = Literal["KV", "Work", "MRing", "URing", "Status", "Version"]
 
 
 class Version(Arguments, frozen=True):
@@ -128,7 +130,7 @@ class Unlock(_LockKey, frozen=True):
 
 
 class Cancel(Arguments, frozen=True):
-    """Stop the messages of a Watch or a Lock."""
+    """Stop the messages of a Watch, a Lock or a Join."""
 
     rid: int
 
@@ -163,8 +165,15 @@ CONTROL: Commands = {
 """The commands that are available in every protocol, and before one is selected."""
 _NOT_IN_AS = ("As", "Select", "Auth")
 _MEMBERS = _with_rid(members.COMMANDS)
+_KV: Commands = {
+    **_with_rid((*kv.COMMANDS, DeletePrefix)),
+    "Lock": Lock,
+    "Unlock": Unlock,
+    **CONTROL,
+}
 PROTOCOLS: dict[Protocol, Commands] = {
-    "KV": {**_with_rid(kv.COMMANDS), "Lock": Lock, "Unlock": Unlock, **CONTROL},
+    "KV": _KV,
+    "Work": {"Join": Join, "Stopped": Stopped, "Leave": Leave, **_KV},
     "MRing": {
         **_with_rid((*ring.COMMANDS, *named_rings.COMMANDS)),
         **CONTROL,

@@ -35,6 +35,8 @@ from uring.request_handlers.websocket.locks import Contender
 from uring.request_handlers.websocket.messages import Commands, Lock, Unlock
 from uring.request_handlers.websocket.read_backpressure import PacedReads
 from uring.request_handlers.websocket.subscriptions import Send, Subscriptions
+from uring.request_handlers.websocket.work.commands import WorkCommands
+from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
 
 SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
 Slot: TypeAlias = tuple[replies.BatchReply, int]
@@ -97,6 +99,8 @@ class Session:
     order: CommandOrder = field(kw_only=True)
     encode: replies.Encode = field(default=dumps, kw_only=True)
     """Serializes the outgoing messages for keys, leases, locks and watches."""
+    clock: Any = field(default=None, kw_only=True)
+    """Schedules the delayed calls of the protocol Work, which is refused without it."""
     subscriptions: Subscriptions = field(init=False)
     in_flight: int = field(default=0, init=False)
     """The number of commands that have not been answered yet."""
@@ -109,6 +113,7 @@ class Session:
     reply, or None if the command is not part of a batch.
     """
     _reads: PacedReads = field(init=False)
+    _work: WorkCommands = field(init=False)
     _backlog_bytes: int = field(default=0, init=False)
     """How much the client has sent since the last time that no write was waiting for its turn."""
     _after_auth: list[bytes] | None = field(default=None, init=False)
@@ -125,6 +130,7 @@ class Session:
             self.engine, self.limits, self.send, self.full, self.hang_up, self.encode
         )
         self._reads = PacedReads(lambda: self.full() or self.has_large())
+        self._work = WorkCommands(self.subscriptions, self.order, self.clock)
         if self.is_multiplexed:
             self._commands = _KV
 
@@ -201,6 +207,8 @@ class Session:
             self._run(arguments.cmd, websocket_messages.check_as(arguments), slot)
         elif isinstance(arguments, Unlock):
             self._unlock(arguments, reply)
+        elif isinstance(arguments, Stopped | Leave):
+            Deferred.fromCoroutine(self._run_for_worker(arguments, reply))
         elif isinstance(arguments, Task):
             self._run_task(arguments, reply)
         elif isinstance(arguments, websocket_messages.Version):
@@ -211,9 +219,7 @@ class Session:
             self._control(arguments, rid)
 
     def _refuse(self, rid: int | None, problem: Exception, slot: Slot | None = None) -> None:
-        error = problem if isinstance(problem, UringError) else replies.INTERNAL
-        if error is replies.INTERNAL:
-            _log.failure("unexpected error while handling a WebSocket message")
+        error = _as_error(problem)
         self._submit()
         reply = self.send if slot is None else partial(slot[0].put, slot[1])
         reply(replies.refusal(rid, error, self.encode))
@@ -222,6 +228,10 @@ class Session:
         """Run a command that changes the state of the connection."""
         if isinstance(arguments, Lock):
             self._lock(arguments)
+        elif isinstance(arguments, Join):
+            membership = self._work.join(arguments, partial(self._finished, 1))
+            self._started(1)
+            membership.start()
         elif isinstance(arguments, websocket_messages.Watch):
             self.subscriptions.watch(arguments)
         elif isinstance(arguments, websocket_messages.Cancel):
@@ -286,16 +296,25 @@ class Session:
         self._started(1)
         self.order.submit(self.engine, arguments.commands(), done)
 
+    async def _run_for_worker(self, command: Stopped | Leave, reply: Send) -> None:
+        self._started(1)
+        try:
+            answer = replies.reply(command.rid, 200, await self._work.run(command))
+        except Exception as problem:
+            answer = replies.refusal(command.rid, _as_error(problem))
+        self._finished(1)
+        reply(answer)
+
     def _run_task(self, task: Any, reply: Send) -> None:
         def done(result: Any) -> None:
             self._finished(1)
             if not isinstance(result, Failure):
-                reply(replies.outcome_reply(task, result))
+                reply(replies.outcome_reply(task, result, self.encode))
             elif result.check(UringError):
-                reply(replies.refusal(task.rid, result.value))  # type: ignore[arg-type]
+                reply(replies.refusal(task.rid, result.value, self.encode))  # type: ignore[arg-type]
             else:
                 _log.failure("unexpected error in a WebSocket command", failure=result)
-                reply(replies.refusal(task.rid, replies.INTERNAL))
+                reply(replies.refusal(task.rid, replies.INTERNAL, self.encode))
 
         subject = RINGS if type(task) in _MRING else None
         if isinstance(task, ChangingTask):
@@ -414,6 +433,14 @@ class Session:
         if self.in_flight <= self.limits.in_flight // 2 and not self._has_backlog():
             self._is_busy = False
             self.set_busy(False)
+
+
+def _as_error(problem: Exception) -> UringError:
+    """Return what to reply for the exception that is being handled."""
+    if isinstance(problem, UringError):
+        return problem
+    _log.failure("unexpected error while handling a WebSocket message")
+    return replies.INTERNAL
 
 
 def _query(engine: Engine, requests: list[Any], is_stale: bool, done: Done) -> None:

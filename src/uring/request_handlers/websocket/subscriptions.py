@@ -120,7 +120,7 @@ class SocketSink:
 
 
 class Stream(Protocol):
-    """A watch or lock, which keeps sending messages until it is closed."""
+    """A watch, lock or worker, which keeps sending messages until it is closed."""
 
     def resume(self) -> None:
         """Resume sending, because the client's send buffer has room again."""
@@ -140,7 +140,7 @@ class Subscriptions:
     """Closes the connection with the given reason."""
     encode: replies.Encode = dumps
     _open: dict[tuple[str, str], Subscription] = field(factory=dict, init=False)
-    _streams: dict[int, Stream] = field(factory=dict, init=False)
+    by_rid: dict[int, Stream] = field(factory=dict, init=False)
     _is_closed: bool = field(default=False, init=False)
 
     def watch(self, arguments: websocket_messages.Watch) -> None:
@@ -154,9 +154,9 @@ class Subscriptions:
 
     def check_room(self, rid: int) -> None:
         """Raise BadRequest if ``rid`` is in use, or there are too many watches and locks."""
-        if rid in self._streams:
+        if rid in self.by_rid:
             raise BadRequest(f"a watch or a lock of this connection has the rid {rid}; use another")
-        if len(self._streams) >= self.limits.streams:
+        if len(self.by_rid) >= self.limits.streams:
             raise BadRequest(
                 f"a connection can have at most {self.limits.streams} watches and locks; open "
                 "another connection"
@@ -168,10 +168,10 @@ class Subscriptions:
         if self._is_closed:
             stream.close()
         else:
-            self._streams[rid] = stream
+            self.by_rid[rid] = stream
 
     def cancel(self, rid: int) -> None:
-        stream = self._streams.pop(rid, None)
+        stream = self.by_rid.pop(rid, None)
         if stream is not None:
             stream.close()
 
@@ -240,10 +240,10 @@ class Subscriptions:
         for stream in self._all():
             stream.close()
         self._open.clear()
-        self._streams.clear()
+        self.by_rid.clear()
 
     def _all(self) -> list[Stream]:
-        return [*self._open.values(), *self._streams.values()]
+        return [*self._open.values(), *self.by_rid.values()]
 
 
 def _about(rid: int | None, channel: str, prefix: str | None) -> dict[str, Any]:

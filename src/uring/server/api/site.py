@@ -312,6 +312,7 @@ def make_site(
             engine,
             limits,
             passes,
+            reactor,
             version,
             counts=lambda: (len(site.channels), len(sessions.open)),
             bounds=bounds or {},

@@ -94,6 +94,7 @@ class Routes:
     engine: Engine
     limits: Limits
     passes: JobPasses
+    reactor: Any
     app = RouteTable()
 
     async def run(self, request: Request, arguments: Write | Read | Task, status: int = 0) -> bytes:

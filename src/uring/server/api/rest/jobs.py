@@ -9,7 +9,8 @@ from msgspec import Struct
 from twisted.web.http import Request
 
 from uring.errors import BadRequest
-from uring.request_handlers.assignments import GetAssignment, GetAssignments
+from uring.request_handlers.arguments import Arguments
+from uring.request_handlers.assignments import AddItem, GetAssignment, GetAssignments, RemoveItem
 from uring.request_handlers.auth.authorization import Guard
 from uring.request_handlers.job_summary.all_jobs import GetJobs
 from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
@@ -26,6 +27,7 @@ from uring.request_handlers.timers.charts import GetTimerChart
 from uring.request_handlers.timers.counts import GetTimers
 from uring.request_handlers.timers.reads import GetTimer, OneTimer
 from uring.request_handlers.timers.search import ListTimers, Search
+from uring.request_handlers.timers.setting import NewTimer, SetTimer
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale
 from uring.server.api.rest.parameters import job_name_in, name_in, parse_query
 
@@ -34,6 +36,14 @@ _EMPTY_BODIES = (b"", b"{}", b"null")
 
 class ItemQuery(Struct, frozen=True):
     item: str
+
+
+class OneItem(Arguments, frozen=True):
+    item: str
+
+
+class NewItem(OneItem, frozen=True):
+    data: Any = None
 
 
 @define(eq=False, slots=False)
@@ -81,6 +91,10 @@ class JobRoutes(Routes):
         timer = parse_query(request.uri, OneTimer, strict=True).timer
         return await self.run(request, GetTimer(job_name_in(request), timer))
 
+    @app.route("/timers/<name>/set", methods=["POST"])
+    async def set_timer(self, request: Request, name: str) -> bytes:
+        return await self.run(request, SetTimer(job_name_in(request), body(request, NewTimer)))
+
     @app.route("/timers/<name>/trigger", methods=["POST"], defaults={"action": "trigger"})
     @app.route("/timers/<name>/retry", methods=["POST"], defaults={"action": "retry"})
     @app.route("/timers/<name>/cancel", methods=["POST"], defaults={"action": "cancel"})
@@ -122,6 +136,15 @@ class JobRoutes(Routes):
     async def assignment_owner(self, request: Request, name: str) -> bytes:
         item = parse_query(request.uri, ItemQuery).item
         return await self.run(request, GetAssignment(name_in(request), item))
+
+    @app.route("/assignments/<name>/add", methods=["POST"])
+    async def add_item(self, request: Request, name: str) -> bytes:
+        new = body(request, NewItem)
+        return await self.run(request, AddItem(name_in(request), new.item, new.data))
+
+    @app.route("/assignments/<name>/remove", methods=["POST"])
+    async def remove_item(self, request: Request, name: str) -> bytes:
+        return await self.run(request, RemoveItem(name_in(request), body(request, OneItem).item))
 
     def _caller(self) -> str:
         token = self.engine.token if isinstance(self.engine, Guard) else None

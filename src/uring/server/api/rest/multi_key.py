@@ -1,4 +1,4 @@
-"""The REST routes that involve several keys: listings, command batches and transactions."""
+"""The REST routes that involve several keys: listings, deletions, batches and transactions."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from uring.errors import BadRequest
 from uring.request_handlers import idempotent_tasks, kv
 from uring.request_handlers.conditions import repeatable
 from uring.request_handlers.encoding import replies
+from uring.request_handlers.prefix_deletion import DeletePrefix
 from uring.request_handlers.websocket.session import run_commands
 from uring.server.api.http.large_bodies import send_pieces
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale, respond, sized
@@ -32,6 +33,12 @@ class MultiKeyRoutes(Routes):
     async def run_commands(self, request: Any) -> bytes:
         running = run_commands(self.engine, self.limits, is_stale(request), request.content.read())
         return sized(request, replies.JSON, await running)
+
+    @app.route("/kv", methods=["DELETE"], query=("prefix", "limit"))
+    async def delete_prefix(self, request: Request) -> bytes:
+        if parse_conditions(request.requestHeaders).comparison:
+            raise BadRequest("only a single key has a revision; omit If-Match and If-None-Match")
+        return await self.run(request, parse_query(request.uri, DeletePrefix))
 
     @app.route("/txn", methods=["POST"])
     async def transact(self, request: Any) -> bytes | None:

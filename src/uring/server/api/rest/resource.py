@@ -38,6 +38,7 @@ from uring.server.api.rest.multi_key import MultiKeyRoutes
 from uring.server.api.rest.named_rings import NamedRingRoutes
 from uring.server.api.rest.parameters import parse_query
 from uring.server.api.rest.partitions import PartitionRoutes
+from uring.server.api.rest.rate_limits import RateLimitRoutes
 from uring.server.api.rest.ring import RingRoutes
 from uring.server.api.rest.ring_metrics import RingCollector, collect_rings
 from uring.server.api.rest.router_metrics import collect_routers
@@ -58,6 +59,7 @@ class Rest(
     RouterRoutes,
     PartitionRoutes,
     JobRoutes,
+    RateLimitRoutes,
     ClusterRoutes,
     Dashboard,
 ):

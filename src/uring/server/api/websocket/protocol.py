@@ -134,6 +134,7 @@ class SessionProtocol(TurnTaking, ExtensibleProtocol):  # type: ignore[misc]
             full=lambda: self._is_blocked,
             hang_up=self._hang_up,
             authenticate=lambda token: self.authenticator.authenticate(token, peer).guard,
+            clock=factory.clock,
             is_multiplexed=self.websocket_protocol_in_use in SUBPROTOCOLS,
         )
         factory.open.add(self)

@@ -1,0 +1,70 @@
+"""Runs the commands of the protocol ``Work`` for one connection."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from attrs import frozen
+from twisted.internet.defer import Deferred
+
+from uring.core.keyspace.commands import TxnResult
+from uring.errors import Conflict, NotFound, NotSupported
+from uring.request_handlers.encoding import replies
+from uring.request_handlers.websocket.command_order import CommandOrder
+from uring.request_handlers.websocket.subscriptions import Subscriptions
+from uring.request_handlers.websocket.work.membership import Membership, not_owned
+from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
+
+
+@frozen
+class WorkCommands:
+    _streams: Subscriptions
+    _order: CommandOrder
+    _clock: Any
+
+    def join(self, given: Join, on_reply: Callable[[], None]) -> Membership:
+        """Return a new membership, which the caller starts."""
+        streams = self._streams
+        if self._clock is None:
+            raise NotSupported("the protocol Work needs a node; start one with --engine")
+        streams.check_room(given.rid)
+        membership = Membership(
+            streams.engine,
+            self._order,
+            self._clock,
+            streams.limits,
+            given,
+            streams.send,
+            streams.full,
+            on_reply,
+            partial(streams.cancel, given.rid),
+        )
+        for rid, other in streams.by_rid.items():
+            if isinstance(other, Membership) and other.keys == membership.keys:
+                raise Conflict(f"this worker already has the Join with the rid {rid}; Cancel that")
+        streams.add(given.rid, membership)
+        return membership
+
+    async def run(self, command: Stopped | Leave) -> Any:
+        """Return the data of the reply."""
+        membership = self._streams.by_rid.get(command.join)
+        if not isinstance(membership, Membership):
+            raise NotFound(
+                f"this connection has no Join with the rid {command.join}; send one with your "
+                "token, and it repeats each Stop that you have not confirmed"
+            )
+        if isinstance(command, Leave):
+            return await self._order.run(partial(membership.leave, command.grace), None, False)
+        release = membership.confirm(command.partition, command.token)
+        if release is not None:
+            # Unlike a task, this write does not hold up the next, so many are committed together.
+            answers: Deferred[Sequence[Any]] = Deferred()
+            self._order.submit(self._streams.engine, [release], answers.callback)
+            (result,) = await answers
+            if not isinstance(result, TxnResult):
+                raise replies.to_error(result)
+            if not result.succeeded:
+                raise not_owned(command.partition, command.token)
+        return {"released": release is not None}

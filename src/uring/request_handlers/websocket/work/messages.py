@@ -1,0 +1,111 @@
+"""The messages of the protocol ``Work``.  Their docstrings appear in /asyncapi.json."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, TypeAlias
+
+from msgspec import Meta, Struct
+
+from uring.core.recipes.partition_workers import GRACE_SECONDS
+from uring.core.recipes.partitions import COUNT_MAX
+from uring.request_handlers.arguments import Arguments, Id, LeaseId, Prefix, Stamp, Ttl
+
+Comparisons: TypeAlias = Annotated[
+    list[dict[str, Any]], Meta(description="The field compare of a Txn that saves a checkpoint")
+]
+JoinRid: TypeAlias = Annotated[int, Meta(description="The rid of the Join on this connection")]
+
+
+class Join(Arguments, frozen=True):
+    """Join ``partitions`` or ``assignments`` as a worker, or resume with the reply's ``token``.
+
+    With ``ttl``, also grant the lease.  The node then sends Start and Stop, until Lost or Ended.
+    """
+
+    rid: int
+    lease: Id
+    partitions: str | None = None
+    assignments: str | None = None
+    token: Id = 0
+    ttl: Ttl | None = None
+    count: Annotated[int, Meta(ge=1, le=COUNT_MAX)] | None = None
+    worker: str = ""
+    weight: int = 1
+    zone: Prefix = ""
+    value: Prefix = ""
+    host: Prefix = ""
+    pid: Annotated[int, Meta(ge=0, lt=1 << 32)] = 0
+    drained: bool = False
+    replaces: LeaseId = 0
+    stamp: Stamp | None = None
+
+
+class Stopped(Arguments, frozen=True):
+    """Confirm a Stop, once the partition's work has ended and its last checkpoint is saved."""
+
+    rid: int
+    join: JoinRid
+    partition: int
+    token: Id
+
+
+class Leave(Arguments, frozen=True):
+    """Ask for a Stop of every partition.  Confirm them all, and then revoke the lease."""
+
+    rid: int
+    join: JoinRid
+    grace: Annotated[float, Meta(ge=0, le=24 * 3600)] = GRACE_SECONDS
+
+
+class Notice(Struct, frozen=True):
+    rid: JoinRid
+
+
+class Start(Notice, frozen=True):
+    """Start a partition, unless it already runs with this fencing token."""
+
+    partition: int
+    count: int
+    token: int
+    compare: Comparisons
+
+
+class Stop(Notice, frozen=True):
+    """Stop a partition and all its items, if it runs.  In any case, send Stopped."""
+
+    partition: int
+    token: int
+
+
+class Item(Struct, frozen=True):
+    """An item to work on.  If it runs with another fencing token, restart it."""
+
+    name: str
+    data: Any
+    token: int
+    compare: Comparisons
+
+
+class Items(Notice, frozen=True):
+    """A page of a partition's items.  After the last, stop those that no page since Start had."""
+
+    partition: int
+    items: list[Item]
+    last: bool
+
+
+class ItemChanges(Notice, frozen=True):
+    """The items of a partition that were added or changed, and the names of the removed ones."""
+
+    partition: int
+    items: list[Item]
+    removed: list[str]
+
+
+class Drained(Notice, frozen=True):
+    """An operator has drained or undrained this worker.  Pass that to a later Join."""
+
+    drained: bool
+
+
+NOTICES = (Start, Stop, Items, ItemChanges, Drained)

@@ -1,0 +1,69 @@
+"""Writes the report of a worker that uses the protocol ``Work``."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from attrs import define, field
+
+from uring.core.engine.interface import Engine
+from uring.core.keyspace.commands import TxnResult
+from uring.core.recipes.partition_workers import REPORT_DELAY_SECONDS, Report
+from uring.core.recipes.transactions import Transaction, compare, put_op
+from uring.request_handlers.recipe_transactions import as_command
+from uring.request_handlers.websocket.work.worker_keys import WorkerKeys
+
+
+@define(eq=False)
+class Reporter:
+    _engine: Engine
+    _clock: Any
+    _keys: WorkerKeys
+    _token: int
+    """The create revision of the worker's key."""
+    report: Report
+    _stored: str = field(init=False)
+    _delayed: Any = field(default=None, init=False)
+    _is_closed: bool = field(default=False, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._stored = self.report.encode()
+
+    def store_soon(self) -> None:
+        if self._delayed is None and not self._is_closed:
+            self._delayed = self._clock.callLater(REPORT_DELAY_SECONDS, self._store)
+
+    def set_unread(self, is_unread: bool) -> None:
+        if is_unread != bool(self.report.unread_since):
+            self.report.unread_since = int(time.time()) if is_unread else 0
+            self.store_soon()
+
+    def overwritten(self, text: str) -> None:
+        """Store the report again, because the node of an earlier connection has written another."""
+        self._stored = text
+        self.store_soon()
+
+    def close(self, is_registered: bool) -> None:
+        """Stop reporting.  If the worker still exists, record that it no longer gets messages."""
+        self._is_closed = True
+        if self._delayed is not None:
+            self._delayed.cancel()
+        if is_registered:
+            self.set_unread(True)
+            self._store()
+
+    def _store(self) -> None:
+        self._delayed = None
+        keys = self._keys
+        text = self.report.encode()
+
+        def done(results: Any) -> None:
+            if not isinstance(results[0], TxnResult):
+                self.overwritten("")
+
+        if text != self._stored:
+            self._stored = text
+            fence = compare(keys.worker, "created", self._token)
+            txn = Transaction([fence], [put_op(keys.report, text, keys.lease)])
+            self._engine.submit([as_command(txn)], done)

@@ -1,0 +1,36 @@
+"""The REST route for rate limits."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from math import ceil
+
+from attrs import define
+from twisted.web.http import Request
+
+from uring.core.rate_limits.errors import RateLimited
+from uring.errors import TooManyRequests
+from uring.request_handlers.rate_limits import Acquire, RateLimits
+from uring.server.api.rest.base_routes import Routes, as_json, body, refuse
+from uring.server.api.rest.parameters import job_name_in
+from uring.utils.runtime.twisted import TwistedRuntime
+
+
+@define(eq=False, slots=False)
+class RateLimitRoutes(Routes):
+    app = Routes.app
+
+    @cached_property
+    def _rate_limits(self) -> RateLimits:
+        return RateLimits(self.engine, TwistedRuntime(self.reactor))
+
+    @app.route("/rate-limits/<name>/acquire", methods=["POST"])
+    async def acquire(self, request: Request, name: str) -> bytes:
+        """If the client disconnects, klein cancels the wait, and the call is not counted."""
+        name = job_name_in(request)
+        try:
+            await self._rate_limits.acquire(name, body(request, Acquire))
+        except RateLimited as refusal:
+            error = TooManyRequests(str(refusal), ceil(refusal.retry_after))
+            return refuse(request, error, retry_in=round(refusal.retry_after, 6))
+        return as_json(request, 200, {"name": name})

@@ -1,0 +1,190 @@
+"""The routes with which other languages edit items and timers, use rate limits and delete keys."""
+
+import time
+from types import SimpleNamespace
+
+from msgspec.structs import replace
+
+from tests.support.commands import put
+from tests.support.http import SiteTestCase
+from uring.core.engine.requests import read
+from uring.core.keyspace.ranges import prefix_range
+from uring.core.recipes.assignments import AssignmentKeys
+from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
+from uring.request_handlers import prefix_deletion
+from uring.request_handlers.timers import setting
+from uring.request_handlers.timers.store import EngineStore
+
+MAIL = TimerKeys("mail")
+
+
+class RouteTestCase(SiteTestCase):
+    async def post(self, path, headers=(), /, **fields):
+        response = await self.request("POST", path, fields, **dict(headers))
+        return response.code, response.json()
+
+    def stored(self, prefix=""):
+        (found,) = self.successResultOf(read(self.engine, prefix_range(prefix)))
+        return {each.key.decode(): each.value for each in found.items}
+
+    def once(self):
+        return {"Idempotency_Key": "k", "Idempotency_Stamp": str(self.engine.stamp())}
+
+
+class ItemTests(RouteTestCase):
+    async def test_an_item_changes_only_with_its_data(self):
+        keys, changes = AssignmentKeys("bots"), []
+        for data in ({"a": 1, "b": 2}, {"b": 2, "a": 1}, None):
+            self.engine.submit([put(keys.error("a/é"), "{}")], list)
+            _, reply = await self.post("/assignments/bots/add", item="a/é", data=data)
+            changes.append(reply["changed"])
+        self.assertEqual(changes, [True, False, True])
+        self.assertEqual(self.stored(), {keys.item("a/é"): b'{"data":null}'})
+        codes = [(await self.post("/assignments/bots/remove", item="a/é"))[0] for _ in range(2)]
+        self.assertEqual((codes, self.stored()), ([200, 404], {}))
+
+    async def test_a_late_copy_does_not_add_a_removed_item(self):
+        once = self.once()
+        first = await self.post("/assignments/bots/add", once, item="a")
+        await self.post("/assignments/bots/remove", item="a")
+        self.assertEqual(await self.post("/assignments/bots/add", once, item="a"), first)
+        self.assertEqual(self.stored(), {})
+
+    async def test_what_python_refuses_is_refused(self):
+        for name, fields in (
+            ("bots", {"item": ""}),
+            ("bots", {"item": "é" * 600}),
+            ("bots", {"item": "a", "data": "x" * 70_000}),
+            ("bots", {"item": "a", "date": 1}),
+            ("b" * 201, {"item": "a"}),
+        ):
+            self.assertEqual((await self.post(f"/assignments/{name}/add", **fields))[0], 400)
+        self.assertEqual(self.stored(), {})
+
+
+class TimerTests(RouteTestCase):
+    async def setUp(self):
+        await super().setUp()
+        self.patch(setting, "time", SimpleNamespace(time=lambda: 1000.0))
+
+    async def set(self, headers=(), /, **fields):
+        return await self.post("/timers/mail/set", headers, timer="a", **fields)
+
+    def record(self):
+        return Record.decode(self.stored()[MAIL.timer + "a"])
+
+    async def test_a_time_can_be_a_delay_a_date_or_a_number(self):
+        for fields in ({"after": 60}, {"at": "1970-01-01T01:17:40+01:00"}, {"at": 1060}):
+            self.assertEqual(await self.set(**fields), (200, {"name": "a", "due": 1060}))
+        self.assertEqual(list(self.stored()), [MAIL.due_key("a", 1_060_000), MAIL.timer + "a"])
+
+    async def test_replace_decides_about_an_existing_timer(self):
+        await self.set(after=60)
+        dues = [
+            (await self.set(after=5, replace=it))[1]["due"]
+            for it in (False, "unless_waiting", True)
+        ]
+        self.assertEqual(dues, [1060, 1060, 1005])
+
+    async def test_a_running_timer_is_replaced_without_an_entry_in_the_index(self):
+        await self.set(after=0)
+        claim = ClaimInfo(self.record().id, 1, "web", 0).encode()
+        await EngineStore(self.engine).commit(
+            {}, {MAIL.run + "a": claim, MAIL.due_key("a", 1_000_000): None}
+        )
+        self.assertEqual((await self.set(after=5, replace="unless_waiting"))[1]["due"], 1005)
+        self.assertEqual(self.stored(MAIL.due), {})
+
+    async def test_a_timer_that_changes_meanwhile_keeps_no_stale_index_entry(self):
+        await self.set(after=60)
+        old, commit = self.record(), EngineStore.commit
+
+        async def overtaken(store, expected, changes):
+            interference.restore()
+            await commit(store, {}, MAIL.changes("a", old, replace(old, start=7)))
+            return await commit(store, expected, changes)
+
+        interference = self.patch(EngineStore, "commit", overtaken)
+        await self.set(after=5)
+        self.assertEqual(list(self.stored(MAIL.due)), [MAIL.due_key("a", 1_005_000)])
+
+    async def test_a_late_copy_does_not_set_a_cancelled_timer(self):
+        once = self.once()
+        await self.set(once, at="2030-01-01T00:00:00Z")
+        await self.post("/timers/mail/cancel", timer="a")
+        self.assertEqual((await self.set(once, at="2030-01-01T00:00:00Z"))[0], 200)
+        self.assertEqual(self.stored(MAIL.timer), {})
+
+    async def test_what_python_refuses_is_refused(self):
+        for fields in (
+            {},
+            {"after": 1, "every": 1},
+            {"after": -1},
+            {"at": "2030-01-01T00:00:00"},
+            {"at": time.time() * 1000},
+            {"cron": "*/90 * * * *"},
+            {"cron": "@daily", "zone": "Mars/Olympus"},
+            {"after": 1, "replace": "no"},
+            {"after": 1, "concurrency_key": ""},
+        ):
+            self.assertEqual((await self.set(**fields))[0], 400, fields)
+        for name in ("a%2Fb", "a%0Ab"):
+            self.assertEqual((await self.post(f"/timers/{name}/set", timer="a", after=1))[0], 400)
+        self.assertEqual(self.stored(), {})
+
+
+class RateLimitTests(RouteTestCase):
+    async def acquire(self, **fields):
+        return await self.request("POST", "/rate-limits/api%2Fv1/acquire", {"rate": 2, **fields})
+
+    async def test_a_call_beyond_the_burst_is_told_when_to_retry(self):
+        responses = [await self.acquire(burst=3, cost=cost) for cost in (2, 1, 1)]
+        self.assertEqual([each.code for each in responses], [200, 200, 429])
+        refusal = responses[-1]
+        self.assertEqual((refusal.json()["retry_in"], refusal.headers["retry-after"]), (0.5, "1"))
+        self.assertEqual(list(self.stored()), ["rate-limits/api/v1"])
+        self.clock.advance(0.5)
+        self.assertEqual((await self.acquire(burst=3)).code, 200)
+
+    async def test_invalid_numbers_are_refused(self):
+        for fields in ({"rate": 0}, {"per": 0}, {"burst": 0}, {"cost": 2}, {"wait": 61}):
+            self.assertEqual((await self.acquire(**fields)).code, 400, fields)
+
+
+class PrefixTests(RouteTestCase):
+    async def setUp(self):
+        await super().setUp()
+        self.engine.submit([put(key, "") for key in ("a", "a/1", "a/2", "a/3", "a0")], list)
+
+    async def delete(self, query, **headers):
+        response = await self.request("DELETE", f"/kv{query}", **headers)
+        return response.json() if response.code == 200 else response.code
+
+    async def test_only_the_keys_with_the_prefix_are_deleted(self):
+        self.assertEqual(await self.delete("?prefix=a/"), {"deleted": 3, "more": False})
+        self.assertEqual(list(self.stored()), ["a", "a0"])
+
+    async def test_an_empty_prefix_or_a_condition_is_refused(self):
+        for query in (
+            "",
+            "?prefix=",
+            "?prefix=&limit=1",
+            "?prefix=a&prefix=b",
+            "?prefix=a&dry_run=1",
+        ):
+            self.assertEqual(await self.delete(query), 400, query)
+        self.assertEqual(await self.delete("?prefix=a", If_Match='"9"'), 400)
+        self.assertEqual(len(self.stored()), 5)
+
+    async def test_too_many_keys_are_deleted_only_in_explicit_steps(self):
+        self.patch(prefix_deletion, "DELETED_KEYS_MAX", 2)
+        self.assertEqual(await self.delete("?prefix=a/"), 413)
+        self.assertEqual(await self.delete("?prefix=a/&limit=2"), {"deleted": 2, "more": True})
+        self.assertEqual(await self.delete("?prefix=a/&limit=2"), {"deleted": 1, "more": False})
+
+    async def test_a_late_copy_spares_newer_keys(self):
+        once = self.once()
+        await self.delete("?prefix=a/", **once)
+        self.engine.submit([put("a/4", "")], list)
+        self.assertEqual(await self.delete("?prefix=a/", **once), {"deleted": 0, "more": False})
+        self.assertIn("a/4", self.stored())

@@ -1,0 +1,154 @@
+"""The WebSocket protocol Work, for sets of items."""
+
+import msgspec
+from twisted.logger import capturedLogs
+
+from tests.server.api.work_support import JOIN, WorkTestCase
+from uring.core.keyspace.commands import Compact
+from uring.core.recipes.assignments import AssignmentKeys
+from uring.core.recipes.items import add_item, remove_item
+from uring.core.recipes.partitions import partition_number
+from uring.request_handlers.recipe_transactions import as_command
+from uring.request_handlers.websocket.work.items import CHANGED_MAX
+
+KEYS = AssignmentKeys("bots")
+
+
+class ItemTests(WorkTestCase):
+    place = {"assignments": "bots"}
+    set_name = KEYS.partitions
+
+    def add(self, *names, data=None):
+        for name in names:
+            self.engine.submit([as_command(add_item(KEYS, name, data))], list)
+
+    def remove(self, name):
+        self.engine.submit([as_command(remove_item(KEYS, name))], list)
+
+    def items(self, worker, kind):
+        self.engine.clock.advance(0)
+        return [item for each in worker.notices(kind) for item in each["items"]]
+
+    def test_each_start_is_followed_by_the_items_of_its_partition(self):
+        self.add(*"abcdefgh", data={"plan": 1})
+        worker = self.join(1, count=3)
+        pages = worker.notices("Items")
+        self.assertEqual(
+            [(it["partition"], it["last"]) for it in pages], [(n, True) for n in range(4)]
+        )
+        found = {it["name"]: page["partition"] for page in pages for it in page["items"]}
+        self.assertEqual(found, {name: partition_number(name, 4) for name in "abcdefgh"})
+        item = pages[found["a"]]["items"][0]
+        token = worker.notices("Start")[0]["token"]
+        self.assertEqual(
+            (item["data"], item["token"], worker.save(item)), ({"plan": 1}, token, True)
+        )
+
+    def test_after_an_odd_resize_each_item_still_arrives_once(self):
+        self.add(*"abcdefgh")
+        self.ask("Put", key=f"partitions/{KEYS.partitions}/count", store="6")
+        self.assertEqual(
+            sorted(it["name"] for it in self.items(self.join(1), "Items")), [*"abcdefgh"]
+        )
+
+    def test_a_changed_item_gets_a_higher_token_and_fences_its_earlier_work(self):
+        worker = self.join(1)
+        self.add("a", data=1)
+        (first,) = self.items(worker, "ItemChanges")
+        self.add("a", data=2)
+        (second,) = self.items(worker, "ItemChanges")
+        self.assertGreater(second["token"], first["token"])
+        self.assertEqual(
+            (second["data"], worker.save(first), worker.save(second)), (2, False, True)
+        )
+        self.remove("a")
+        self.engine.clock.advance(0)
+        self.assertEqual([each["removed"] for each in worker.notices("ItemChanges")], [["a"]])
+
+    def test_an_item_is_not_sent_if_its_partition_has_another_owner_by_then(self):
+        worker = self.join(1, count=1)
+        (start,) = worker.notices("Start")
+        membership = worker.session.subscriptions.by_rid[JOIN]
+        self.patch(type(membership), "on_events", lambda *arguments: None)  # a lagging watch
+        self.ask("Delete", key=start["compare"][0]["key"])
+        self.add("a")
+        self.assertEqual(self.items(worker, "ItemChanges"), [])
+
+    def test_no_item_follows_a_stop(self):
+        worker = self.join(1, count=1)
+        self.add("a")
+        worker.ask("Leave", join=JOIN)
+        self.assertEqual(self.items(worker, "ItemChanges"), [])
+
+    def test_pages_and_changes_stay_below_the_backlog(self):
+        names = [f"{'\1' * 200}{number}" for number in range(300)]
+        self.add(*names, data="x" * 500)
+        worker = self.join(1, count=1, limits={"backlog_bytes": 100_000})
+        self.add(*names, data="y" * 500)
+        self.pass_time()
+        self.assertLess(max(len(msgspec.json.encode(each)) for each in worker.sent), 100_000)
+        pages = [each["Items"]["last"] for each in worker.sent if "Items" in each]
+        self.assertEqual(pages, [False] * (len(pages) - 1) + [True])
+        for kind in ("Items", "ItemChanges"):
+            self.assertCountEqual([it["name"] for it in self.items(worker, kind)], names)
+
+    def test_a_worker_that_does_not_read_costs_little_and_later_gets_the_current_items(self):
+        worker = self.join(1, count=1)
+        worker.take()
+        worker.room = 0
+        names = [str(number) for number in range(2 * CHANGED_MAX)]
+        for data in (1, 2):
+            self.add(*names, data=data)
+            self.pass_time()
+        (feed,) = worker.session.subscriptions.by_rid[JOIN]._items._feeds.values()
+        self.assertEqual((worker.take(), len(feed._changed)), ([], CHANGED_MAX))
+        worker.room = 1000
+        worker.session.resume()
+        found = {(it["name"], it["data"]) for it in self.items(worker, "ItemChanges")}
+        self.assertEqual(found, {(name, 2) for name in names})
+
+    def test_a_worker_whose_changes_were_compacted_is_told_to_resume(self):
+        worker = self.join(1, count=1)
+        worker.room = 0
+        self.add(*map(str, range(CHANGED_MAX + 5)))
+        self.engine.submit([Compact(self.engine.position().revision)], list)
+        worker.room = 1000
+        worker.session.resume()
+        self.pass_time()
+        self.assertEqual(len(worker.notices("Ended")), 1)
+        self.assertEqual(len(self.items(self.resume(worker), "Items")), CHANGED_MAX + 5)
+
+    def test_the_numbers_of_items_are_reported_as_loads(self):
+        self.add(*"abcdef")
+        worker = self.join(1, count=2)
+        self.add("g", "h")
+        self.add("a", data=1)
+        self.remove("b")
+        self.pass_time(2)
+        numbers = [partition_number(name, 2) for name in "acdefgh"]
+        loads = {str(each): numbers.count(each) for each in range(2)}
+        self.assertEqual(self.report(1)["loads"], loads)
+        self.assert_unchanged(lambda: (self.resume(worker), self.pass_time(2)))
+
+    def test_a_python_workers_errors_are_cleared(self):
+        self.add("a")
+        self.ask("Put", key=KEYS.error("a"), store='{"error":"OSError"}')
+        self.join(1)
+        self.assertEqual(self.ask("Get", key=KEYS.error("a"))[0], 404)
+
+    def test_an_invalid_item_is_logged_and_a_stray_key_is_ignored(self):
+        self.add("good")
+        self.ask("Put", key=KEYS.item("bad"), store="[")
+        self.ask("Put", key=KEYS.items + "stray", store='{"data":1}')
+        with capturedLogs() as events:
+            worker = self.join(1, count=1)
+        self.assertEqual([each["name"] for each in self.items(worker, "Items")], ["good"])
+        self.assertEqual([each["key"] for each in events if "key" in each], [KEYS.item("bad")])
+
+    def test_a_closed_connection_leaves_no_watch(self):
+        watches = self.engine.hub.count(b"k")
+        worker = self.join(1)
+        self.add("a")
+        worker.session.close()
+        self.pass_time()
+        self.assertEqual(self.engine.hub.count(b"k"), watches)
