@@ -1,0 +1,36 @@
+// Counts the seconds for which each partition has run, and continues where its last owner stopped.
+//
+//     URING_ENDPOINTS=127.0.0.1:8081,127.0.0.1:8082 node examples/javascript/count.js
+
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { runWorker } from "./worker.js";
+
+async function count(task) {
+  const key = `seconds/${task.partition}`;
+  let seconds = Number(await task.get(key));
+  console.log(`partition ${task.partition} starts at ${seconds}, with the token ${task.token}`);
+  while (task.isHeld) {
+    await sleep(1000, null, { signal: task.signal }).then(
+      () => seconds++,
+      () => {},
+    );
+    if (seconds % 10 === 0 || !task.isHeld) await task.put(key, String(seconds));
+  }
+  console.log(`partition ${task.partition} stops at ${seconds}`);
+}
+
+const stopping = new AbortController();
+for (const name of ["SIGINT", "SIGTERM"]) process.once(name, () => stopping.abort());
+
+const addresses = (process.env.URING_ENDPOINTS ?? "127.0.0.1:8081").split(",");
+await runWorker(
+  {
+    endpoints: addresses.map((each) => new URL("/uring", /:\/\//.test(each) ? each : `ws://${each}`)),
+    accessToken: process.env.URING_TOKEN,
+    signal: stopping.signal,
+    partitions: "counters",
+    count: 4,
+  },
+  count,
+);
