@@ -8,6 +8,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
@@ -31,6 +32,7 @@ from tests.long.sim.operators import Operators
 from tests.long.sim.partitions import PartitionWork, PartitionWorker
 from tests.long.sim.process import Host, Life, address
 from tests.long.sim.properties import Properties, Violation
+from tests.long.sim.remote_workers import remote_workers
 from tests.long.sim.replicas import Replicas
 from tests.long.sim.ring import Balancer
 from tests.long.sim.script_runner import ScriptRunner
@@ -54,6 +56,7 @@ from uring.raft_node.raft.types import (
 )
 from uring.raft_node.store.pending import PENDING_BYTES
 from uring.raft_node.store.state_cache import CACHE_BYTES
+from uring.request_handlers.websocket.work import reports
 
 SPARES = 2
 EPOCH = 1_800_000_000.0
@@ -171,6 +174,7 @@ class World:
         self.partition_workers = [PartitionWorker(self, i) for i in range(count)]
         self.has_keepers = bool(count)
         self.partition_work = PartitionWork(self)
+        self.remote_workers = remote_workers(self) if count else []
         is_wanted = bool(count) and MIGRATION not in options.without
         self.migrations = Migrations(self) if is_wanted else None
         self.remotes: list[Any] = []
@@ -229,7 +233,7 @@ class World:
 
     def programs(self) -> list[Any]:
         """Return the users that run in processes of their own."""
-        return [*self.contenders, *self.callers, *self.partition_workers]
+        return [*self.contenders, *self.callers, *self.partition_workers, *self.remote_workers]
 
     def applied(self, changes: Sequence[Change]) -> None:
         """Check the changes of a revision, which the first node has just applied."""
@@ -360,6 +364,7 @@ class World:
             # Clients choose the IDs of leases and their idempotency keys, and nodes the tokens.
             patch("os.urandom", secrets.randbytes),
             patch("random._urandom", secrets.randbytes),
+            patch.object(reports, "time", SimpleNamespace(time=lambda: self.now)),
         ):
             yield
 
