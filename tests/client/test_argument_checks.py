@@ -4,10 +4,10 @@ from functools import partial
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client import argument_checks
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.sync import Client
 from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.core.recipes import argument_checks
 from uring.core.recipes.schedules.history import history_key
 from uring.core.recipes.schedules.keys import STATE
 

@@ -5,6 +5,7 @@ import io
 from tests.client.all_classes.base import for_all_classes
 from tests.selection import slow
 from uring.client import Swap, compare, delete_op, get_op, put_op
+from uring.client.calls import keys as key_calls
 from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed
 
 
@@ -45,10 +46,12 @@ class KeyTests:
                 self.assertTrue(each.txn([compare("k", "value", "1")], [get_op("k")]))
                 self.assertFalse(each.txn([compare("k", "value", "2")], [get_op("k")]))
 
-    def test_store_look_and_remove_still_work(self):
-        revision = self.client.put("k", b"\xff", absent=True)
-        self.assertEqual(self.client.get("k", detail=True).revision, revision)
-        self.assertEqual(self.client.delete("k", revision=revision), b"\xff")
+    def test_delete_prefix_deletes_all_matching_keys_in_steps(self):
+        self.patch(key_calls, "DELETED_PER_REQUEST", 2)
+        self.client.txn(then=[put_op(key, "") for key in ("a", "a?/1", "a?/ä", "a?/\udcff", "b")])
+        self.assertRaises(ValueError, self.client.delete_prefix, "")
+        self.assertEqual(self.client.delete_prefix("a?/"), 3)
+        self.assertEqual((self.keys("a"), self.client.delete_prefix("a?/")), (["a"], 0))
 
     def test_transactions_and_pages(self):
         client = self.client

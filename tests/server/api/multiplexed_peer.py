@@ -12,7 +12,7 @@ from uring.request_handlers.websocket.session import Session
 class Peer:
     """A session with the subprotocol, whose socket is full after ``room`` more messages."""
 
-    def __init__(self, engine, **limits):
+    def __init__(self, engine, clock=None, **limits):
         self.sent = []
         self.room = 1 << 30
         self.session = Session(
@@ -23,7 +23,7 @@ class Peer:
             lambda is_busy: None,
             full=lambda: self.room <= 0,
             is_multiplexed=True,
-            clock=engine.clock,
+            clock=clock,
         )
 
     def _send(self, message):

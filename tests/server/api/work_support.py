@@ -16,7 +16,7 @@ JOIN = 100
 
 class Worker(Peer):
     def __init__(self, engine, lease, place, **limits):
-        super().__init__(engine, **limits)
+        super().__init__(engine, engine.clock, **limits)
         self.lease, self.place = lease, place
         self.send("Select", protocol="Work")
         self.take()
