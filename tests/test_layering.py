@@ -21,7 +21,7 @@ PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
 LAYERS = {
     "database": "integrations",
     "integrations": "testing client core.recipes utils errors",
-    "testing": "server client core.engine utils errors",
+    "testing": "server client core.engine core.recipes utils errors",
     "__main__": "cli",
     "cli": "server client etcd_engine raft_node core utils errors",
     "server": "server.api request_handlers etcd_engine raft_node core utils errors",
@@ -402,6 +402,7 @@ class LayeringTests(SynchronousTestCase):
             "uring.cli.json_input",
             "uring.client.transport.json_text",
             "uring.client.witness.program",
+            "uring.core.recipes.argument_checks",
             "uring.server.log_format",
             "uring.utils.inputs.files",
             "uring.utils.inputs.repeated_names",

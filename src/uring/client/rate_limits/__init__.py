@@ -1,1 +1,4 @@
-"""The client's side of :mod:`uring.core.rate_limits`."""
+"""The client's side of :mod:`uring.core.rate_limits`.
+
+Start with ``rate_limit.py``.
+"""
