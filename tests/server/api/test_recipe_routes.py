@@ -10,10 +10,12 @@ from tests.support.http import SiteTestCase
 from uring.core.engine.requests import read
 from uring.core.keyspace.ranges import prefix_range
 from uring.core.recipes.assignments import AssignmentKeys
+from uring.core.recipes.rate_limits import State
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys
 from uring.request_handlers import prefix_deletion
 from uring.request_handlers.timers import setting
 from uring.request_handlers.timers.store import EngineStore
+from uring.server.api.rest import rate_limits
 
 MAIL = TimerKeys("mail")
 
@@ -134,6 +136,14 @@ class TimerTests(RouteTestCase):
 
 
 class RateLimitTests(RouteTestCase):
+    async def setUp(self):
+        await super().setUp()
+        self.patch(rate_limits, "time", SimpleNamespace(time=lambda: 1e9 + self.clock.seconds()))
+
+    async def test_a_python_callers_pause_holds_by_the_wall_clock(self):
+        self.engine.submit([put("rate-limits/api/v1", State(paused_until=1e9 + 7).encode())], list)
+        self.assertEqual((await self.acquire()).json()["retry_in"], 7)
+
     async def acquire(self, **fields):
         return await self.request("POST", "/rate-limits/api%2Fv1/acquire", {"rate": 2, **fields})
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from functools import cached_property
 from math import ceil
 
@@ -22,7 +23,9 @@ class RateLimitRoutes(Routes):
 
     @cached_property
     def _rate_limits(self) -> RateLimits:
-        return RateLimits(self.engine, TwistedRuntime(self.reactor))
+        runtime = TwistedRuntime(self.reactor)
+        runtime.wall_time = time.time  # a node's reactor has a monotonic clock
+        return RateLimits(self.engine, runtime)
 
     @app.route("/rate-limits/<name>/acquire", methods=["POST"])
     async def acquire(self, request: Request, name: str) -> bytes:
