@@ -65,7 +65,9 @@ class Connection:
         self.life.later(self._delay("node"), "", partial(self._session.received, text))
         if self.process.random.random() < DUPLICATED and "Select" not in message:
             self.process.world.faults.counts["work: duplicates"] += 1
-            late = self.process.random.uniform(0.0, 3.0)
+            late = (
+                self._arrivals["node"] - self.process.world.now + self.process.random.uniform(0, 3)
+            )
             self.life.later(
                 late, "", partial(self._session.received, text.replace(b'"rid": ', b'"rid": -'))
             )
@@ -268,7 +270,7 @@ class RemoteWorker(Actor):
     """A machine that runs one worker after the other."""
 
     def __init__(self, world, number, items):
-        self.world, self.number, self.items = world, number, items
+        self.world, self.id, self.items = world, number, items
         self.random = world.random(f"remote worker {number}")
 
     def lost(self, life):
@@ -288,7 +290,7 @@ class RemoteWorker(Actor):
                 if self.items
                 else {"partitions": NAME, "count": COUNT}
             )
-            name = chance.choice(("", f"remote {self.number}"))
+            name = chance.choice(("", f"remote {self.id}"))
             options = {**place, "ttl": chance.uniform(1.5, 3.0), "worker": name}
             membership = Membership(process, self.items or self.world.partition_work, options)
             running = spawn(self.world, membership.run())
