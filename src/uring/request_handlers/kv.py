@@ -211,7 +211,7 @@ class List(Read, frozen=True):
     """Read a page of keys.  ``cursor`` comes from the previous page."""
 
     prefix: Prefix = ""
-    delimiter: Annotated[str, Meta(pattern=r"^[\x00-\x7f]?\Z")] = ""
+    delimiter: Annotated[str, Meta(pattern=r"^[\x00-\x7f]?(?![\s\S])")] = ""
     cursor: str = ""
     limit: Count = 100
     revision: Revision = 0

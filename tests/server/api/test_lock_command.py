@@ -35,6 +35,11 @@ class LockTests(PeerTestCase):
         self.assertEqual((self.engine.hub.count(b"k"), peer.session.in_flight), (0, 0))
         self.assertEqual(self.engine.followed_queues, {})
 
+    def test_an_existing_lease_must_not_be_shorter_than_the_holder_believes(self):
+        self.ask("Grant", id=1, ttl=3)
+        self.assertEqual(self.ask("Lock", name="jobs", lease=1, ttl=60), (409, "conflict"))
+        self.assertEqual(self.lock(2)[1]["ahead"], 0)
+
     def test_clients_share_the_queue(self):
         """Later clients need no read, also after a pause in which the lock was held or free."""
         self.lock(1)

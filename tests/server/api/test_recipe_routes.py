@@ -184,6 +184,7 @@ class PrefixTests(RouteTestCase):
         ):
             self.assertEqual(await self.delete(query), 400, query)
         self.assertEqual(await self.delete("?prefix=a", If_Match='"9"'), 400)
+        self.assertEqual(await self.delete("?prefix=a", body={"dry_run": True}), 400)
         self.assertEqual(len(self.stored()), 5)
 
     async def test_too_many_keys_are_deleted_only_in_explicit_steps(self):

@@ -33,6 +33,20 @@ class JoinTests(WorkTestCase):
         worker = self.connect(1)
         self.assertEqual(self.assert_unchanged(lambda: worker.join(ttl=5)), 400)
         self.assertIn("add a count", worker.error["detail"])
+        self.assertEqual(self.ask("Lease", lease=1)[0], 404)
+
+    def test_a_new_lease_needs_a_ttl(self):
+        worker = self.connect(1)
+        self.assertEqual(worker.join(count=4), 404)
+        self.assertIn("add a ttl", worker.error["detail"])
+
+    def test_an_existing_lease_must_not_be_shorter_than_the_worker_believes(self):
+        self.ask("Grant", id=1, ttl=3)
+        self.assertEqual(self.connect(1).join(ttl=60, count=4), 409)
+        self.assertEqual(self.stored().workers, {})
+        self.assertEqual(self.connect(1).join(ttl=3), 200)
+        self.assertEqual(self.connect(1).join(ttl=60), 409)
+        self.assertEqual(list(self.stored().workers), [1])
 
     def test_a_repeated_join_gets_the_same_worker(self):
         first = self.join(1, worker="web")

@@ -24,6 +24,7 @@ _REPLY = {
         "error": {"type": "object", "description": "A problem object, as in REST"},
     },
 }
+_INTEGERS = ("rid", "revision", "oldest", "code")
 _NOTICES = {
     "Selected": ("rid", "protocol"),
     "Subscribed": ("rid", "channel", "revision"),
@@ -48,7 +49,7 @@ def asyncapi() -> bytes:
         commands |= {f"{protocol}.{name}": shapes[name] for name in shapes if name not in CONTROL}
     received = {title: _command(title, shape, schemas) for title, shape in commands.items()}
     received["Batch"] = {"payload": {"type": "array", "items": _OBJECT, "minItems": 1}}
-    sent = {name: _message(name, {**_OBJECT, "required": each}) for name, each in _NOTICES.items()}
+    sent = {name: _message(name, _notice(fields)) for name, fields in _NOTICES.items()}
     sent |= {each.__name__: _command(f"Work.{each.__name__}", each, schemas) for each in NOTICES}
     sent |= {
         "Reply": {"payload": _REPLY},
@@ -89,6 +90,11 @@ def _command(title: str, shape: type[Any], schemas: dict[str, Any]) -> dict[str,
     texts = (each.__doc__ for each in shape.__mro__[:2] if each.__name__ == shape.__name__)
     summary = inspect.cleandoc(next(filter(None, texts), name))
     return {**_message(name, arguments), "summary": summary}
+
+
+def _notice(fields: tuple[str, ...]) -> dict[str, Any]:
+    integers = {each: {"type": "integer"} for each in fields if each in _INTEGERS}
+    return {**_OBJECT, "required": fields, "properties": integers}
 
 
 def _message(name: str, fields: dict[str, Any]) -> dict[str, Any]:

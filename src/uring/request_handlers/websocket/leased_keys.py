@@ -8,9 +8,19 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred
 
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import read
-from uring.core.keyspace.commands import Command, GetLease, GrantUnused, Refused, Txn, TxnResult
-from uring.errors import UringError
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import (
+    Command,
+    Compare,
+    DeleteRange,
+    GetLease,
+    GrantUnused,
+    Lease,
+    Refused,
+    Txn,
+    TxnResult,
+)
+from uring.errors import Conflict, UringError
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.websocket.command_order import CommandOrder
 
@@ -27,7 +37,7 @@ class LeaseArguments(Protocol):
 async def commit_with_lease(
     engine: Engine, order: CommandOrder, given: LeaseArguments, txn: Txn
 ) -> TxnResult | None:
-    """Commit ``txn``, which attaches keys to the lease.  Return None if the lease has ended.
+    """Commit ``txn``, which creates the first key that it compares.  Return None without a lease.
 
     With a ``ttl``, the same log entry first grants the lease, unless an earlier attempt did.
     """
@@ -38,6 +48,8 @@ async def commit_with_lease(
     order.submit(engine, commands, answers.callback)
     *granted, result = await answers
     if isinstance(result, TxnResult):
+        if granted and not isinstance(granted[0], Lease):
+            await _require_ttl(engine, given, txn.compares[0].key, result)
         return result
     if isinstance(result, Refused) and result.code == "conflict":
         ((lease, _),) = await read(engine, GetLease(given.lease))
@@ -46,3 +58,16 @@ async def commit_with_lease(
                 return None
             result = granted[0]
     raise replies.to_error(result)
+
+
+async def _require_ttl(engine: Engine, given: LeaseArguments, key: bytes, done: TxnResult) -> None:
+    """Refuse an existing lease that would expire while the client still trusts it."""
+    ((lease, _),) = await read(engine, GetLease(given.lease))
+    if lease.alive and lease.ttl_ms < round((given.ttl or 0) * 1000):
+        if done.succeeded:
+            is_ours = Compare(key, "create", "=", done.revision)
+            await write(engine, Txn((is_ours,), (DeleteRange(key),)))
+        raise Conflict(
+            f"this lease already exists with the ttl {lease.ttl_ms / 1000:g}; choose a new random "
+            "lease ID, or omit ttl and renew it in time"
+        )

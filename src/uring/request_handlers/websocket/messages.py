@@ -205,9 +205,10 @@ def decode_message(data: bytes | Raw, commands: Commands) -> Any:
     name, arguments = _split(data)
     if name not in commands:
         if commands is CONTROL:
+            protocol = next((each for each, known in PROTOCOLS.items() if name in known), "KV")
             raise BadRequest(
                 f"unknown command {name[:64]!r}: select a protocol first, such as "
-                '{"Select": {"rid": 1, "protocol": "KV"}}'
+                f'{{"Select": {{"rid": 1, "protocol": "{protocol}"}}}}'
             )
         raise BadRequest(f"unknown command {name[:64]!r}; use one of {', '.join(commands)}")
     found = decode(arguments, commands[name])

@@ -155,7 +155,9 @@ class Subscriptions:
     def check_room(self, rid: int) -> None:
         """Raise BadRequest if ``rid`` is in use, or there are too many watches and locks."""
         if rid in self.by_rid:
-            raise BadRequest(f"a watch or a lock of this connection has the rid {rid}; use another")
+            raise BadRequest(
+                f"a watch, lock or Join of this connection has the rid {rid}; use another"
+            )
         if len(self.by_rid) >= self.limits.streams:
             raise BadRequest(
                 f"a connection can have at most {self.limits.streams} watches and locks; open "

@@ -52,8 +52,8 @@ class WorkCommands:
         membership = self._streams.by_rid.get(command.join)
         if not isinstance(membership, Membership):
             raise NotFound(
-                f"this connection has no Join with the rid {command.join}; send one with your "
-                "token, and it repeats each Stop that you have not confirmed"
+                f"this connection has no Join with the rid {command.join}; unless the worker is "
+                "lost, resume with its token, which repeats each Stop that you have not confirmed"
             )
         if isinstance(command, Leave):
             return await self._order.run(partial(membership.leave, command.grace), None, False)

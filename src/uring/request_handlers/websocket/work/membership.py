@@ -25,7 +25,7 @@ from uring.core.recipes.assignments import AssignmentKeys
 from uring.core.recipes.partition_workers import Report, release_op
 from uring.core.recipes.transactions import Transaction, compare
 from uring.core.watch import Notification, Sink, Subscription, Watch
-from uring.errors import Conflict, Unavailable, UringError
+from uring.errors import Conflict, NotFound, Unavailable, UringError
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.encoding import replies
 from uring.request_handlers.encoding.values import dumps
@@ -34,7 +34,7 @@ from uring.request_handlers.websocket.command_order import CommandOrder
 from uring.request_handlers.websocket.work.items import PAGE_BYTES_MAX, ItemSender
 from uring.request_handlers.websocket.work.messages import Drained, Join, Notice, Start, Stop
 from uring.request_handlers.websocket.work.reports import Reporter
-from uring.request_handlers.websocket.work.worker_keys import WorkerKeys, leave, lost, register
+from uring.request_handlers.websocket.work.worker_keys import WorkerKeys, leave, register
 
 PAGES_PER_BACKLOG = 32
 """Escapes and comparisons can make a page's message many times larger than its keys."""
@@ -120,7 +120,10 @@ class Membership(Sink):
         found = load(keys.name, (item for each in results for item in each.items))
         own = found.worker_keys.get(keys.lease)
         if own is None or own.create_revision != self._token:
-            raise lost()
+            raise NotFound(
+                f"{keys.name!r} has no worker with this lease and the token of its Join's reply; "
+                "if those are right, stop all work, and join with a new lease ID"
+            )
         if self._is_closed:
             return
         revision = results[0].revision

@@ -8,7 +8,7 @@ from msgspec import Meta, Struct
 
 from uring.core.recipes.partition_workers import GRACE_SECONDS
 from uring.core.recipes.partitions import COUNT_MAX
-from uring.request_handlers.arguments import Arguments, Id, LeaseId, Prefix, Stamp, Ttl
+from uring.request_handlers.arguments import Arguments, Id, LeaseId, Prefix, Revision, Stamp, Ttl
 
 Comparisons: TypeAlias = Annotated[
     list[dict[str, Any]], Meta(description="The field compare of a Txn that saves a checkpoint")
@@ -20,13 +20,14 @@ class Join(Arguments, frozen=True):
     """Join ``partitions`` or ``assignments`` as a worker, or resume with the reply's ``token``.
 
     With ``ttl``, also grant the lease.  The node then sends Start and Stop, until Lost or Ended.
+    The reply's data has token, revision, count, drained, and in partitions each fencing token.
     """
 
     rid: int
     lease: Id
     partitions: str | None = None
     assignments: str | None = None
-    token: Id = 0
+    token: Revision = 0
     ttl: Ttl | None = None
     count: Annotated[int, Meta(ge=1, le=COUNT_MAX)] | None = None
     worker: str = ""
@@ -41,7 +42,10 @@ class Join(Arguments, frozen=True):
 
 
 class Stopped(Arguments, frozen=True):
-    """Confirm a Stop, once the partition's work has ended and its last checkpoint is saved."""
+    """Confirm a Stop, once the partition's work has ended and its last checkpoint is saved.
+
+    The reply's data has released, which is false if the partition is reserved for a restart.
+    """
 
     rid: int
     join: JoinRid

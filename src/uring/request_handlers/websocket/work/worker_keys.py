@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import update, write
+from uring.core.engine.requests import read, update, write
 from uring.core.keyspace.commands import Compare, Grant, Range, RangeResult, Txn
 from uring.core.keyspace.ranges import prefix_range
 from uring.core.partitions.model import WorkerRecord, stored
@@ -85,29 +85,37 @@ async def register(engine: Engine, order: CommandOrder, keys: WorkerKeys, given:
     options = Registration(given.worker, given.weight, given.zone, given.value, balance=balance)
     process = {"host": given.host, "pid": given.pid}
     text = options.encode("drained" if given.drained else "active", given.replaces, process)
-    conditions = [compare(keys.worker, "created", 0)]
     if count is None:
-        conditions.append(compare(keys.of_set.count, "created", 0, ">"))
+        await _require_set(engine, keys)
     puts = [
         put_op(keys.worker, text, keys.lease),
         put_op(keys.report, Report().encode(), keys.lease),
     ]
-    txn = as_command(Transaction(conditions, puts, [get_op(keys.worker)]))
+    txn = as_command(Transaction([compare(keys.worker, "created", 0)], puts, [get_op(keys.worker)]))
     if count is not None:
         create = as_command(partition_workers.create_set(keys.of_set, count))
         txn = replace(txn, then=(*txn.then, create))
     result = await commit_with_lease(engine, order, given, txn)
+    if result is None and given.ttl is None:
+        raise NotFound("this lease does not exist; add a ttl to create it")
     if result is None:
         raise lost()
     if result.succeeded:
         return result.revision
-    earlier = kv.found(result.results[0])
-    if earlier is None:
-        raise BadRequest(f"there are no partitions {keys.name!r}; add a count to create them")
+    earlier: Any = kv.found(result.results[0])
     about = decode(WorkerRecord, earlier.value) or WorkerRecord()
     if (about.name, about.host, about.pid) != (given.worker, given.host, given.pid):
         raise Conflict("another worker has joined with this lease; choose a new random lease ID")
     return earlier.create_revision
+
+
+async def _require_set(engine: Engine, keys: WorkerKeys) -> None:
+    # A stale read usually answers at once, so the Join keeps its place among the commands.
+    for is_stale in (True, False):
+        (found,) = await read(engine, Range(stored(keys.of_set.count)), stale=is_stale)
+        if found.items:
+            return
+    raise BadRequest(f"there are no partitions {keys.name!r}; add a count to create them")
 
 
 async def leave(engine: Engine, keys: WorkerKeys, about: WorkerRecord, grace: float) -> None:

@@ -47,10 +47,12 @@ class RouteTable:
     def route(self, path: str, query: Collection[str] = (), **options: Any) -> Callable[[F], F]:
         """Add a route.  Unless it only reads, it refuses parameters that ``query`` lacks."""
 
+        advice = "remove it" if query else "other options go in the JSON body"
+
         def add(handler: F) -> F:
             @wraps(handler)
             def checked(routes: object, request: Request, **arguments: Any) -> Any:
-                refuse_unknown_parameters(request.uri, query, "other options go in the JSON body")
+                refuse_unknown_parameters(request.uri, query, advice)
                 return handler(routes, request, **arguments)
 
             self._routes.append(

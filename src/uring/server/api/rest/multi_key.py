@@ -35,7 +35,9 @@ class MultiKeyRoutes(Routes):
         return sized(request, replies.JSON, await running)
 
     @app.route("/kv", methods=["DELETE"], query=("prefix", "limit"))
-    async def delete_prefix(self, request: Request) -> bytes:
+    async def delete_prefix(self, request: Any) -> bytes:
+        if request.content.read().strip():
+            raise BadRequest("this route takes no body; give prefix and limit in the query")
         if parse_conditions(request.requestHeaders).comparison:
             raise BadRequest("only a single key has a revision; omit If-Match and If-None-Match")
         return await self.run(request, parse_query(request.uri, DeletePrefix))
