@@ -59,4 +59,5 @@ RUNS = {
         "upgrade.named_ring", "Upgrade a named ring's workers under load; needs git's history"
     ),
     "watching": Run("watching", "Disconnect a subscriber while keys change and nodes are killed"),
+    "work": Run("work", "Disturb workers in JavaScript and Python that share work; needs Node.js"),
 }

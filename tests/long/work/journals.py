@@ -1,0 +1,36 @@
+"""What the workers of one set have noted about their work and their checkpoints."""
+
+from collections import Counter, defaultdict
+
+from tests.long.assignments.items import ItemJournals
+
+
+class SetJournals(ItemJournals):
+    def __init__(self, directory, name):
+        self.name, self._folder = name, directory / name
+        self._folder.mkdir()
+        super().__init__(self._folder)
+
+    def _notes(self):
+        for path in self._folder.glob("*.checkpoints"):
+            for line in path.read_text().splitlines():
+                number, token, event, value = line.split()
+                yield path.stem, int(number), int(token), event, int(value)
+
+    def outcomes(self):
+        """Count the last checkpoints by the worker's language and their outcome."""
+        notes = self._notes()
+        return Counter(f"{worker[:2]} {event}" for worker, _, _, event, _ in notes)
+
+    def lost_checkpoints(self, changing=()):
+        """A checkpoint is its holder's token.  ``changing`` items may have theirs refused."""
+        saved, notes = defaultdict(list), list(self._notes())
+        for worker, number, token, event, _ in notes:
+            if event == "saved":
+                saved[number].append(token)
+            elif event == "refused" and number not in changing:
+                yield f"{number}: the last checkpoint of {worker} (token {token}) was refused"
+        for worker, number, token, event, value in notes:
+            last = max((each for each in saved[number] if each < token), default=0)
+            if event == "read" and value < last:
+                yield f"{number}: {worker} (token {token}) read {value} after {last} was saved"
