@@ -3,7 +3,6 @@
 import json
 import time
 from collections import defaultdict
-from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from itertools import batched
@@ -15,6 +14,7 @@ from tests.long.work.rest import Rest
 from tests.support.waiting import until
 from uring.client import Client, RateLimited, put_op
 from uring.core.recipes.timers import TimerKeys
+from uring.errors import Unavailable
 
 LIMIT = {"rate": 20, "burst": 5}
 LIMIT_SECONDS = 15
@@ -45,13 +45,19 @@ async def _share_limit(workers, client, figures, wrong):
 
     async def over_rest(rest, wait):
         status, found = await rest.send("POST", "/rate-limits/api/acquire", wait=wait, **LIMIT)
-        assert status in (200, 429), found
+        if status not in (200, 429):
+            wrong.append(f"a REST caller with wait={wait}: {status} {found}")
         return status == 200
 
     async def in_python(limit):
-        with suppress(RateLimited):
+        try:
             await limit.acquire(wait=5)
-            return True
+        except RateLimited:
+            return False
+        except Unavailable as error:
+            wrong.append(f"a Python caller: {error}")
+            return False
+        return True
 
     async def use(address):
         rest = Rest(workers.reactor, [address])

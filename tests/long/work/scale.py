@@ -106,4 +106,4 @@ async def unread(workers, asked):
         doctor = subprocess.run(command, capture_output=True, text=True, env=variables).stdout
     wrong = figures[:1] if beside > alone + EXTRA_MB_MAX else []
     wrong += [] if "does not read its WebSocket" in doctor else ["the doctor does not report it"]
-    return [*figures, doctor], wrong
+    return figures, wrong
