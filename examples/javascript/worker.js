@@ -9,7 +9,6 @@ import { Connection, Refusal } from "./connection.js";
 import { ItemTasks, Task } from "./task.js";
 
 const RETRY_MS = 100;
-const REPLY_MS_MAX = 3000;
 const TRUSTED_SHARE = 0.9; // of the TTL, because the nodes' clocks may run faster
 
 /**
@@ -59,7 +58,7 @@ class Membership {
     this.#trustLeaseFrom(performance.now());
     try {
       while (this.isValid && !(leaving.aborted && !this.#token)) {
-        const connection = new Connection(Math.min(REPLY_MS_MAX, this.#options.ttl * 250));
+        const connection = new Connection((this.#options.ttl * 1000) / 4);
         try {
           await connection.open(endpoints[0], accessToken);
           await this.#serve(connection, leaving, grace);

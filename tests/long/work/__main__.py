@@ -28,7 +28,7 @@ SCENARIOS = {
 if __name__ == "__main__":
     parser = Parser(__doc__, SCENARIOS)
     parser.add_argument("--faults", type=int, default=200, help="a tenth of it in etcd and older")
-    parser.add_argument("--ttl", type=float, default=faults.TTL, help="raise it on a busy machine")
+    parser.add_argument("--ttl", type=float, help="under faults and in scale; for a busy machine")
     parser.add_argument("--moves", type=int, default=5, help="of each kind, in the scenario moves")
     parser.add_argument("--seed", type=int, default=random.randrange(2**31))
     run_scenarios(parser, SCENARIOS)

@@ -41,7 +41,7 @@ LEADER_SECONDS = 4.0
 class Run:
     def __init__(self, workers, asked, addresses, new_addresses):
         self._workers, self._addresses = workers, addresses
-        self._seed, self._ttl = asked.seed, asked.ttl
+        self._seed, self._ttl = asked.seed, asked.ttl or TTL
         self._random, self._numbers = Random(asked.seed), count(1)
         self.rest = Rest(workers.reactor, new_addresses)
         self._journals = [SetJournals(workers.directory, name) for name in SETS]

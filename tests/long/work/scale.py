@@ -19,7 +19,7 @@ from uring.core.recipes.assignments import AssignmentKeys
 from uring.core.recipes.items import encode_item
 
 WORKERS, PARTITIONS = 200, 16_384
-OPTIONS = Options([], "", PARTITIONS, 10.0, argument="jobs", program=f"{__package__}.worker")
+OPTIONS = Options([], "", PARTITIONS, 30.0, argument="jobs", program=f"{__package__}.worker")
 IDLE_SECONDS = 10
 UNREAD_OPTIONS = evolve(OPTIONS, count=256, ttl=600.0, argument="assignments:bots")
 """The lease outlasts the run, although the paused worker does not renew it."""
@@ -37,6 +37,7 @@ def _cpu(process):
 
 
 async def many_workers(workers, asked):
+    workers.options = evolve(workers.options, ttl=asked.ttl or OPTIONS.ttl)
     workers.cluster = Cluster.on_free_ports(1, workers.directory, reactor=workers.reactor)
     journals = workers.journals = SetJournals(workers.directory, "jobs")
     await workers.begin([])
