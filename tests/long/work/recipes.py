@@ -125,7 +125,7 @@ async def _set_timers(workers, client, figures, wrong):
     ran = {}
 
     async def note(run):
-        ran[run.name] = run.data
+        ran[run.timer] = run.data
 
     timers.start(note)
     await until(lambda: len(ran) == 2 * len(cases), "a run of each timer")
