@@ -20,7 +20,7 @@ from uring.core.recipes.items import encode_item
 
 WORKERS, PARTITIONS = 200, 16_384
 OPTIONS = Options([], "", PARTITIONS, 30.0, argument="jobs", program=f"{__package__}.worker")
-IDLE_SECONDS = 10
+IDLE_SECONDS, PATIENCE_SECONDS = 10, 300
 UNREAD_OPTIONS = evolve(OPTIONS, count=256, ttl=600.0, argument="assignments:bots")
 """The lease outlasts the run, although the paused worker does not renew it."""
 ITEMS, ITEM_BYTES = 50_000, 1000
@@ -47,7 +47,7 @@ async def many_workers(workers, asked):
     async def measure(what, change):
         began, cpu = now(), _cpu(node)
         await change
-        await until(workers.is_settled, "an even distribution", interval=0.5)
+        await until(workers.is_settled, "an even distribution", PATIENCE_SECONDS, interval=0.5)
         starts = [it.begin for each in journals.tenures.values() for it in each.values()]
         starts = [each - began for each in starts if each > began]
         figures.append(
