@@ -53,6 +53,7 @@ jobs:
           - upgrade
           - upgrade-ring
           - watching
+          - work
         include:
           # Each night has new seeds.
           - run: sim
@@ -104,7 +105,7 @@ jobs:
         with:
           python-version-file: .python-version
       - uses: actions/setup-node@v5
-        if: matrix.environment == 'existing-apps' # for MCP's TypeScript clients
+        if: matrix.environment == 'existing-apps' || matrix.run == 'work'
         with:
           node-version: 26
       - name: Install tox and the programs that the runs start
