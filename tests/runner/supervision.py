@@ -61,7 +61,6 @@ def _supervise(test, result, meter, measurements):
         baseline.check()
     except leftovers.LeftBehind:
         result.addError(test, Failure())
-    leftovers.pause_idle_servers()
     measurement = {
         "name": test.id(),
         "seconds": round(time.monotonic() - began, 3),

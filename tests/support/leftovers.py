@@ -31,7 +31,6 @@ _WITNESS = "/witness/program.py\0"
 """Ends a witness's command line.  It outlives its worker by design, for a limited time."""
 _MARKER = "TEST_PROCESS"
 _shared_pids = set()
-_awake_pids = set()
 process_used = threading.Event()
 """Set when a test starts a process, or uses a shared one."""
 
@@ -53,8 +52,7 @@ def share(*pids):
 def shared_fixture(create):
     """Decorate a function that starts servers for all tests of a process.
 
-    It is called only once, with an ExitStack that is closed when the process exits.  Each test must
-    call the decorated function itself, because the servers are paused between tests.
+    It is called only once, with an ExitStack that is closed when the process exits.
     """
 
     @cache
@@ -62,33 +60,15 @@ def shared_fixture(create):
         stack = ExitStack()
         atexit.register(stack.close)
         baseline = Baseline()
-        fixture, pids = create(stack), baseline.new_processes()
-        stack.callback(_signal_children, pids, signal.SIGCONT)
-        return fixture, pids
+        return create(stack), baseline.new_processes()
 
     @wraps(create)
     def get():
         fixture, pids = start()
         share(*pids)
-        _signal_children(pids, signal.SIGCONT)
-        _awake_pids.update(pids)
         return fixture
 
     return get
-
-
-def pause_idle_servers():
-    """Call this after a test.  Even without requests, etcd uses a percent of a processor."""
-    _signal_children(_awake_pids, signal.SIGSTOP)
-    _awake_pids.clear()
-
-
-def _signal_children(pids, number):
-    """Other processes, such as those of PostgreSQL, may have exited and passed their IDs on."""
-    for pid in pids:
-        with suppress(OSError):
-            if _state_and_parent(pid)[1] == os.getpid():
-                os.kill(pid, number)
 
 
 class Baseline:
@@ -137,11 +117,6 @@ def _read(pid, name):
     return Path(f"/proc/{pid}/{name}").read_text(errors="replace")
 
 
-def _state_and_parent(pid):
-    state, parent, *_ = _read(pid, "stat").rpartition(")")[2].split()
-    return state, int(parent)
-
-
 def _is_ours(pid):
     """Return whether the process is alive, comes from this one, and is not shared."""
     with suppress(OSError):
@@ -149,9 +124,9 @@ def _is_ours(pid):
             return False
         ancestor = pid
         while ancestor not in (0, os.getpid()):
-            state, parent = _state_and_parent(ancestor)
+            state, parent, *_ = _read(ancestor, "stat").rpartition(")")[2].split()
             if state == "Z" or ancestor in _shared_pids:
                 return False
-            ancestor = parent
+            ancestor = int(parent)
         return bool(ancestor) or f"{_MARKER}={os.getpid()}" in _read(pid, "environ").split("\0")
     return False

@@ -9,14 +9,7 @@ from threading import Event, Thread
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.platforms.features import needs_procfs
-from tests.support.leftovers import (
-    Baseline,
-    LeftBehind,
-    marker,
-    pause_idle_servers,
-    share,
-    shared_fixture,
-)
+from tests.support.leftovers import Baseline, LeftBehind, marker, share
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
@@ -61,14 +54,6 @@ class LeftoverTests(SynchronousTestCase):
         share(self.start_child().pid)
         self.addCleanup(os.kill, self.start_orphan(dict.fromkeys(marker(), "1")), signal.SIGKILL)
         self.assertEqual(self.baseline.new_processes(), [])
-
-    def test_a_shared_server_is_paused_until_a_test_asks_for_it(self):
-        server = shared_fixture(lambda stack: self.start_child())
-        pid = server().pid
-        pause_idle_servers()
-        wait_until(lambda: "(sleep) T" in Path(f"/proc/{pid}/stat").read_text())
-        self.assertEqual(server().pid, pid)
-        wait_until(lambda: is_sleeping(pid))
 
 
 def is_sleeping(pid):
