@@ -52,7 +52,8 @@ class WheelTests(TestCase):
         """Therefore, it does no harm to install both."""
         small, whole = files(PROJECT), files(ROOT)
         self.assertEqual([name for name in small if small[name] != whole.get(name)], [])
-        packages = ("client", "core/recipes", "integrations", "utils/inputs", "utils/runtime")
+        packages = ("client", "core/rate_limits", "core/recipes", "integrations")
+        packages += ("utils/inputs", "utils/runtime")
         packages += ("utils/system",)
         packages = tuple(f"uring/{name}/" for name in packages)
         beside = {name for name in small if not name.startswith(packages)}

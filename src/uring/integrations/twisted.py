@@ -97,4 +97,4 @@ class AsyncService(Service):
             if self.running or not isinstance(error, CancelledError):
                 name = self._title
                 self._runtime.log.failure("the service {name} has failed", name=name)
-                self._on_failure(f"the service {name} has failed: {error!r}")
+                self._on_failure(f"the service {name} has failed: {type(error).__name__}: {error}")

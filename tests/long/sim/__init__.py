@@ -15,7 +15,8 @@ The simulator injects these faults:
 - Nodes are added, removed or replaced, or lose their disks, sometimes several at once. Two cluster
   versions run side by side, or the stored data has an old one.
 - Clients disconnect, retry requests, use deleted tokens and renew leases at the last moment. They
-  also compete for one lock through all three APIs. Workers are killed, paused and disconnected.
+  also compete for one lock through all three APIs. Workers, in Python or with the protocol
+  Work, are killed, paused and disconnected.
 - A request reaches a node up to four seconds after the client retried it on another node. Disable
   this fault with ``--without 'late copy'``.
 - The limits on batches, snapshot chunks and the idempotency key queue are set very low.
