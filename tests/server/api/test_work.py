@@ -231,7 +231,7 @@ class LeaveTests(WorkTestCase):
         self.assertEqual(self.stop(worker), [False, False])
         self.ask("Revoke", lease=1)
         self.pass_time(3)
-        self.assertEqual(self.join(3, worker="web").numbers("Start"), [0, 1])
+        self.assertEqual(self.join(30, worker="web").numbers("Start"), [0, 1])
         self.assertEqual(other.take(), [])
 
     def test_a_second_leave_without_grace_hands_reserved_partitions_over(self):
