@@ -145,10 +145,10 @@ class ItemTests(WorkTestCase):
         self.assertEqual([each["name"] for each in self.items(worker, "Items")], ["good"])
         self.assertEqual([each["key"] for each in events if "key" in each], [KEYS.item("bad")])
 
-    def test_a_closed_connection_leaves_no_watch(self):
-        watches = self.engine.hub.count(b"k")
+    def test_a_closed_connection_leaves_no_watch_and_no_timer(self):
+        watches, timers = self.engine.hub.count(b"k"), len(self.engine.clock.getDelayedCalls())
         worker = self.join(1)
         self.add("a")
         worker.session.close()
-        self.pass_time()
+        self.assertEqual(len(self.engine.clock.getDelayedCalls()), timers)
         self.assertEqual(self.engine.hub.count(b"k"), watches)
