@@ -19,6 +19,9 @@ class FoundScenario(CopyScenario):
 
     def setUp(self):
         super().setUp()
+        self.form_ring()
+
+    def form_ring(self):
         self.enter(self.a)
         self.fill(self.a, 1)
         self.enter(self.b)
@@ -242,9 +245,9 @@ class LeftoverTests(FoundScenario):
 
 
 class OldFormatTests(FoundScenario):
-    def setUp(self):
+    def form_ring(self):
         format_1 = self.store_format_1()
-        super().setUp()
+        super().form_ring()
         format_1.restore()
 
     def test_a_move_that_leftovers_block_does_not_prevent_the_upgrade_and_their_discard(self):

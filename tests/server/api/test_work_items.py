@@ -74,6 +74,19 @@ class ItemTests(WorkTestCase):
         self.add("a")
         self.assertEqual(self.items(worker, "ItemChanges"), [])
 
+    def test_a_partition_that_is_stopped_before_its_first_page_is_not_watched(self):
+        self.add("a")
+        worker = self.join(1, count=1)
+        watches = self.engine.hub.count(b"k")
+        resumed = self.connect(1)
+        resumed.join(token=worker.joined["token"])
+        self.engine.holding = True
+        self.engine.clock.advance(0)
+        self.engine.holding = False
+        resumed.send("Cancel", rid=JOIN)
+        self.engine.release()
+        self.assertEqual((self.engine.hub.count(b"k"), resumed.notices("Items")), (watches, []))
+
     def test_no_item_follows_a_stop(self):
         worker = self.join(1, count=1)
         self.add("a")
@@ -121,6 +134,7 @@ class ItemTests(WorkTestCase):
     def test_the_numbers_of_items_are_reported_as_loads(self):
         self.add(*"abcdef")
         worker = self.join(1, count=2)
+        self.pass_time(2)
         self.add("g", "h")
         self.add("a", data=1)
         self.remove("b")
