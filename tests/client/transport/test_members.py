@@ -1,6 +1,7 @@
 """A client uses the other members once its endpoints fail, but only those of its own cluster."""
 
 import json
+from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -270,3 +271,14 @@ class AddressTests(SynchronousTestCase):
         for port in range(1, 100):
             members.learn("a:1", digest_of(OURS), [f"b:{port}"])
         self.assertEqual((members.endpoints[0], len(members.endpoints)), ("b:99", ADDRESSES_MAX))
+
+    def test_an_address_must_show_both_the_learned_and_the_known_cluster(self):
+        ours, other = digest_of(OURS), digest_of(OTHER)
+        for learned, known, shown in (("", "", ""), (ours, "", other), (other, OURS, other)):
+            cluster = KnownCluster(None, 1)
+            members = Members(cluster, Following(has_credentials=False))
+            members.learn("a:1", learned, ["b:1"])
+            self.assertEqual(members.endpoints, ["b:1"] if learned else [])
+            cluster.answered(0, known)
+            answer = SimpleNamespace(data={"cluster_digest": shown, "has_leader": True})
+            self.assertRaises(Unavailable, members.verify, "b:1", answer)

@@ -142,7 +142,11 @@ class ItemTests(WorkTestCase):
         numbers = [partition_number(name, 2) for name in "acdefgh"]
         loads = {str(each): numbers.count(each) for each in range(2)}
         self.assertEqual(self.report(1)["loads"], loads)
-        self.assert_unchanged(lambda: (self.resume(worker), self.pass_time(2)))
+        key = f"partitions/{self.set_name}/reports/1"
+        before = self.ask("Look", key=key)
+        self.resume(worker)
+        self.pass_time(2)
+        self.assertEqual(self.ask("Look", key=key), before)
 
     def test_a_python_workers_errors_are_cleared(self):
         self.add("a")
