@@ -49,6 +49,13 @@ parameters = { ring = "mring" }
 """A schema cannot say that a name must be printable, and the bodies of the steps are internal.
 Named rings refuse additions and zones."""
 
+FOR_RECIPES = """
+[[operations]]
+include-path-regex = "^/(timers/.*/set|rate-limits/.*)$"
+checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 401, 403, 404, 409, 429]
+"""
+"""A schema cannot say which cron expressions are valid, or that a cost must fit in the burst."""
+
 ALL = "examples,coverage,fuzzing,stateful"
 EACH = "examples,coverage,fuzzing"
 """Without what goes from one operation to another."""
@@ -99,7 +106,7 @@ class Run:
     async def findings(self, directory: Path) -> str:
         """Run it in ``directory``; return what it says if it found anything, else nothing."""
         directory.mkdir(parents=True, exist_ok=True)
-        (directory / "schemathesis.toml").write_text(self.config + FOR_RINGS)
+        (directory / "schemathesis.toml").write_text(self.config + FOR_RINGS + FOR_RECIPES)
         out, err, code = await getProcessOutputAndValue(
             sys.executable,
             ["-m", "schemathesis.cli", *self.words()],
