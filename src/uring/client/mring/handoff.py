@@ -84,7 +84,7 @@ class Vnodes(Protocol):
 
 
 class Transfer(NamedTuple):
-    """What the sender says about a transfer."""
+    """The sender's description of a transfer."""
 
     vnode: int
     began: int

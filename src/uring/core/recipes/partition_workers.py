@@ -1,4 +1,4 @@
-"""What a worker writes to a partition set.  ``partitions.py`` has the keys.
+"""A worker's records and transactions in a partition set.  ``partitions.py`` has the keys.
 
 A Python worker sends these transactions itself.  For a worker that uses the WebSocket protocol
 ``Work``, a node does.

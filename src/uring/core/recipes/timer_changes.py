@@ -1,4 +1,4 @@
-"""What setting or cancelling a timer does to the one that is stored under its name."""
+"""The effect of setting or cancelling a timer on the one that is stored under its name."""
 
 from __future__ import annotations
 

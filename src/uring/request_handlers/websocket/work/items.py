@@ -36,7 +36,7 @@ from uring.request_handlers.websocket.work.messages import Item, ItemChanges, It
 
 PAGE_BYTES_MAX = 128 << 10
 ITEM_BYTES = 256
-"""What a message adds for each item, roughly.  It limits the number of items in a page."""
+"""The approximate overhead of each item in a message.  It limits the items in a page."""
 CHANGES_PER_READ = 64
 CHANGED_MAX = 256
 """With this many unsent changes, a partition's watch pauses."""

@@ -43,7 +43,7 @@ _log = Logger(namespace="uring.websocket")
 
 
 class _Order(NamedTuple):
-    """What the worker must do with a partition."""
+    """The order to run or to stop one partition."""
 
     token: int
     stops: bool
@@ -277,7 +277,7 @@ class Membership(Sink):
             self._update_worker(now.workers.get(lease), change.revision)
         elif (report := now.reports.get(lease)) and report.unread_since:
             if not self._reporter.report.unread_since:
-                self._reporter.overwritten("")
+                self._reporter.store_again()
         else:
             for each in load(self.keys.name, filter(None, [change.previous])).owned:
                 self._owned.pop(each.number, None)

@@ -39,9 +39,9 @@ class Reporter:
             self.report.unread_since = int(time.time()) if is_unread else 0
             self.store_soon()
 
-    def overwritten(self, text: str) -> None:
-        """Store the report again, because the node of an earlier connection has written another."""
-        self._stored = text
+    def store_again(self) -> None:
+        """Call this if a write has failed, or an earlier connection's node has overwritten it."""
+        self._stored = ""
         self.store_soon()
 
     def close(self, is_registered: bool) -> None:
@@ -60,7 +60,7 @@ class Reporter:
 
         def done(results: Any) -> None:
             if not isinstance(results[0], TxnResult):
-                self.overwritten("")
+                self.store_again()
 
         if text != self._stored:
             self._stored = text
