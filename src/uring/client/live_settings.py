@@ -61,16 +61,16 @@ class Settings(Mapping[str, Decoded]):
         self._is_lazy = lazy
         self._loads_in_background = lazy and not self._runtime.has_blocking_work
         self._values: dict[str, Decoded] = {}
-        """The decoded values.  Each update replaces the whole dictionary, so that readers never see
-        a partly applied transaction."""
+        self._is_shared = False
+        """Whether a snapshot shows ``_values``, so that the next update must change a copy."""
         self._stored: dict[str, Item] = {}
-        self._invalid: frozenset[str] = frozenset()
+        self._invalid: set[str] = set()
         self._revision = 0
         self._is_filled = False
         self._readers: dict[object, set[str]] = {}
         """For each active :meth:`changes` iterator, the changed names it has not yielded yet."""
-        self._seen = self._values
-        """The values as of the last read.  :meth:`changes` first reports what differs from them."""
+        self._unseen: dict[str, Any] = {}
+        """The settings that have changed since the last read, with the values that they had."""
         self._changed = Condition(self._runtime)
         self._keys: FollowedKeys | None = None
         self._following: Task[None] | None = None
@@ -81,13 +81,13 @@ class Settings(Mapping[str, Decoded]):
         self._configuration: object = None
 
     def __getitem__(self, name: str) -> Decoded:
-        return self.snapshot()[name]
+        return self._read()[name]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.snapshot())
 
     def __len__(self) -> int:
-        return len(self.snapshot())
+        return len(self._read())
 
     def keys(self) -> KeysView[str]:
         """Return the names of all settings, as of a single revision."""
@@ -106,16 +106,21 @@ class Settings(Mapping[str, Decoded]):
 
         Use this to read several related settings without a change slipping in between the reads.
         """
+        values = self._read()
+        self._is_shared = True
+        return MappingProxyType(values)
+
+    def _read(self) -> dict[str, Decoded]:
         self._follow_again()
         if not self._is_filled:
             raise self._not_loaded()
-        values = self._seen = self._values
-        return MappingProxyType(values)
+        self._unseen.clear()
+        return self._values
 
     @property
     def revision(self) -> int:
         """The revision that the current values reflect."""
-        self._seen = self._values
+        self._unseen.clear()
         return self._revision
 
     @property
@@ -133,7 +138,7 @@ class Settings(Mapping[str, Decoded]):
 
         Each of these settings keeps its last valid value, if it had one.
         """
-        return self._invalid
+        return frozenset(self._invalid)
 
     async def changes(self) -> AsyncIterator[set[str]]:
         """Yield the names of the changed settings after each update, until :meth:`close`.
@@ -142,13 +147,9 @@ class Settings(Mapping[str, Decoded]):
         read a setting.  If you iterate slowly, several updates are merged into one set.
         """
         reader = object()
-        seen = self._seen
-        values = self._values if self._is_loading() else self.snapshot()
-        unread = {
-            name
-            for name in {*seen, *values}
-            if seen.get(name, _MISSING) is not values.get(name, _MISSING)
-        }
+        unread = set(self._unseen)
+        if not self._is_loading():
+            self._read()
         self._readers[reader] = unread
         try:
             while await self._changed.until(lambda: unread or self._is_over()) and unread:
@@ -264,19 +265,21 @@ class Settings(Mapping[str, Decoded]):
             self._values = {}
             self._stored = {}
             self._is_filled = False
-            self._invalid = frozenset()
+            self._invalid = set()
         if is_forked or has_moved:
             self._begin()
 
     async def _follow(self, changes: FollowedKeys) -> None:
         confirming = self._runtime.spawn(changes.confirm())
+        is_first = True
         try:
             async with changes:
                 async for keys, changed in changes:
                     self._revision = changes.revision
                     # After a restart, ``changed`` omits keys that were deleted while no watch was
                     # running, so add those keys.
-                    self._apply(keys, {*changed, *self._stored.keys() - keys.keys()})
+                    self._apply(keys, {*changed, *(self._stored if is_first else ())})
+                    is_first = False
         except UringError as error:
             if self._is_filled:
                 self._abandoned.report(f"are no longer watched: {error}")
@@ -288,35 +291,43 @@ class Settings(Mapping[str, Decoded]):
             confirming.cancel()
 
     def _apply(self, keys: dict[str, Item], changed: Iterable[str]) -> None:
-        values = dict(self._values)
-        names = set()
-        invalid = set(self._invalid)
+        updates = {}  # Decode all values first, because ``decode`` may read other settings.
         for key in sorted(changed):
             name = key[len(self._prefix) :]
             item = keys.get(key)
             before = self._stored.pop(key, None)
             if item is None:
-                invalid.discard(name)
-                if values.pop(name, _MISSING) is not _MISSING:
-                    names.add(name)
+                self._invalid.discard(name)
+                if name in self._values:
+                    updates[name] = _MISSING
                 continue
             self._stored[key] = item
             if before is not None and before.value == item.value:
                 continue
             if (value := self._decoded(item)) is _MISSING:
-                invalid.add(name)
+                self._invalid.add(name)
             else:
-                invalid.discard(name)
-                values[name] = value
-                names.add(name)
+                self._invalid.discard(name)
+                updates[name] = value
+        self._update(updates)
         if not self._is_filled:
-            self._seen = values
-        self._values = values
-        self._invalid = frozenset(invalid)
+            self._unseen.clear()
         self._is_filled = True
         for unread in self._readers.values():
-            unread |= names
+            unread.update(updates)
         self._changed.notify()
+
+    def _update(self, updates: Mapping[str, Any]) -> None:
+        if self._is_shared:
+            self._values = self._values.copy()
+            self._is_shared = False
+        for name, value in updates.items():
+            if self._unseen.setdefault(name, self._values.get(name, _MISSING)) is value:
+                del self._unseen[name]
+            if value is _MISSING:
+                del self._values[name]
+            else:
+                self._values[name] = value
 
     def _decoded(self, item: Item) -> Any:
         try:

@@ -87,9 +87,14 @@ class FollowedKeys:
         async for page in read_pages(self._context.calls, self.watch.prefix):
             revision = revision or page.revision
             present |= _revisions(page.items)
-        await self._advanced.until(
-            lambda: self.revision >= revision or _revisions(self._keys.values()) == present
-        )
+        newest = max(present.values(), default=0)
+
+        def has_same_keys() -> bool:
+            # This runs for each missed change, so compare all keys only if they can be the same.
+            may_be_same = self.revision >= newest and len(self._keys) == len(present)
+            return may_be_same and _revisions(self._keys.values()) == present
+
+        await self._advanced.until(lambda: self.revision >= revision or has_same_keys())
 
     async def __aenter__(self) -> Self:
         await self.watch.__aenter__()
