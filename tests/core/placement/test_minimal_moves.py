@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.core.placement.sequences import History, Step, clashes, problem
 from tests.selection import slow
 from tests.support.properties import examples
+from uring.core.placement.local_search import _Search
 from uring.core.placement.minimal_moves import rearrange
 from uring.core.placement.replica_conflicts import PlacementState, chromatic, windows_spoiled
 from uring.core.placement.shares import (
@@ -214,6 +215,24 @@ class EffortTests(SynchronousTestCase):
 
     def test_clashes_that_a_weight_forces_cause_no_search(self):
         self.assertLess(self.evaluations(1024, 2, [NodeShare(0), NodeShare(1, 2)]), 20_000)
+
+    @slow
+    def test_uneven_zones_cause_only_a_short_search(self):
+        shares = [NodeShare(slot, zone=zone) for slot, zone in enumerate("abcab")]
+        ring = Ring(1024, 3)
+        for count in range(1, 6):
+            ring.change(shares[:count])
+        partners = []
+        some_partners = _Search._some_partners
+
+        def counted(*arguments):
+            for vnode in some_partners(*arguments):
+                partners.append(vnode)
+                yield vnode
+
+        self.patch(_Search, "_some_partners", counted)
+        ring.change([shares[0], *shares[2:]])
+        self.assertLess(len(partners), 250_000)
 
     @slow
     def test_search_for_paths_is_limited(self):

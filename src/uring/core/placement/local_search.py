@@ -59,6 +59,9 @@ class Budget:
     slack_percent: int = 0
     """How far above their lower bound the mild clashes may stay.  Rounding often puts the bound
     itself out of reach."""
+    skips_stuck: bool = False
+    """Whether to try no exchanges for a vnode that cannot move, or that gains nothing by moving.
+    In a small ring, they are cheap, and moving it can make room for another vnode."""
 
 
 def reduce_clashes(
@@ -76,12 +79,15 @@ def reduce_clashes(
     """
     if budget is None:
         effort = max(1, state.replicas // 3)  # each evaluation looks at all of a vnode's replicas
+        # The bound for zones is often out of reach, because only few vnodes may move.
+        patience = 1 if state.zones else 10
         budget = Budget(
             idle_steps=1000,
             exchanges=400_000 // effort,
-            idle_exchanges=60_000 // effort,
-            path_moves=200_000 // effort,
+            idle_exchanges=6000 * patience // effort,
+            path_moves=20_000 * patience // effort,
             slack_percent=2,
+            skips_stuck=state.size > _PARTNERS_MAX,
         )
     search = _Search(state, moves, before, limits, budget)
     search.find_clashes()
@@ -108,6 +114,8 @@ class _Search:
     _since_best: list[tuple[int, int]] = field(factory=list, init=False)
     """An undo log of (vnode, previous owner), for returning to the best placement so far."""
     _loads: Counter[int] = field(factory=Counter, init=False)
+    _givers: set[int] = field(factory=set, init=False)
+    """The slots whose vnodes can move, because they had more than their minimum."""
     _random: Sequence64 = field(factory=lambda: Sequence64(1), init=False)
     _tabu: dict[int, int] = field(factory=dict, init=False)
     """Maps each recently exchanged vnode to the last step at which it is tabu, meaning that it must
@@ -130,6 +138,8 @@ class _Search:
     def run(self) -> None:
         """Search until only unavoidable clashes remain, or the budget is exhausted."""
         self._loads = Counter(self.state.owners)
+        loads = Counter(self.before) if self.before else {NOBODY: self.state.size}
+        self._givers = {slot for slot in loads if loads[slot] > self.limits.get(slot, (0, 0))[0]}
         self._exchange()
         if self.state.size <= _PATHS_SIZE_MAX and len(self.limits) <= _PATHS_NODES_MAX:
             budget = self.budget.path_moves
@@ -198,7 +208,7 @@ class _Search:
         rotated = clashing[start:] + clashing[:start]
         vnode = next((each for each in rotated if self._tabu.get(each, 0) < step), None)
         best: Steps = ()
-        if vnode is None:
+        if vnode is None or (self.budget.skips_stuck and self._is_stuck(vnode)):
             return best
         best_gain = -(1 << 60)
         for exchange in self._exchanges(vnode):
@@ -219,6 +229,11 @@ class _Search:
     def _owner_before(self, vnode: int) -> int:
         return NOBODY if self.before is None else self.before[vnode]
 
+    def _is_stuck(self, vnode: int) -> bool:
+        if self._owner_before(vnode) not in self._givers:
+            return True
+        return all(self.state.cost(vnode, slot) >= self.costs[vnode] for slot in self.limits)
+
     def _may_own(self, slot: int, more: int) -> bool:
         """Return whether a node stays within its limits if its vnode count changes by ``more``."""
         low, high = self.limits.get(slot, (0, -1))
@@ -235,6 +250,8 @@ class _Search:
                 if slot not in (owner, origin) and self._may_own(slot, 1):
                     # The vnode is moving anyway, so send it to a different node.
                     yield ((vnode, slot),)
+        may_stay = moves and self._may_own(origin, 1)
+        may_leave = not moves and self._may_own(owner, -1)
         for other in self._partners(vnode):
             taker = owners[other]
             if taker == owner:
@@ -245,15 +262,10 @@ class _Search:
                 # Swap the two vnodes' owners.  The condition checks that as many vnodes are on
                 # their original node after the swap as before, so the swap adds no moves.
                 yield (vnode, taker), (other, owner)
-            elif moves and taker == giver and self._may_own(origin, 1) and self._may_own(taker, -1):
+            elif may_stay and taker == giver and self._may_own(taker, -1):
                 # Cancel this vnode's move, and move the other vnode instead.
                 yield (vnode, origin), (other, owner)
-            elif (
-                not moves
-                and taker != giver
-                and self._may_own(owner, -1)
-                and self._may_own(giver, 1)
-            ):
+            elif may_leave and taker != giver and self._may_own(giver, 1):
                 # Cancel the other vnode's move, and move this vnode instead.
                 yield (vnode, taker), (other, giver)
 
