@@ -14,6 +14,8 @@ from uring.cli.settings import Settings
 from uring.utils.inputs import escaping
 
 _NUMBER = re.compile(r"-?[0-9]*")  # also matches an empty cell
+_WIDTH_MAX = 120
+"""A longer cell shifts the rest of its own row, so that one value cannot inflate every row."""
 
 
 def show_json(value: Any) -> None:
@@ -54,7 +56,7 @@ def show_table(rows: Iterable[Sequence[Any]], *heads: str) -> None:
     """Print rows in aligned columns, with numeric columns right-aligned."""
     lines = [list(heads), *([one_line(value) for value in row] for row in rows)]
     columns = list(zip(*lines, strict=True))
-    widths = [max(map(len, column)) for column in columns]
+    widths = [max(len(it) for it in column if len(it) <= _WIDTH_MAX) for column in columns]
     numeric = [len(column) > 1 and all(map(_NUMBER.fullmatch, column[1:])) for column in columns]
     for line in lines:
         cells = (

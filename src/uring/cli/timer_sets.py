@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 from contextlib import suppress
-from itertools import islice
+from itertools import batched, islice
 from typing import Any
 
 from attrs import frozen
@@ -16,11 +17,14 @@ from uring.cli.output import one_line
 from uring.cli.progress import warn
 from uring.client import Timer
 from uring.client.calls.job_summary import omissions, read_summary, recent_names
-from uring.client.internal import requester_of
+from uring.client.internal import context_of, requester_of
+from uring.client.jobs.store import ClientStore
 from uring.client.jobs.timers.records import as_timer
 from uring.client.sync import Client
+from uring.core.recipes.timer_filters import CANDIDATES_MIN
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
+from uring.core.recipes.timer_store import get_many
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys, WorkerInfo
 from uring.errors import Forbidden, NotFound, UringError
 from uring.utils.inputs.local_time import local_time
@@ -59,6 +63,18 @@ def list_timers(
         else:
             timers.append(as_timer(name, record))
     return timers, unreadable
+
+
+def failed_timers(client: Client, set_name: str, prefix: str) -> Iterator[Timer]:
+    """Yield the timers whose last attempt has failed."""
+    keys = TimerKeys(set_name)
+    context = context_of(client)
+    store = ClientStore(context.calls, context.runtime)
+    for failures in batched(client.keys(keys.failed + prefix), CANDIDATES_MIN, strict=False):
+        names = [item.key.removeprefix(keys.failed) for item in failures]
+        for name, item in threaded.run(get_many(store, keys.timer, names)).items():
+            if (record := Record.of(item)) and (timer := as_timer(name, record)).error:
+                yield timer
 
 
 def _similar(client: Client, set_name: str) -> str:

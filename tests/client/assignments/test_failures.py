@@ -2,6 +2,7 @@
 
 from contextlib import contextmanager
 from random import Random
+from unittest import mock
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
 
@@ -48,6 +49,17 @@ class FailingWorkTests(AssignmentsTestCase):
             },
         )
         self.assertEqual(len(self.flushLoggedErrors()), 3)
+
+    def test_listing_the_failing_items_reads_no_others(self):
+        self.behaviours["acme"] = lambda item: succeed(None)
+        self.add("acme", "good", data=7)
+        self.begin("a", count=1)
+        with mock.patch.object(
+            AssignmentKeys, "name_in", autospec=True, side_effect=AssignmentKeys.name_in
+        ) as name_in:
+            (failing,) = self.done(self.bots.list(failing=True))
+        self.assertEqual((failing.name, failing.data, failing.error), ("acme", 7, RETURNED))
+        self.assertEqual(name_in.call_count, 1)
 
     def test_error_is_cleared_when_the_next_owner_succeeds(self):
         self.behaviours["acme"] = lambda item: succeed(None)

@@ -20,6 +20,7 @@ from uring.client.partitions import operator_actions
 from uring.client.sync import Client
 from uring.client.wrappers import core_of
 from uring.core.recipes.assignments import AssignmentKeys, placement
+from uring.core.recipes.partitions import partition_number
 from uring.errors import NotFound
 from uring.utils.runtime import threaded
 
@@ -123,7 +124,12 @@ def _with_owners(
         partitions = threaded.run(
             operator_actions.look(core_of(client), AssignmentKeys(set_name).partitions)
         )
-    return [asdict(each, recurse=False) | placement(partitions, each.name) for each in items]
+    # A placement searches all workers' ranges, so look each partition up only once.
+    count = partitions["count"] if partitions else 1
+    numbers = {each.name: partition_number(each.name, count) for each in items}
+    examples = {number: name for name, number in numbers.items()}
+    places = {number: placement(partitions, name) for number, name in examples.items()}
+    return [asdict(each, recurse=False) | places[numbers[each.name]] for each in items]
 
 
 def _as_text(item: dict[str, Any]) -> dict[str, Any]:

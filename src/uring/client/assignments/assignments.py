@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -14,6 +14,7 @@ from uring.client.assignments.assignment import Assignment
 from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
 from uring.client.data_types import DataType
+from uring.client.jobs.store import ClientStore
 from uring.client.partitions.partitions import Partitions
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.results import Item, Owner
@@ -37,6 +38,8 @@ from uring.core.recipes.items import (
     partition_count,
     remove_item,
 )
+from uring.core.recipes.stored_json import HasValue
+from uring.core.recipes.timer_store import get_many
 from uring.core.recipes.values import Data
 from uring.errors import NotFound
 
@@ -147,17 +150,25 @@ class Assignments(Generic[Data]):
         """Return an :class:`AssignmentInfo` for each item whose name starts with ``prefix``.
 
         The list is sorted by name.  With ``failing=True``, it includes only items that have an
-        error.  This method downloads all items, and filters them in the client.
+        error.  This method downloads all items, unless it lists the failing items of a set without
+        a ``data_type``.
         """
         check_text("prefix", prefix)
         check_flag("failing", failing)
-        items = await self._read(self._keys.items)
         errors = await self._read(self._keys.errors)
+        items: Mapping[str, HasValue]
+        if failing and self._data_type.kind is None:
+            store = ClientStore(self._context.calls, self._context.runtime)
+            names_by_key = {self._keys.item(name): name for name in errors}
+            stored = await get_many(store, "", [*names_by_key])
+            items = {names_by_key[key]: item for key, item in stored.items()}
+        else:
+            items = await self._read(self._keys.items)
         names = sorted(name for name in items if name.startswith(prefix))
         found = (self._as_info(name, items[name], errors.get(name)) for name in names)
         return [each for each in found if each.error or not failing]
 
-    def _as_info(self, name: str, item: Item, error: Item | None) -> AssignmentInfo[Data]:
+    def _as_info(self, name: str, item: HasValue, error: Item | None) -> AssignmentInfo[Data]:
         record = ItemRecord.of(item)
         failure = Failure.of(error)
         plain = record.data if record else None
