@@ -20,6 +20,18 @@ class AddingTests(TokenTestCase):
         self.add(READER)
         self.assert_refused(Token("c" * 16, digest("third"), "read"), Conflict, "already 2 tokens")
 
+    def test_the_size_of_all_tokens_is_limited(self):
+        self.add(ADMIN)
+        self.patch(tokens, "VALUE_BYTES_MAX", 1000)
+        large = Token("c" * 16, digest("third"), "read", ("x" * 1000,))
+        self.assert_refused(large, Conflict, "all tokens together can have at most 1000 bytes")
+
+    def test_the_other_tokens_are_not_decoded_again(self):
+        self.add(ADMIN)
+        before = self.access.find(f"{ADMIN.id}.secret")
+        self.add(READER)
+        self.assertIs(self.access.find(f"{ADMIN.id}.secret"), before)
+
     def test_a_new_token_cannot_replace_one_with_the_same_id(self):
         self.add(ADMIN)
         self.assert_refused(Token(ADMIN.id, digest("other"), "read"), Conflict, "already exists")

@@ -25,6 +25,7 @@ import re
 import secrets
 from collections.abc import Callable
 from contextlib import suppress
+from functools import lru_cache
 from typing import Literal, TypeAlias, get_args
 
 import msgspec
@@ -35,7 +36,7 @@ from twisted.internet.defer import Deferred
 
 from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
 from uring.core.keyspace.keys import AUTH, auth_revision
-from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from uring.core.keyspace.records import KeyValue
 from uring.core.keyspace.state import Readable
 from uring.errors import BadRequest, Conflict, NotFound
@@ -81,7 +82,6 @@ class Token(Struct, frozen=True, array_like=True):
         return self.digest == NO_SECRET
 
 
-_DECODER = msgspec.msgpack.Decoder(tuple[Token, ...])
 QUERY = Range(AUTH)
 """The query that reads the stored tokens.  The functions below take its result as ``found``."""
 
@@ -91,15 +91,25 @@ def load(found: RangeResult, presumed: tuple[Token, ...] = ()) -> tuple[Token, .
     return decode(found.items[0].value) if found.items else presumed
 
 
+@lru_cache(maxsize=1)
 def decode(value: bytes) -> tuple[Token, ...]:
-    """Decode the value of the AUTH key.  Raise Conflict if it is damaged."""
+    """Decode the value of the AUTH key.  Raise Conflict if it is damaged.
+
+    Each change rewrites all tokens, so the caches keep it from decoding the unchanged ones again.
+    """
     try:
-        tokens = _DECODER.decode(value)
+        parts = msgspec.msgpack.decode(value, type=list[msgspec.Raw])
+        return tuple(map(_decode_token, map(bytes, parts)))
     except msgspec.MsgspecError, ValueError, RecursionError:
         raise Conflict(DAMAGED) from None
-    if any(token.role not in ROLES for token in tokens):
+
+
+@lru_cache(maxsize=2 * TOKENS_MAX)
+def _decode_token(part: bytes) -> Token:
+    token = msgspec.msgpack.decode(part, type=Token)
+    if token.role not in ROLES:
         raise Conflict(DAMAGED)
-    return tokens
+    return token
 
 
 def _last_valid(record: bytes | None, before: RecordBefore) -> tuple[Token, ...] | None:
@@ -118,8 +128,13 @@ def _last_valid(record: bytes | None, before: RecordBefore) -> tuple[Token, ...]
 
 def _store(found: RangeResult, tokens: tuple[Token, ...]) -> Txn:
     revision = found.items[0].mod_revision if found.items else 0
-    put = Put(AUTH, msgspec.msgpack.encode(tokens))
-    return Txn((Compare(AUTH, "mod", "=", revision),), (put,))
+    value = msgspec.msgpack.encode(tokens)
+    if len(value) > VALUE_BYTES_MAX:
+        raise Conflict(
+            f"all tokens together can have at most {VALUE_BYTES_MAX} bytes; remove some, or give "
+            "them fewer or shorter prefixes"
+        )
+    return Txn((Compare(AUTH, "mod", "=", revision),), (Put(AUTH, value),))
 
 
 def add(
@@ -139,7 +154,7 @@ def add(
     if any(each.id == token.id for each in tokens):
         raise Conflict("a token with this id already exists; try again")
     for each in tokens:
-        if token.is_certificate and each.is_certificate and each.name == token.name:
+        if each.name == token.name and token.is_certificate and each.is_certificate:
             raise Conflict(
                 f"the certificate {token.name!r} already has the role {each.role}; remove the "
                 f"token {each.id} first"
