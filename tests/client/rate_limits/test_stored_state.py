@@ -4,6 +4,9 @@ import io
 import json
 from random import Random
 
+from twisted.internet.task import deferLater
+
+from tests.client.base import MemoryClusterTestCase
 from tests.client.rate_limits.base import RateLimitTestCase, abandon
 from tests.selection import slow
 from uring.cli.commands.export import Export
@@ -47,3 +50,20 @@ class ExportTests(RateLimitTestCase):
             limit = self.limit(1 / 3600, 10)
             self.done(limit.acquire(3, wait=0))
             self.assertRaises(RateLimited, self.done, limit.acquire(wait=0))
+
+
+class ManyLimitsTests(MemoryClusterTestCase):
+    def test_limits_that_start_together_share_a_lease_and_a_reading_of_the_clock(self):
+        paths, request = [], self.cluster.request
+
+        def delayed(method, url, **options):
+            paths.append((method, url.rpartition(b"/")[2]))
+            return deferLater(self.clock, 0.01, request, method, url, **options)
+
+        self.patch(self.cluster, "request", delayed)
+        calls = [self.start(self.client.rate_limit(name, 1).acquire()) for name in "abcde"]
+        self.pass_time(0.5)
+        for call in calls:
+            self.successResultOf(call)
+        self.assertEqual(self.cluster.asked.count("Grant"), 1)
+        self.assertEqual(paths.count(("GET", b"cluster")), 1)

@@ -3,7 +3,7 @@
 import json
 
 from twisted.internet import error
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import CancelledError, Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -53,6 +53,30 @@ class StampTests(SynchronousTestCase):
             self.assertEqual((second, stamp), ((key, stamp), "1"))
             keys.add(key)
         self.assertEqual(len(keys - {None}), 8)
+
+    def hold_back_first_stamp(self):
+        held, request = Deferred(), self.request
+
+        def hold(*arguments, **options):
+            self.request = request
+            return held
+
+        self.request = hold
+        return held
+
+    def test_concurrent_calls_share_one_stamp(self):
+        held = self.hold_back_first_stamp()
+        calls = [self.call(self.client.grant(10), DONE, DONE, DONE) for _ in range(3)]
+        held.callback(Response(200, b'{"stamp": 77}'))
+        self.assertEqual(list(map(self.successResultOf, calls)), [7] * 3)
+        self.assertEqual([stamp for _, stamp in self.sent], ["77"] * 3)
+
+    def test_a_call_reads_its_own_stamp_if_the_one_it_waited_for_is_cancelled(self):
+        self.hold_back_first_stamp()
+        first, second = (self.call(self.client.grant(10), DONE) for _ in range(2))
+        first.cancel()
+        self.failureResultOf(first, CancelledError)
+        self.assertEqual(self.successResultOf(second), 7)
 
     def test_read_again_later(self):
         self.call(self.client.grant(10), DONE)

@@ -9,7 +9,7 @@ from uring.client.calls.cluster_time import read_origin, trusts_own_clock
 from uring.client.calls.keys import KeyCalls
 from uring.client.errors import parsing
 from uring.client.transport.commands import Command
-from uring.core.rate_limits.storage import Now, Storage, StoredKey
+from uring.core.rate_limits.storage import SHARING_SECONDS, Now, Storage, StoredKey
 from uring.core.recipes.transactions import Transaction
 
 if TYPE_CHECKING:
@@ -52,11 +52,17 @@ class ClientStorage(Storage[KeyCalls]):
 
     async def _check_clock(self) -> None:
         """Read the cluster's time on first use, and periodically while the local clock is wrong."""
-        last = self._compared_at
         now = self._runtime.seconds()
-        if last is None or (now > last + RECHECK_SECONDS and self._correction()):
+
+        def is_needed() -> bool:
+            last = self._compared_at
+            return last is None or (now > last + RECHECK_SECONDS and bool(self._correction()))
+
+        async def compare() -> None:
             self._origin = await self._read_origin()
             self._compared_at = now
+
+        await self._shared_requests.run("clock", is_needed, compare, SHARING_SECONDS)
 
     async def _read_origin(self) -> float | None:
         """Like ``read_origin``, but do not mistake a late reply for a local clock that is ahead.

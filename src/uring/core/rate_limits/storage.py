@@ -17,6 +17,7 @@ from uring.core.recipes.transactions import Transaction, compare, get_op, put_op
 from uring.core.recipes.values import Value, from_json
 from uring.errors import Conflict
 from uring.utils.runtime.base import Future, Runtime, resolve
+from uring.utils.runtime.single_flight import SingleFlight
 
 T = TypeVar("T")
 Update: TypeAlias = Callable[[State, "Now"], tuple[State, T]]
@@ -26,6 +27,8 @@ IDLE_SECONDS = 4
 """The minimum time that a rate limit's key is kept after its state is no longer needed.  This
 margin means that a busy limit rarely needs a new lease.
 """
+SHARING_SECONDS = 1.0
+"""How long a limit waits for the lease or the time that another limit has asked for."""
 CACHED_MAX = 1000
 OVERTAKING_MAX = 16
 """How many reservations other processes can make between a read and a write without a conflict."""
@@ -78,6 +81,7 @@ class Storage[Calls](ABC):
         self._cached: dict[str, StoredKey] = {}
         self._leases: dict[int, tuple[int, float]] = {}
         """Maps a TTL to a shared lease's ID and expiry time.  These leases are never renewed."""
+        self._shared_requests = SingleFlight(runtime)
 
     @abstractmethod
     def _tries(self, subject: str) -> Iterator[Calls]:
@@ -204,11 +208,16 @@ class Storage[Calls](ABC):
         ttl = 2 ** math.ceil(math.log2(needed) + 1)
         if ttl > TTL_SECONDS_MAX:
             return 0
-        lease, valid_until = self._leases.get(ttl, (0, -math.inf))
-        if valid_until < now + needed:
-            lease = await self._grant(calls, ttl)
-            self._leases[ttl] = lease, now + ttl
-        return lease
+
+        def is_needed() -> bool:
+            return ttl not in self._leases or self._leases[ttl][1] < now + needed
+
+        async def grant() -> None:
+            self._leases[ttl] = await self._grant(calls, ttl), now + ttl
+
+        while is_needed():  # a conflict may drop the new lease before this caller continues
+            await self._shared_requests.run(ttl, is_needed, grant, SHARING_SECONDS)
+        return self._leases[ttl][0]
 
 
 def _plan(key: StoredKey, updates: Sequence[Update[Any]], now: Now) -> list[_Plan]:
