@@ -13,7 +13,8 @@ from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, Effect
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.integrations.sql import backend, deadlines
+from uring.client.calls.keys import KeyCalls
+from uring.integrations.sql import backend, deadlines, steering
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sqlalchemy import Database
 
@@ -35,6 +36,15 @@ class OpenTransactionTests(ConnectionsTestCase):
             self.timers.set_many(session, {it: {"after": 60} for it in ("a/stored", "a/new", "b")})
             self.assertEqual(self.timers.cancel_many("a/"), 2)
         self.assertEqual(self.stored(), {"b": None})
+
+    def test_cancel_many_reads_the_timers_of_its_own_transaction_together(self):
+        with self.sessions.begin() as session:
+            self.timers.set_many(session, {str(it): {"after": 60} for it in range(20)})
+            with mock.patch.object(
+                KeyCalls, "_run", autospec=True, side_effect=KeyCalls._run
+            ) as requests:
+                self.assertEqual(self.timers.cancel_many(""), 20)
+        self.assertLess(requests.call_count, 10)
 
     def test_cancel_many_finds_a_transaction_that_another_thread_has_begun(self):
         with self.sessions.begin() as session, ThreadPoolExecutor(1) as dependency:
@@ -92,6 +102,12 @@ class PostgresTests(OpenTransactionTests):
         engine = self.new_engine(self.url, pool_size=1, max_overflow=0, pool_timeout=WAIT_SECONDS)
         self.use(engine)
         return engine
+
+    def test_trigger_does_not_read_the_rows_of_other_timers(self):
+        with self.sessions.begin() as session:
+            self.timers.set(session, "other", after=60)
+            with mock.patch.object(steering, "read_names", side_effect=AssertionError):
+                self.assertFalse(self.timers.trigger("a"))
 
     def test_caller_that_holds_the_whole_pool_can_cancel_a_waiting_change(self):
         self.leave_behind(self.timers.set, "a", after=60)

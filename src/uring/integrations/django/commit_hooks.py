@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
 from typing import TYPE_CHECKING
@@ -160,10 +161,10 @@ def waiting_hooks() -> list[Hook]:
         for each in connections.all(initialized_only=True)
         for _, hook, _ in RUN_ON_COMMIT.get(each)
     ]
-    hooks = [each for each in callbacks if isinstance(each, Hook)]
+    hooks = Counter(each for each in callbacks if isinstance(each, Hook))
     whole = {
         hook
         for hook in hooks
-        if not isinstance(hook, DirectHook) or 0 < hook.open_transactions <= hooks.count(hook)
+        if not isinstance(hook, DirectHook) or 0 < hook.open_transactions <= hooks[hook]
     }
     return sorted(whole, key=lambda hook: hook.number)

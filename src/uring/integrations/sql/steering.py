@@ -6,22 +6,23 @@ object from the blocking or asyncio client, and ``access`` is the result of ``ou
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
 from attrs import frozen
 
 from uring.client.internal import context_of
+from uring.client.jobs.store import ClientStore
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.editing.filters import KeyFilter, make_filter
 from uring.core.recipes.timer_filters import TimerFilter, TimerState
+from uring.core.recipes.timer_store import Versioned, get_many
 from uring.core.recipes.timers import Record, TimerKeys
 from uring.errors import DiskFull
 from uring.integrations.sql.backend import Connection, unquoted
-from uring.integrations.sql.fence_table import look
 from uring.integrations.sql.outbox import Outbox
-from uring.integrations.sql.outbox_guards import Guard, guard_key
+from uring.integrations.sql.outbox_guards import Guard, guard_key, read_guards
 from uring.integrations.sql.outbox_table import BATCH_ROWS, Row, read_names, read_rows
 from uring.integrations.sql.table_access import Access, outbox_access
 from uring.integrations.sql.timer_changes import rows_to_cancel
@@ -33,12 +34,15 @@ class Trigger:
     timers: Any
     name: str
 
-    def selects(self, name: str) -> bool:
-        return name == self.name
+    def has_rows(self, connection: Connection, prefix: str) -> bool:
+        return bool(read_rows(connection, prefix, self._digests()))
+
+    def _digests(self) -> list[str]:
+        return [row.digest for row in rows_to_cancel(self.timers, self.name)]
 
     def prepare(self, outbox: Outbox, access: Access) -> int:
         """Relay the timer's committed change.  Return 0, because a trigger cancels no timers."""
-        outbox.flush_if_used([row.digest for row in rows_to_cancel(self.timers, self.name)], access)
+        outbox.flush_if_used(self._digests(), access)
         return 0
 
 
@@ -59,6 +63,9 @@ class BulkCancellation:
 
     def selects(self, name: str) -> bool:
         return name.startswith(self.prefix)
+
+    def has_rows(self, connection: Connection, prefix: str) -> bool:
+        return any(map(self.selects, read_names(connection, prefix, self.timers.name).values()))
 
     def prepare(self, outbox: Outbox, access: Access) -> int:
         """Relay the committed changes of the timers whose names are selected.
@@ -90,24 +97,45 @@ class BulkCancellation:
         with _unless_failed(caller.connection):
             for digests in batched(sorted(caller.changed), BATCH_ROWS):
                 rows += read_rows(caller.connection, outbox.backend.prefix, digests)
-        for row in rows:
-            if row.set_name != self.timers.name or not self.selects(unquoted(row.name)):
-                continue
-            stored, pending = _records(outbox, row)
+        of_set = (row for row in rows if row.set_name == self.timers.name)
+        selected = [row for row in of_set if self.selects(unquoted(row.name))]
+        for name, stored, pending in self._records(outbox, selected):
             if self._matches(pending):
-                names.append(unquoted(row.name))
+                names.append(name)
                 count += not self._matches(stored)
         if names:
             caller.write(self._cancellations(names))
         return count
 
     def _cancel_refused(self, outbox: Outbox, rows: list[Row]) -> int:
-        names = [unquoted(row.name) for row in rows if self._matches(_records(outbox, row)[1])]
+        names = [name for name, _, pending in self._records(outbox, rows) if self._matches(pending)]
         outbox.overwrite_waiting_rows(self._cancellations(names))
         # Delete the stored timers now, so that cancel_many() does not count them a second time.
         for name in names:
             outbox.backend.wait(self.timers.cancel(name))
         return len(names)
+
+    def _records(
+        self, outbox: Outbox, rows: list[Row]
+    ) -> Iterator[tuple[str, Record | None, Record | None]]:
+        """Yield each row's name, its timer as it is stored, and as it would be after a relay."""
+        if not rows:
+            return
+        backend = outbox.backend
+        keys = TimerKeys(self.timers.name)
+        names = [unquoted(row.name) for row in rows]
+
+        async def read() -> tuple[dict[str, Guard], dict[str, Versioned]]:
+            calls = backend.context.calls
+            guards = await read_guards(keys, {guard_key(keys, row.digest) for row in rows}, calls)
+            store = ClientStore(calls, backend.context.runtime)
+            return guards, await get_many(store, keys.timer, names)
+
+        guards, timers = backend.wait(read())
+        for name, row in zip(names, rows, strict=True):
+            change = guards[guard_key(keys, row.digest)].unrelayed(row)
+            stored = Record.of(timers.get(name))
+            yield name, stored, stored if change is None else change.applied_to(stored, None)
 
     def _matches(self, record: Record | None) -> bool:
         return record is not None and self._filter().matches(record)
@@ -116,7 +144,7 @@ class BulkCancellation:
         return [row for name in names for row in rows_to_cancel(self.timers, name)]
 
 
-def is_known_empty(outbox: Outbox, set_name: str, selects: Callable[[str], bool]) -> bool:
+def is_known_empty(outbox: Outbox, steering: Trigger | BulkCancellation) -> bool:
     """Return True if the caller's own connection shows that no selected timer has a row.
 
     That is the usual case, which then needs no second connection.  SQLite is not asked, because a
@@ -127,8 +155,7 @@ def is_known_empty(outbox: Outbox, set_name: str, selects: Callable[[str], bool]
         return False
     with _unless_failed(caller.connection):
         if outbox_access(outbox.backend, caller.connection) is Access.WRITABLE:
-            names = read_names(caller.connection, outbox.backend.prefix, set_name)
-            return not any(map(selects, names.values()))
+            return not steering.has_rows(caller.connection, outbox.backend.prefix)
     return False
 
 
@@ -140,13 +167,3 @@ def _unless_failed(connection: Connection) -> Iterator[None]:
     except Exception as error:
         if not connection.has_failed_before(error):
             raise
-
-
-def _records(outbox: Outbox, row: Row) -> tuple[Record | None, Record | None]:
-    """Return the timer as it is stored, and as it would be stored if ``row`` were relayed now."""
-    backend = outbox.backend
-    keys = TimerKeys(row.set_name)
-    key = guard_key(keys, row.digest)
-    change = Guard.of(key, backend.wait(look(backend, key))).unrelayed(row)
-    stored = Record.of(backend.wait(look(backend, keys.timer + unquoted(row.name))))
-    return stored, stored if change is None else change.applied_to(stored, None)

@@ -5,7 +5,7 @@ import pickle
 from unittest import mock
 
 from django.core.exceptions import ImproperlyConfigured
-from django.db import connections, transaction
+from django.db import connection, connections, transaction
 from django.test import TestCase, override_settings
 
 from tests.integrations.django.project.jobs import flags, nightly, remind, reminders
@@ -13,7 +13,7 @@ from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.readme_example import README_TIMER
 from uring.client.sync import Client
 from uring.errors import NotFound
-from uring.integrations.django import atomic_lock, client, timers
+from uring.integrations.django import atomic_lock, client, commit_hooks, timers
 from uring.integrations.django.registry import registry
 from uring.integrations.django.testing import UringMixin, run_job
 from uring.testing.node import fresh_node
@@ -142,3 +142,11 @@ class WithoutNodeTests(TestCase):
 
     def test_client_is_pickled_by_reference(self):
         self.assertIs(pickle.loads(pickle.dumps(client)), client)
+
+
+class ManyChangesTests(TestCase):
+    def test_the_waiting_hooks_are_not_compared_with_each_other(self):
+        for _ in range(3):
+            commit_hooks.change_on_commit([connection], list)
+        with mock.patch.object(commit_hooks.DirectHook, "__eq__", side_effect=AssertionError):
+            self.assertEqual(len(commit_hooks.waiting_hooks()), 3)
