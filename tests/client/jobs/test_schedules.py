@@ -7,6 +7,8 @@ from tests.client.base import TTL
 from tests.client.jobs.schedule_support import SchedulesTestCase
 from tests.selection import slow
 from uring.client import compare, put_op
+from uring.client.jobs.batching import OPERATIONS_MAX, Exchange, Step
+from uring.client.jobs.schedules import session
 from uring.client.jobs.schedules.claim_order import Offer, Ranking, digest
 from uring.client.jobs.schedules.writer import Writer
 from uring.client.jobs.session import JobSession
@@ -145,3 +147,32 @@ class EarlierReleaseTests(SchedulesTestCase):
         self.assertEqual(ranks, [[1, 2, 0], [0, 1, 2], [1, 0, 2]])
         own = json.loads(encode(WorkerInfo("host 7", {"x": Offer("2ef66103", 5)})))
         self.assertEqual(own["schedules"], {"x": ["2ef66103", 5]})
+
+
+class ManySchedulesTests(SchedulesTestCase):
+    def test_a_schedule_beyond_the_limit_is_refused_and_stops_no_other(self):
+        self.patch(session, "OFFERS_BYTES_MAX", 2 * session.offer_bytes("a"))
+        client = self.process("process", ["a"], every=1)
+        second, third = (client.schedule(name, every=1, ttl=TTL) for name in "bc")
+        second.start(lambda run: run.wait_lost(0))
+        error = self.assertRaises(ValueError, third.start, lambda run: run.wait_lost(0))
+        self.assertIn("use recurring timers", str(error))
+        second.stop()
+        self.pass_time(1)
+        third.start(lambda run: run.wait_lost(0))
+        self.assertEqual([each[0] for each in self.runs], ["a"])
+
+    def test_an_offer_is_not_larger_than_the_limit_assumes(self):
+        def size(*names):
+            offers = dict.fromkeys(names, Offer(digest(""), 2 * 10**12))
+            return len(encode(WorkerInfo("", offers)).encode())
+
+        self.assertEqual(size("a", 'b"é') - size("a"), session.offer_bytes('b"é'))
+
+    def test_a_transaction_does_not_look_at_all_pending_steps(self):
+        steps = [Step() for _ in range(2000)]
+        for number, step in enumerate(steps):
+            step.name, step.operations = str(number), [put_op("a", "b")]
+        pending = iter(steps)
+        self.assertEqual(Exchange._next_batch(None, pending), steps[:OPERATIONS_MAX])
+        self.assertGreater(len(list(pending)), 1000)

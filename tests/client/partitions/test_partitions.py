@@ -237,6 +237,8 @@ class CountTests(PartitionsTestCase):
         for name in ("weight", "zone", "value"):
             self.assertRaises(TypeError, self.jobs, **{name: 1.5})
         self.assertRaises(ValueError, self.jobs, weight=0)
+        self.assertRaises(ValueError, self.jobs, zone="x" * 4097)
+        self.assertRaises(ValueError, self.jobs, value="x" * 4097)
         self.assertRaises(ValueError, self.cluster.client().partitions, "a/b")
 
     def test_resize(self) -> None:

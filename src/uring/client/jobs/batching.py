@@ -8,6 +8,7 @@ succeeded, or one of its own conditions has failed.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from typing import Any, TypeAlias
 
 from uring.client.calls.keys import KeyCalls
@@ -27,6 +28,8 @@ Operations: TypeAlias = Sequence[dict[str, Any]]
 Found: TypeAlias = dict[str, Item]
 OPERATIONS_MAX = 128
 """The maximum number of comparisons, and of operations, in a uring or etcd transaction."""
+CANDIDATES_MAX = 4 * OPERATIONS_MAX
+"""How many of the oldest steps are considered for a transaction, however many are pending."""
 SHARED_CONDITIONS = 2
 """The number of conditions that all claims of timers have in common: the worker is registered, and
 the timer set is not paused.  A transaction includes each of them only once."""
@@ -197,7 +200,7 @@ class Exchange:
         reads = SHARED_CONDITIONS
         operations = 0
         characters = 0
-        for step in list(steps):
+        for step in list(islice(steps, CANDIDATES_MAX)):
             if step.name in batch:
                 continue
             if not step.plan():

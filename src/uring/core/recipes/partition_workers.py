@@ -65,8 +65,8 @@ class Registration:
                 "control characters"
             )
         check_number("weight", self.weight, 1, WEIGHT_MAX)
-        check_text("zone", self.zone)
-        check_text("value", self.value)
+        check_length("zone", check_text("zone", self.zone), 0)
+        check_length("value", check_text("value", self.value), 0)
         if self.balance not in ("count", "load"):
             raise InvalidValue(f'balance must be "count" or "load", not {self.balance!r}')
 

@@ -17,7 +17,7 @@ from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import Operations
 from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
 from uring.client.jobs.schedules.claim_order import digest
-from uring.client.jobs.schedules.session import ScheduleSession
+from uring.client.jobs.schedules.session import ScheduleSession, check_offers, offer_bytes
 from uring.client.results import Item
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.retry_and_crash_rules import INTERRUPTED
@@ -64,6 +64,7 @@ class ExternalSchedules(ScheduleSession):
 
     async def offer(self, timetables: Mapping[str, Timetable]) -> None:
         """Announce that this process can run these schedules, until :meth:`close` is called."""
+        check_offers(sum(map(offer_bytes, timetables)))
         offers = {}
         now = self.clock.now_ms()
         for name, timetable in timetables.items():

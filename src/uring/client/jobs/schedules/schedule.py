@@ -18,6 +18,7 @@ from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules.runner import Runner
+from uring.client.jobs.schedules.session import ScheduleWorker
 from uring.client.jobs.store import ClientStore
 from uring.client.jobs.time_travel import now_ms
 from uring.client.locks.queue import check_name
@@ -148,6 +149,7 @@ class Schedule(Service):
         if shutdown_timeout is not None:
             seconds = check_timeout("shutdown_timeout", shutdown_timeout)
             options = evolve(options, shutdown_timeout=seconds)
+        ScheduleWorker.shared(self._context, self._ttl, options.silent_for).check_room(self.name)
         self._start(function, options, serve, waiter)
 
     @property

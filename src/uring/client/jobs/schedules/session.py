@@ -5,11 +5,15 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterable
 from typing import TYPE_CHECKING, Protocol
 
+import msgspec
+
 from uring.client.context import process_name
+from uring.client.errors import InvalidValue
 from uring.client.jobs.schedules.claim_order import Order, Ranking
 from uring.client.jobs.schedules.writer import Writer
 from uring.client.jobs.session import JobSession
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.core.recipes.schedules.keys import LIVE, RUN, WORKER
 from uring.core.recipes.schedules.state import Offer, WorkerInfo, encode
 
@@ -18,6 +22,22 @@ if TYPE_CHECKING:
 
 SLICE = 50
 """How many schedules to process before yielding to the event loop, so that leases get renewed."""
+OFFER_BYTES = 30
+"""What an offer adds to its schedule's name."""
+OFFERS_BYTES_MAX = VALUE_BYTES_MAX - 1024
+"""A session stores all its offers in one value, along with the name of its process."""
+
+
+def offer_bytes(name: str) -> int:
+    return len(msgspec.json.encode(name)) - 2 + OFFER_BYTES
+
+
+def check_offers(size: int) -> None:
+    if size > OFFERS_BYTES_MAX:
+        raise InvalidValue(
+            f"the names of a client's schedules can have at most {OFFERS_BYTES_MAX} bytes, with "
+            f"{OFFER_BYTES} more for each; use recurring timers for this many jobs"
+        )
 
 
 class Participant(Protocol):
@@ -90,6 +110,7 @@ class ScheduleWorker(ScheduleSession):
         self._kind = ttl, silent_for
         self._participants: dict[str, dict[Participant, bool]] = {}
         """For each schedule name, maps its local runners to whether they offer to run it."""
+        self._offers_bytes = 0
 
     @classmethod
     def shared(cls, context: Context, ttl: float, silent_for: float | None) -> ScheduleWorker:
@@ -101,7 +122,14 @@ class ScheduleWorker(ScheduleSession):
 
     # -- schedules -------------------------------------------------------------------------------
 
+    def check_room(self, name: str) -> None:
+        """Refuse a schedule that would keep this process from publishing all the others."""
+        if name not in self._participants:
+            check_offers(self._offers_bytes + offer_bytes(name))
+
     def add(self, participant: Participant) -> None:
+        if participant.name not in self._participants:
+            self._offers_bytes += offer_bytes(participant.name)
         self._participants.setdefault(participant.name, {})[participant] = True
         self.publish_soon()
         self.open()
@@ -122,6 +150,7 @@ class ScheduleWorker(ScheduleSession):
         del self._participants[participant.name][participant]
         if not self._participants[participant.name]:
             del self._participants[participant.name]
+            self._offers_bytes -= offer_bytes(participant.name)
         if not self._participants:
             await self.close()
 
