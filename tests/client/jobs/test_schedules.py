@@ -13,6 +13,7 @@ from uring.client.jobs.schedules.claim_order import Offer, Ranking, digest
 from uring.client.jobs.schedules.writer import Writer
 from uring.client.jobs.session import JobSession
 from uring.client.results import Item
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.core.recipes.schedules.keys import STATE
 from uring.core.recipes.schedules.state import State, WorkerInfo, encode
 from uring.core.recipes.time_arguments import make_timetable
@@ -168,6 +169,7 @@ class ManySchedulesTests(SchedulesTestCase):
             return len(encode(WorkerInfo("", offers)).encode())
 
         self.assertEqual(size("a", 'b"é') - size("a"), session.offer_bytes('b"é'))
+        self.assertLess(session.OFFERS_BYTES_MAX + 1000, VALUE_BYTES_MAX)
 
     def test_a_transaction_does_not_look_at_all_pending_steps(self):
         steps = [Step() for _ in range(2000)]

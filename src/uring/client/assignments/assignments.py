@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Hashable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -14,7 +14,6 @@ from uring.client.assignments.assignment import Assignment
 from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
 from uring.client.data_types import DataType
-from uring.client.jobs.store import ClientStore
 from uring.client.partitions.partitions import Partitions
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.results import Item, Owner
@@ -38,10 +37,11 @@ from uring.core.recipes.items import (
     partition_count,
     remove_item,
 )
-from uring.core.recipes.stored_json import HasValue
-from uring.core.recipes.timer_store import get_many
+from uring.core.recipes.timer_store import NAMES_PER_READ
+from uring.core.recipes.transactions import get_op
 from uring.core.recipes.values import Data
 from uring.errors import NotFound
+from uring.utils.batching import batched
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -156,19 +156,15 @@ class Assignments(Generic[Data]):
         check_text("prefix", prefix)
         check_flag("failing", failing)
         errors = await self._read(self._keys.errors)
-        items: Mapping[str, HasValue]
         if failing and self._data_type.kind is None:
-            store = ClientStore(self._context.calls, self._context.runtime)
-            names_by_key = {self._keys.item(name): name for name in errors}
-            stored = await get_many(store, "", [*names_by_key])
-            items = {names_by_key[key]: item for key, item in stored.items()}
+            items = await self._read_items([*errors])
         else:
             items = await self._read(self._keys.items)
         names = sorted(name for name in items if name.startswith(prefix))
         found = (self._as_info(name, items[name], errors.get(name)) for name in names)
         return [each for each in found if each.error or not failing]
 
-    def _as_info(self, name: str, item: HasValue, error: Item | None) -> AssignmentInfo[Data]:
+    def _as_info(self, name: str, item: Item, error: Item | None) -> AssignmentInfo[Data]:
         record = ItemRecord.of(item)
         failure = Failure.of(error)
         plain = record.data if record else None
@@ -178,6 +174,14 @@ class Assignments(Generic[Data]):
     async def _read(self, prefix: str) -> dict[str, Item]:
         stored = self._context.calls.keys(prefix)
         return {name: each async for each in stored if (name := self._keys.name_in(each.key))}
+
+    async def _read_items(self, names: Sequence[str]) -> dict[str, Item]:
+        items = {}
+        for batch in batched(names, NAMES_PER_READ):
+            reads = [get_op(self._keys.item(name)) for name in batch]
+            found = await self._context.calls.txn(then=reads, repeatable=True)
+            items.update({name: it for name, it in zip(batch, found.results, strict=True) if it})
+        return items
 
     async def owner(self, name: str) -> Owner | None:
         """Return the :class:`Owner` of the item ``name``, or None if it is unowned or missing."""

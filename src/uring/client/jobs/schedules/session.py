@@ -13,7 +13,6 @@ from uring.client.jobs.schedules.claim_order import Order, Ranking
 from uring.client.jobs.schedules.writer import Writer
 from uring.client.jobs.session import JobSession
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.core.recipes.schedules.keys import LIVE, RUN, WORKER
 from uring.core.recipes.schedules.state import Offer, WorkerInfo, encode
 
@@ -24,8 +23,8 @@ SLICE = 50
 """How many schedules to process before yielding to the event loop, so that leases get renewed."""
 OFFER_BYTES = 30
 """What an offer adds to its schedule's name."""
-OFFERS_BYTES_MAX = VALUE_BYTES_MAX - 1024
-"""A session stores all its offers in one value, along with the name of its process."""
+OFFERS_BYTES_MAX = 1535 << 10
+"""A session stores all its offers in one value of up to 1.5 MiB, with its process's name."""
 
 
 def offer_bytes(name: str) -> int:
