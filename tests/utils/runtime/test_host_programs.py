@@ -52,6 +52,26 @@ async def main(runtime):
 
 """
 
+FORK_DURING_CALLBACK = """
+import os, threading, time
+from uring.utils.runtime.threaded import process_loop, run, ThreadedRuntime
+
+began, ended = threading.Event(), threading.Event()
+
+def callback():
+    began.set()
+    time.sleep(0.2)
+    ended.set()
+
+loop = process_loop()
+loop.call(lambda: loop.call_later(0, callback))
+began.wait()
+if not (pid := os.fork()):
+    os._exit(not ended.is_set())
+assert os.waitpid(pid, 0)[1] == 0, "the child has inherited an unfinished callback"
+run(ThreadedRuntime().sleep(0.01))
+"""
+
 GEVENT = f"""
 import gevent.monkey
 gevent.monkey.patch_all(thread=False)
@@ -79,6 +99,9 @@ class HostProgramTests(SynchronousTestCase):
     def test_a_blocking_listeners_child_inherits_no_socket(self):
         imports = "from uring.utils.runtime.threaded import ThreadedRuntime, run"
         self.check(f"{FORK}{imports}; run(main(ThreadedRuntime()))")
+
+    def test_a_fork_waits_for_the_loops_callback_and_the_loop_continues(self):
+        self.check(FORK_DURING_CALLBACK)
 
     def test_an_asyncio_listeners_child_inherits_no_socket(self):
         imports = "import asyncio; from uring.utils.runtime.asyncio import AsyncioRuntime"

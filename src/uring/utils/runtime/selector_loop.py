@@ -265,6 +265,13 @@ class SelectorLoop:
             self._selector.unregister(source)
         self._wake()
 
+    def pause(self, timeout: float) -> bool:
+        """Keep other threads out of the loop until :meth:`resume`.  Return False on a timeout."""
+        return self._mutex.acquire(timeout=timeout)
+
+    def resume(self) -> None:
+        self._mutex.release()
+
     def abandon(self) -> None:
         """In a forked child, close the inherited descriptors without affecting the parent."""
         # Under gevent, the background thread is a greenlet that survives the fork, so tell it to

@@ -27,6 +27,9 @@ _BROKEN_SECONDS = 1.0
 
 The wait is limited because such a coroutine may never finish.
 """
+_FORK_SECONDS = 5.0
+"""The longest delay of a fork, in case a callback waits for the thread that forks."""
+_forking = threading.local()
 _loops: dict[int, SelectorLoop] = {}
 """The event loop, keyed by process ID so that a forked child never uses its parent's loop.
 
@@ -56,8 +59,28 @@ def _abandon_inherited() -> None:
             loop.abandon()
 
 
+def _pause_for_fork() -> None:
+    """Let the loop finish its callback.
+
+    A child would inherit the lock of a half-imported module, and wait for it forever.  It would
+    also keep open the pipe on which ``subprocess`` waits while the loop starts a witness.
+    """
+    loop = _loops.get(os.getpid())
+    _forking.paused = loop if loop is not None and loop.pause(_FORK_SECONDS) else None
+
+
+def _resume_after_fork() -> None:
+    if (loop := vars(_forking).pop("paused", None)) is not None:
+        loop.resume()
+
+
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_abandon_inherited)
+    os.register_at_fork(
+        before=_pause_for_fork,
+        after_in_parent=_resume_after_fork,
+        after_in_child=_abandon_inherited,
+    )
+    os.register_at_fork(after_in_child=_resume_after_fork)  # gevent's greenlets survive the fork
 
 
 class _Future[T]:
