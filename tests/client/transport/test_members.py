@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.client.transport.test_keepalive import TICK, LivenessTestCase, Node, Socket
+from tests.client.transport.memory_network import TICK, LivenessTestCase, Node, Socket
 from uring.client import Client
 from uring.client.transport.members import ADDRESSES_MAX, Following, Members
 from uring.core.recipes.known_cluster import KnownCluster, digest_of

@@ -140,4 +140,6 @@ def with_tokens(document: bytes) -> bytes:
     """Return a document as it is once there are tokens: what needs one cannot do without."""
     found: dict[str, Any] = json.loads(document)
     found["security"] = [{"token": []}]
+    # After a removal with disable_auth, the cluster would rightly serve requests without a token.
+    del found["paths"]["/tokens/{id}"]["delete"]["parameters"]
     return json.dumps(found).encode()
