@@ -230,7 +230,7 @@ def raised(store: UringStore, settings: Settings, inputs: Inputs = DEFAULT) -> F
     """Measure the time from raising a limit to the end of the first second with 80 % of it."""
     timers = new_set()
     count = LIMIT * 8 // 10
-    _add_limited(store, timers, 100 * LIMIT, inputs)
+    _add_limited(store, timers, min(settings.keys, 100 * LIMIT), inputs)
     with _running(store, timers, inputs.options(rate=LOW_LIMIT, job_seconds=0.02)) as workers:
         time.sleep(settings.seconds)
         began = time.time()

@@ -18,6 +18,8 @@ from tests.support.postgres import find_programs
 from tests.support.programs import find
 from tests.support.waiting import TEST_SECONDS
 
+FORKING = ("-m", "tests.runner.forking")
+
 
 class RunTests(TestCase):
     timeout = TEST_SECONDS
@@ -28,7 +30,7 @@ class RunTests(TestCase):
         directory.mkdir()
         output, errors, code = await getProcessOutputAndValue(
             sys.executable,
-            ["-m", "bench", "--no-etcd", "--directory", str(directory), *words],
+            [*FORKING, "bench", "--no-etcd", "--directory", str(directory), *words],
             env={**os.environ, "PYTHONPATH": f"{SOURCE}{os.pathsep}{ROOT}"},
             path=str(ROOT),
         )

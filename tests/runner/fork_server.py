@@ -1,4 +1,4 @@
-"""Imports modules once, and then forks a ``python -m`` process for each request.
+"""Imports modules once, and then forks a Python process for each request.
 
     python fork_server.py DESCRIPTOR MODULE ...
 
@@ -15,6 +15,7 @@ import socket
 import sys
 import threading
 from importlib import import_module
+from itertools import takewhile
 
 REQUEST_BYTES_MAX = 1 << 20
 
@@ -71,15 +72,18 @@ def run(request, descriptors):
     os.environ.clear()
     os.environ.update(request["environment"])
     sys.orig_argv = request["command"]
-    position = sys.orig_argv.index("-m")
-    module, *arguments = sys.orig_argv[position + 1 :]
-    sys.argv[:] = ["-m", *arguments]  # twist has kept a reference to this list
+    options = list(takewhile({"-P", "-m"}.__contains__, sys.orig_argv[1:]))
+    program, *arguments = sys.orig_argv[1 + len(options) :]
+    sys.argv[:] = [program, *arguments]  # twist has kept a reference to this list
     sys.path[:] = dict.fromkeys([*request["path"], *sys.path])
-    if "-P" not in sys.orig_argv[:position]:
+    if "-P" not in options:
         sys.path.insert(0, os.getcwd())
     os.write(reply, b"%d" % os.getpid())
     os.close(reply)
-    runpy.run_module(module, run_name="__main__", alter_sys=True)
+    if "-m" in options:
+        runpy.run_module(program, run_name="__main__", alter_sys=True)
+    else:
+        runpy.run_path(program, run_name="__main__")
 
 
 def main():

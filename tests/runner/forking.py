@@ -6,12 +6,15 @@ server would not allow.  Adopting a process needs Linux; elsewhere, every start 
 
 A fork has its server's hash seed, and shows its server's command line and variables in /proc.  A
 test that depends on those, or that is about startup, needs :func:`tests.selection.real_starts`.
+
+``python -m tests.runner.forking MODULE ...`` runs a program, and forks those that it starts.
 """
 
 import ctypes
 import inspect
 import json
 import os
+import runpy
 import socket
 import subprocess
 import sys
@@ -22,6 +25,7 @@ from functools import cache
 from twisted.internet.process import Process
 from twisted.trial import _dist
 
+from contrib import sandbox
 from tests.runner import fork_server
 from tests.runner.preloads import PRELOADS
 from tests.support import leftovers
@@ -87,9 +91,13 @@ def _start_for_twisted(process, path, uid, gid, executable, command, environment
 
 def _preloads_for(command):
     match command:
-        case [python, "-m", module, *_] | [python, "-P", "-m", module, *_]:
+        case (
+            [python, "-m", program, *_]
+            | [python, "-P", "-m", program, *_]
+            | [python, "-P", program, *_]
+        ):
             if str(python) == sys.executable:
-                return PRELOADS.get(module)
+                return PRELOADS.get(program)
     return None
 
 
@@ -165,3 +173,11 @@ def _adopting_orphans():
         yield
     finally:
         prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(0))
+
+
+if __name__ == "__main__":
+    del sys.argv[0]
+    run_inside = sandbox.run_inside  # the program may start itself again, in namespaces
+    sandbox.run_inside = lambda module, arguments: run_inside(__spec__.name, [module, *arguments])
+    with forked_starts():
+        runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)

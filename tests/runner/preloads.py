@@ -1,8 +1,10 @@
-"""The programs that are forked, by the module after ``python -m``, with what is imported first.
+"""The programs that are forked, by their module or script, with what is imported first.
 
 List only modules whose import does not depend on the working directory or on variables.  That rules
 out gunicorn, Django's models, and the tests' applications.
 """
+
+from contrib import SOURCE
 
 _NODE = (
     "twisted.application.twist._twist",
@@ -30,6 +32,11 @@ _FRAMEWORKS = (
 _ASGI = (*_CLIENT, "fastapi", "uring.integrations.asgi", "uvicorn")
 
 PRELOADS = {
+    str(SOURCE / "uring/cli/local_cluster/node.py"): _NODE,
+    "bench.clients.program": _CLIENT,
+    "bench.ring.program": _CLIENT,
+    "bench.timers.tenant_worker": _CLIENT,
+    "bench.timers.worker": _CLIENT,
     "celery": _FRAMEWORKS,
     "django": _FRAMEWORKS,
     "tests.contract.application": _FRAMEWORKS,
