@@ -1,6 +1,7 @@
 """Nodes, routers, a move and a backup work on imitated macOS, and with conda-forge's Python."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -9,7 +10,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from contrib import ROOT
+from contrib import ROOT, SOURCE
 from tests.manual.base import ReaderTestCase
 from tests.manual.pages import Block, blocks
 from tests.selection import slow
@@ -17,6 +18,10 @@ from tests.support.asgi_servers import require_modules
 from tests.support.programs import find, python
 
 MACOS = Path(__file__).absolute().with_name("macos")
+SYSTEM_IMPORT = re.compile(
+    r"(?m)^\s*(import|from) (asyncio|ctypes|errno|fcntl|grp|mmap|os|pwd|resource|select|selectors"
+    r"|signal|socket|stat|subprocess|termios|time)\b"
+)
 MOVE_AND_BACKUP = r"""
 ```console
 $ uring ring size 2 --ring tenants
@@ -101,7 +106,13 @@ class SmokeTests(ReaderTestCase):
 @slow
 class TypeTests(SynchronousTestCase):
     def test_no_code_uses_a_name_that_macos_lacks(self):
+        """Without the project's other modules, mypy is five times faster, but has other errors."""
         require_modules("mypy")
-        command = python("-m", "mypy", "--platform", "darwin", "--cache-dir", ".mypy_cache/darwin")
+        planted = Path(self.mktemp() + ".py").absolute()
+        planted.write_text("import os\nos.sched_getaffinity(0)\n")
+        paths = [it for it in SOURCE.rglob("*.py") if SYSTEM_IMPORT.search(it.read_text("utf-8"))]
+        options = "--platform=darwin", "--follow-imports=skip", f"--cache-dir={os.devnull}"
+        command = python("-m", "mypy", *options, planted, *paths)
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
-        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        found = re.findall(r"(?m)^.*\[attr-defined\]$", done.stdout)
+        self.assertEqual([planted.name in it for it in found], [True], (found, done.stderr))

@@ -33,10 +33,7 @@ class SeedTests(SynchronousTestCase):
     def test_one_machine_accounts_for_every_write(self):
         self.assert_passes(16, ONE)
 
-    def test_three_nodes_and_three_workers_account_for_every_write(self):
-        self.assert_passes(12, THREE)
-
-    def test_neither_another_clusters_disk_nor_a_copy_of_the_cluster_disturbs_the_site(self):
+    def test_three_machines_account_for_every_write_despite_a_foreign_disk_and_a_copy(self):
         steps = list(Plan.of_seed(1099, EVENTS).steps.values())
         self.assertEqual(steps[:2], [["stranger"], ["copied cluster"]])
         self.assert_passes(1099, THREE)
