@@ -1,6 +1,7 @@
 """Items are divided evenly, however they fall into partitions."""
 
 from collections import Counter
+from unittest.mock import Mock
 
 from attrs import evolve
 from twisted.internet.task import Clock
@@ -13,6 +14,7 @@ from uring.core.engine.requests import read
 from uring.core.partitions.keeper import ROUND_SECONDS
 from uring.core.partitions.model import load, partitions_range
 from uring.core.partitions.views import view
+from uring.core.recipes import partition_workers
 
 BALANCED = 3 * ROUND_SECONDS + 2
 """Among 16 partitions, each round moves only one."""
@@ -70,6 +72,15 @@ class BalancingTests(AssignmentsTestCase):
         self.begin("b", count=16)
         self.assertEqual(self.shares(), [3, 3])
         self.assertEqual([worker["load"] for worker in self.view()["workers"]], [8, 8])
+
+    def test_loads_are_compared_for_each_report_and_not_for_each_partition(self):
+        compare = Mock(wraps=partition_workers.has_changed)
+        self.patch(partition_workers, "has_changed", compare)
+        self.begin("a", count=64)
+        self.add(*SIX)
+        self.pass_time(3)
+        self.assertEqual(sum(self.view()["loads"]), 6)
+        self.assertLess(compare.call_count, 16)
 
     def test_a_single_item_neither_moves_nor_counts_as_too_heavy(self):
         for worker in "abc":

@@ -31,10 +31,12 @@ class LoadReporter:
     meters: dict[int, LoadMeter] = field(factory=dict, init=False)
     """Maps each partition number to the meter that measures its load."""
     _report: Report = field(factory=Report, init=False)
+    _stored: dict[str, Any] | None = field(default=None, init=False)
     _storing: Cancellable | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
 
     def put_op(self) -> dict[str, Any]:
+        self._report.update_loads()
         return put_op(self._key, self._report.encode(), self._lease)
 
     def received(self, token: int) -> None:
@@ -49,8 +51,8 @@ class LoadReporter:
 
     def set_item_count(self, number: int, items: int) -> None:
         """Report a partition's items as its load, which then needs no periodic measurement."""
-        if self._report.count_items(number, items):
-            self._store_soon()
+        self._report.item_counts[number] = items
+        self._store_soon()
 
     def forget(self, number: int) -> None:
         self.meters.pop(number, None)
@@ -74,12 +76,10 @@ class LoadReporter:
             self._storing = self._runtime.spawn(self._store())
 
     async def _store(self) -> None:
-        stored = None
-        while stored != self.put_op():
+        await self._runtime.sleep(REPORT_DELAY_SECONDS)
+        while (put := self.put_op()) != self._stored:
+            self._stored = put if await self._try(put) else None
             await self._runtime.sleep(REPORT_DELAY_SECONDS)
-            put = self.put_op()
-            if await self._try(put):
-                stored = put
         self._storing = None
 
     async def _store_regularly(self) -> None:

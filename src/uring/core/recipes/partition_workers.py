@@ -114,12 +114,13 @@ class Report:
     item_counts: dict[int, int] = field(factory=dict)
     """The current number of items in each partition, of which ``loads`` is a recent copy."""
 
-    def count_items(self, number: int, items: int) -> bool:
-        """Take a partition's items as its load, and return whether the report has changed."""
-        self.item_counts[number] = items
-        if is_noticeable := has_changed(self.loads, self.item_counts):
+    def update_loads(self) -> None:
+        """Take the numbers of items as the loads, if they have changed noticeably.
+
+        This visits all partitions, so call it once for each report, and not for each item.
+        """
+        if self.item_counts and has_changed(self.loads, self.item_counts):
             self.loads = dict(self.item_counts)
-        return is_noticeable
 
     def encode(self) -> str:
         value = {"seen": self.seen, "failing": sorted(self.failing)[:FAILING_MAX]}

@@ -236,8 +236,8 @@ class Membership(Sink):
 
     def count_items(self, number: int, items: int) -> None:
         assert self._reporter is not None
-        if self._reporter.report.count_items(number, items):
-            self._reporter.store_soon()
+        self._reporter.report.item_counts[number] = items
+        self._reporter.store_soon()
 
     def fail(self, failure: Failure) -> None:
         error = failure.value

@@ -56,6 +56,7 @@ class Reporter:
     def _store(self) -> None:
         self._delayed = None
         keys = self._keys
+        self.report.update_loads()
         text = self.report.encode()
 
         def done(results: Any) -> None:
