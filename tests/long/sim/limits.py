@@ -9,7 +9,7 @@ from types import ModuleType
 from unittest.mock import patch
 
 from tests.long.sim import stores
-from uring.core.keyspace import batch_deduplication, idempotency, state_machine
+from uring.core.keyspace import batch_deduplication, idempotency, old_revisions, state_machine
 from uring.core.keyspace import history as records
 from uring.core.keyspace.work_budget import Budget
 from uring.core.mring import handoffs
@@ -63,6 +63,8 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
     ("SMALL_BATCH", (hub,), (1,)),
     ("SEEK_KEYS", (database,), (1,)),
     ("HEAVY_STEPS", (applier,), (1, 15)),
+    ("BLOCK_BYTES", (records,), (1, 500)),
+    ("VERSIONS_MAX", (old_revisions,), (0,)),
 )
 """A limit, the modules that have it, and its small values."""
 

@@ -16,19 +16,15 @@ compaction.
 
 from __future__ import annotations
 
-import heapq
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from functools import partial
-from itertools import filterfalse, takewhile
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 
-from attrs import frozen
 from msgspec import Struct
 
 from uring.core.keyspace.changes import Change, Event, LargeEncoding, decode, encode
-from uring.core.keyspace.commands import Compact, CompactResult, Range, Refused
-from uring.core.keyspace.sorting import sorted_in_parts
+from uring.core.keyspace.commands import Compact, CompactResult, Refused
 from uring.core.keyspace.state import Readable, Transaction
 
 PRESENT = b"r"
@@ -44,7 +40,9 @@ small.  The changes of a single revision are never split."""
 KEPT_SHARE = 7 / 8
 """Compaction shrinks the history to this fraction of its limit, so that the next change does not
 trigger another compaction."""
-UNDONE_OVERHEAD = 128
+BLOCK_BYTES = 16 << 10
+"""The records are grouped into *blocks*.  A block ends with the record that brings the history's
+total size to a multiple of this size, or beyond it."""
 SNAPSHOT_BYTES = 64 << 20
 PARTIAL_SNAPSHOTS_VERSION = 3
 """The first cluster version in which a snapshot omits old history records, and includes only about
@@ -180,6 +178,25 @@ def read(state: Readable, revision: int, size: int) -> list[Change]:
     return found
 
 
+def changes_after(state: Readable, revision: int) -> Iterator[Change]:
+    for _, record in state.iterate(_RECORD, _key(revision + 1)):
+        changes = decode(record[_U64_BYTES:])
+        yield from changes[bisect_right(changes, revision, key=attrgetter("revision")) :]
+
+
+def rest_of_block(state: Readable, revision: int) -> tuple[list[Change], bool]:
+    """Return the changes after ``revision`` up to the end of a block, and whether it has ended."""
+    found: list[Change] = []
+    has_ended = False
+    for _, record in state.iterate(_RECORD, _key(revision + 1)):
+        data = record[_U64_BYTES:]
+        found += decode(data)
+        has_ended = int.from_bytes(record[:_U64_BYTES]) % BLOCK_BYTES + len(data) >= BLOCK_BYTES
+        if has_ended:
+            break
+    return found[bisect_right(found, revision, key=attrgetter("revision")) :], has_ended
+
+
 def record_before(state: Readable, name: bytes, revision: int) -> bytes | None:
     """Return the record that a key had just before it was changed at ``revision``.
 
@@ -249,83 +266,3 @@ def excess(state: Readable, revisions_max: int, bytes_max: int) -> int:
     if size - size_before(state, first) > bytes_max:
         target = _first_after(state, range(target, newest), size - int(bytes_max * KEPT_SHARE))
     return target
-
-
-# -- old revisions ---------------------------------------------------------------------------------
-
-
-@frozen
-class Undone:
-    """The old values of the keys that have changed since an old revision."""
-
-    records: dict[bytes, bytes | None]
-    """Maps each changed key to its old record, or to None if the key did not exist."""
-    names: list[bytes]
-    """The names of the changed keys, in ascending order."""
-    revision: int
-    """The newest revision whose changes have been undone."""
-    size: int
-    """The estimated memory usage in bytes."""
-
-
-class OldState:
-    """A view of a key range at an old revision: the current keys with later changes undone."""
-
-    def __init__(self, present: Readable, undone: Undone) -> None:
-        self._present = present
-        self._undone = undone.records
-        self._names = undone.names
-
-    def get(self, key: bytes) -> bytes | None:
-        return self._undone[key] if key in self._undone else self._present.get(key)
-
-    def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
-        present = self._present.iterate_keys(prefix, start, stop)
-        undone = filter(self._undone.get, self._changed(prefix, start, stop))
-        return heapq.merge(undone, filterfalse(self._undone.__contains__, present))
-
-    def _changed(self, prefix: bytes, start: bytes, stop: bytes) -> Iterator[bytes]:
-        begin = bisect_left(self._names, max(prefix, start))
-        end = bisect_left(self._names, stop) if stop else len(self._names)
-        names = map(self._names.__getitem__, range(begin, end))
-        return takewhile(lambda name: name.startswith(prefix), names)
-
-    def iterate(
-        self, prefix: bytes, start: bytes = b"", stop: bytes = b""
-    ) -> Iterator[tuple[bytes, bytes]]:
-        names = self._changed(prefix, start, stop)
-        undone = ((name, self._undone[name]) for name in names)
-        present = self._present.iterate(prefix, start, stop)
-        others = (item for item in present if item[0] not in self._undone)
-        for name, record in heapq.merge(undone, others, key=itemgetter(0)):
-            if record is not None:
-                yield name, record
-
-
-def changes_after(state: Readable, revision: int) -> Iterator[Change]:
-    for _, record in state.iterate(_RECORD, _key(revision + 1)):
-        changes = decode(record[_U64_BYTES:])
-        yield from changes[bisect_right(changes, revision, key=attrgetter("revision")) :]
-
-
-def undo(state: Readable, query: Range, known: Undone | None = None) -> Undone:
-    """Collect the old values of the keys in a range that have changed since ``query.revision``.
-
-    The caller must first check with :func:`refusal` that the revision is readable.  To avoid
-    scanning the same history again, pass an earlier result as ``known``.  That result must be for
-    the same revision, and its key range must include the query's range.
-    """
-    known = known or Undone({}, [], query.revision, 0)
-    start = query.key
-    end = query.end or query.key + b"\0"
-    added = dict[bytes, bytes | None]()
-    size = known.size
-    newest = max(known.revision, present(state)[0])
-    for change in changes_after(state, known.revision):
-        name = change.name
-        if start <= name < end and name not in added and name not in known.records:
-            added[name] = change.old or None
-            size += len(name) + len(change.old) + UNDONE_OVERHEAD
-    if not added:
-        return Undone(known.records, known.names, newest, size)
-    return Undone(known.records | added, sorted_in_parts([*known.names, *added]), newest, size)

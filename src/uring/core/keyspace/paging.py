@@ -15,7 +15,8 @@ from msgspec.structs import replace
 
 from uring.core.keyspace import history, keys
 from uring.core.keyspace.commands import Range, RangeResult
-from uring.core.keyspace.history import OldState, Undone
+from uring.core.keyspace.history_index import HistoryIndex
+from uring.core.keyspace.old_revisions import OldState, Undone, undo
 from uring.core.keyspace.state import Readable
 
 CURSORS_MAX = 256
@@ -53,6 +54,10 @@ class Cursors:
     """Guards ``_cursors``.  Pass a real lock if several threads share the cache."""
     _cursors: dict[tuple[bytes, bytes, int], _Cursor] = field(factory=dict, init=False)
     """Maps (start key, end key, revision) to a cursor, oldest first."""
+    index: HistoryIndex = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.index = HistoryIndex(self._lock)
 
     def read(self, state: Readable, query: Range, present: int) -> RangeResult:
         """Return a page of keys.  ``present`` is the current revision of ``state``.
@@ -65,7 +70,7 @@ class Cursors:
         undone = None
         if revision < present:
             known = cursor.undone if cursor and cursor.revision == revision else None
-            undone = history.undo(state, query, known)
+            undone = undo(state, self.index, query, known)
             source = OldState(state, undone)
         count = _count(state, query, revision, cursor) if query.count_all else None
         if count is None:
@@ -114,6 +119,7 @@ class Cursors:
             cursors[rest] = cursor
 
     def clear(self) -> None:
+        self.index.clear()
         with self._lock:
             self._cursors.clear()
 

@@ -18,12 +18,14 @@ from uring.core.keyspace.commands import (
     Txn,
     TxnResult,
 )
+from uring.core.keyspace.history_index import HistoryIndex
 from uring.core.keyspace.limits import (
     QUERY_BYTES_MAX,
     QUERY_KEYS_MAX,
     RANGE_BYTES_MAX,
     TXN_PARTS_MAX,
 )
+from uring.core.keyspace.old_revisions import OldState, undo
 from uring.core.keyspace.paging import Cursors, is_count, is_page
 from uring.core.keyspace.state import Readable
 from uring.core.keyspace.work_budget import Budget, Metered, OverBudget
@@ -93,7 +95,8 @@ class _Request:
             return self.cursors.count(self.state, query, revision)
         if is_present:
             return keys.read(self.state, query, revision)
-        old = history.OldState(self.state, history.undo(self.state, query))
+        index = HistoryIndex() if self.cursors is None else self.cursors.index
+        old = OldState(self.state, undo(self.state, index, query))
         return keys.read(old, query, query.revision)
 
     def _counted(self, result: RangeResult | Refused) -> RangeResult | Refused:
