@@ -101,7 +101,7 @@ class FakeEngine:
     measures: Measures = field(factory=Measures)
     backup: FakeBackup = field(factory=FakeBackup)
     locks: dict[str, DeferredLock] = field(factory=dict)
-    followed_queues: dict[bytes, Any] = field(factory=dict)
+    followed_queues: dict[tuple[type, bytes], Any] = field(factory=dict)
     _unpublished: list[Any] = field(factory=list, init=False)
     _is_publishing: bool = field(default=False, init=False)
 

@@ -2,8 +2,9 @@
 
 Each process that holds or waits for a lock has one key in the lock's queue, called its *turn*;
 :mod:`uring.core.recipes.locks` defines the rules.  Locks have no common key prefix, so they are
-discovered by listing leases.  Lock names here are those that clients use, without the internal
-``CLIENT`` prefix.  The wait for a lock is in ``websocket/locks.py``.
+discovered by listing leases, or the keys under a requested prefix.  Lock names here are those that
+clients use, without the internal ``CLIENT`` prefix.  The wait for a lock is in
+``websocket/locks.py``.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from uring.core.keyspace.commands import (
     Revoke,
     Txn,
 )
+from uring.core.keyspace.keys import after as end_of
 from uring.core.keyspace.leases import ID_END, RESERVED_IDS
 from uring.core.keyspace.limits import LEASES_SHOWN
 from uring.core.keyspace.records import CLIENT, KeyValue
@@ -43,7 +45,7 @@ from uring.core.recipes.locks import (
     resembles_lock_key,
     split_limit,
 )
-from uring.errors import NotFound
+from uring.errors import Forbidden, NotFound
 from uring.request_handlers import kv
 from uring.request_handlers.arguments import Count, Id, Key, Outcome, Prefix, ReadingTask, Task
 from uring.request_handlers.encoding.values import text_or_base64
@@ -54,6 +56,9 @@ SEARCH_QUERIES = 16
 
 A search may need several queries, because the etcd engine returns only a few leases at a time.
 """
+SEARCH_KEYS = 10_000
+SEARCH_BYTES = 4 << 20
+"""If a prefix has more keys or bytes than this, its locks are found by their leases instead."""
 QUEUES_PER_READ = 100
 """The number of lock queues to read per request.  The reads must fit in one transaction."""
 PAGE_KEYS = 1000
@@ -144,6 +149,23 @@ async def find_names(engine: Engine, after: int, stale: bool) -> tuple[set[bytes
         if not (after and left):
             break
     return names, after
+
+
+async def _names_under(engine: Engine, prefix: bytes, stale: bool) -> set[bytes] | None:
+    """Find lock names in the keys under ``prefix``.  Return None if those cannot all be read."""
+    start = CLIENT + prefix
+    # The lease IDs are needed.  etcd 3.7 omits them with keys_only, so do not use it on etcd.
+    query = Range(start, end_of(start), SEARCH_KEYS, SEARCH_BYTES, keys_only=not engine.is_remote)
+    try:
+        (found,) = await read(engine, query, stale=stale)
+    except Forbidden:  # the token may still see some of the locks
+        return None
+
+    def work() -> set[bytes]:
+        locks = (it for it in found.items if it.lease and purpose_of(it.key, it.lease) == "lock")
+        return {item.key.rpartition(b"/")[0] for item in locks}
+
+    return None if found.more else await compute(engine, work, len(found.items) > FEW_TURNS)
 
 
 async def _keys_of(engine: Engine, holder: LeaseHolder, stale: bool) -> list[bytes]:
@@ -238,12 +260,8 @@ class ListLocks(_LeasePage, frozen=True):
     prefix: Prefix = ""
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        if not self.name:
-            found, last = await find_names(engine, self.after, is_stale)
-            names = sorted(name for name in found if name.startswith(self.prefix.encode()))
-        else:  # A lookup by name needs no pagination.
-            names = [self.name.encode()] if self.name.startswith(self.prefix) else []
-            last = 0
+        found, last = await self._find_names(engine, is_stale)
+        names = sorted(name for name in found if name.startswith(self.prefix.encode()))
         queues = await read_queues(engine, names, is_stale)
         count = sum(len(queue.holders) + len(queue.waiters) for queue in queues)
 
@@ -253,6 +271,15 @@ class ListLocks(_LeasePage, frozen=True):
 
         locks = await compute(engine, work, count > FEW_TURNS)
         return 200, {"locks": locks, "after": last or None}, None
+
+    async def _find_names(self, engine: Engine, is_stale: bool) -> tuple[set[bytes], int]:
+        if self.name:
+            return {self.name.encode()}, 0
+        if self.prefix and not self.after:
+            found = await _names_under(engine, self.prefix.encode(), is_stale)
+            if found is not None:
+                return found, 0
+        return await find_names(engine, self.after, is_stale)
 
 
 class BreakLock(Task, frozen=True):

@@ -9,9 +9,11 @@ from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
 from tests.client.all_classes.on_etcd import OnEtcd
+from tests.client.all_classes.relay import SHARED
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout, delete_op, put_op
+from uring.client.locks import holders, queue, semaphores
 
 
 @slow
@@ -123,6 +125,25 @@ class SeveralHoldersTests:
         self.client.delete(locks[2].key)
         self.assertTrue(locks[2].wait_lost(WAIT_SECONDS))
         self.assert_holders(locks, 0, 3)
+
+    def test_nobody_lists_the_queue_if_there_is_a_websocket(self):
+        if self.mode == SHARED:
+            for module in (holders, queue, semaphores):
+                self.patch(module, "read_queue", None)
+        locks = self.queue(*[{"limit": 2, "value": value} for value in "abc"])
+        refusal = self.assertRaises(LockTimeout, self.client.lock("jobs", limit=2, wait=0).acquire)
+        self.assertEqual(refusal.holders, ("a", "b"))
+        self.assertEqual(self.client.election("jobs").leader().key, locks[0].key)
+        locks[1].release()
+        self.assert_holders(locks, 0, 2)
+
+    def test_a_semaphore_works_with_a_node_that_rejects_the_field_shared(self):
+        fields = semaphores.SharedPlace._lock_fields
+        self.patch(semaphores.SharedPlace, "_lock_fields", lambda *a, **b: fields(*a, new=1, **b))
+        locks = self.queue(*[{"limit": 2}] * 3)
+        self.assert_holders(locks, 0, 1)
+        locks[1].release()
+        self.assert_holders(locks, 0, 2)
 
     @slow
     def test_readers_do_not_overtake_a_writer(self):

@@ -6,7 +6,9 @@ from typing import Any
 
 from tests.client.base import TTL, MemoryClusterTestCase
 from uring.client import Leader, Leadership, LockLost
+from uring.client.locks import queue_watch
 from uring.core.recipes.transactions import put_op
+from uring.request_handlers.encoding import watch_events
 
 
 class ElectionTests(MemoryClusterTestCase):
@@ -67,6 +69,32 @@ class ElectionTests(MemoryClusterTestCase):
         self.done(one.resign())
         self.assertEqual(self.done(seen.__anext__()).value, "one")
         self.assertIsNone(self.done(seen.__anext__()))
+        self.done(seen.aclose())
+
+    def test_an_event_costs_an_observer_no_request_and_no_pass_through_the_queue(self) -> None:
+        seen = self.election.observe()
+        self.done(anext(seen))
+        self.done(self.campaign("one").acquire())
+        self.done(anext(seen))
+        waiting = self.start(anext(seen))
+        self.patch(queue_watch, "OrderedDict", None)
+        for number in range(3):
+            self.start(self.campaign(str(number)).acquire())
+        self.assertNoResult(waiting)
+        self.assertNotIn("Look", self.cluster.asked)
+
+    def test_data_does_not_lead_on_a_node_whose_events_have_no_leases(self) -> None:
+        self.patch(watch_events, "lease_of", lambda record: 0)
+        self.test_data_does_not_lead()
+
+    def test_an_older_key_that_gets_a_lease_leads(self) -> None:
+        lease = self.done(self.client.grant(60))
+        self.done(self.client.txn(then=[put_op(f"boss/{lease:016x}", "data")]))
+        self.done(self.campaign("one").acquire())
+        seen = self.election.observe()
+        self.assertEqual(self.done(anext(seen)).value, "one")
+        self.done(self.client.txn(then=[put_op(f"boss/{lease:016x}", "older", lease)]))
+        self.assertEqual(self.done(anext(seen)).value, "older")
         self.done(seen.aclose())
 
     def test_observe(self) -> None:

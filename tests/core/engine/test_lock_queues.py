@@ -100,6 +100,16 @@ class QueueContract:
         await self.join(b"customer")
         self.assertEqual(await self.shown(), {"customer": "Ada"})
 
+    async def test_a_prefix_is_listed_without_leases_unless_it_has_many_keys(self):
+        for name in (b"mail/a", b"mail/b", b"other"):
+            await self.join(name, name, others=[b"mail/data/12"])
+        expected = {"mail/a": "mail/a", "mail/b": "mail/b"}
+        unused = self.patch(lock_admin, "find_names", None)
+        self.assertEqual(await self.shown(prefix="mail"), expected)
+        unused.restore()
+        self.patch(lock_admin, "SEARCH_KEYS", 1)
+        self.assertEqual(await self.shown(prefix="mail"), expected)
+
     async def test_queue_of_several_pages(self):
         for number in range(4):
             await self.join(b"big", b"%d" % number * 200_000)
@@ -157,6 +167,8 @@ class QueueContract:
         await self.engine.catch_up()
         tenant = Guard(self.engine, tokens.added(txn))
         self.assertEqual(await self.listed(tenant), {b"p/jobs": ([b"a", b"b"], [])})
+        _, wider, _ = await ListLocks(prefix="p").run(tenant)
+        self.assertEqual([each["name"] for each in wider["locks"]], ["p/jobs"])
         with self.assertRaises(Forbidden):
             await break_lock(tenant, b"p/jobs")
         self.assertTrue(await self.is_alive(first))

@@ -15,8 +15,8 @@ The simulator injects these faults:
 - Nodes are added, removed or replaced, or lose their disks, sometimes several at once. Two cluster
   versions run side by side, or the stored data has an old one.
 - Clients disconnect, retry requests, use deleted tokens and renew leases at the last moment. They
-  also compete for one lock through all three APIs. Workers, in Python or with the protocol
-  Work, are killed, paused and disconnected.
+  also compete for one lock through all three APIs, in some runs as a semaphore or read lock.
+  Workers, in Python or with the protocol Work, are killed, paused and disconnected.
 - A request reaches a node up to four seconds after the client retried it on another node. Disable
   this fault with ``--without 'late copy'``.
 - The limits on batches, snapshot chunks and the idempotency key queue are set very low.
@@ -31,7 +31,8 @@ After every step, the simulator checks these invariants:
 - Each term has at most one leader, and each node votes at most once per term.
 - All logs match, and a majority has every committed entry on disk.
 - Nodes that have applied the same entries have the same data.
-- No lock or partition has two holders, and a released lock never reappears.
+- No partition has two holders, and no lock has more than its limit. No waiter overtakes another,
+  and a released lock never reappears.
 - Fencing tokens increase, even across a migration.
 - A call takes effect at most once, and a successful call takes effect before it returns.
 - A node's batches take effect in order, and ``Unlock`` never overtakes earlier writes on its

@@ -15,7 +15,7 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from tests.long.sim.actors import Actor, violated
-from tests.long.sim.locks import NAME, check_only_holder, new_process
+from tests.long.sim.locks import NAME, check_holders, new_process
 from tests.long.sim.process import CrashingEngine
 from tests.long.sim.remote import DELAY
 from uring.core.engine.requests import write
@@ -43,6 +43,7 @@ class EtcdContender(Actor):
     id: int
     random: Any = field(init=False)
     process: Any = field(init=False)
+    limit: int = field(default=1, init=False)
     _key: str = field(default="", init=False)
     _held_until: float = field(default=0.0, init=False)
 
@@ -77,7 +78,7 @@ class EtcdContender(Actor):
                 return
         self._key, self._held_until = f"{name}/{lease:x}", valid_until
         self.world.faults.counts["locks held by etcd's API"] += 1
-        check_only_holder(self.world, self)
+        check_holders(self.world, self)
         if name != NAME:
             await self._try_as_rival(name)
         await deferLater(self.process.clock, self.random.choice((0.1, 1.0, 2.0)))

@@ -1,8 +1,9 @@
 """Clients that contend for a lock, by the real client: most by Lock and Unlock, some by REST.
 
-At most one at a time believes that it holds the lock, and what they write under it is in the order
-of their tokens, even by who tries although the lock is lost.  A lock that has ended does not
-return, and Unlock does not overtake the writes of its connection.
+In some runs, they also take it as a semaphore or a read lock.  No more believe that they hold it
+than each of them accepts, and nobody overtakes a waiter.  What they write under it is in the order
+of their tokens, unless both share it, even by who tries although the lock is lost.  A lock that has
+ended does not return, and Unlock does not overtake the writes of its connection.
 """
 
 from __future__ import annotations
@@ -22,12 +23,19 @@ from tests.long.sim.tokens import ADMIN, PREFIXED, text_of
 from uring.client import Lock, LockLost, put_op
 from uring.core.keyspace.changes import Change
 from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.locks import split_limit
 from uring.errors import UringError
 
 if TYPE_CHECKING:
     from tests.long.sim.world import World
 
 NAME, FENCED, UNFENCED = "lock", "fenced", "fenced by Unlock"
+MIXTURES = (
+    ({"limit": 2},),
+    ({"shared": True}, {"shared": True}, {}),
+    ({"limit": 2}, {"limit": 3}, {"shared": True}, {"shared": True}, {}),
+)
+"""The options from which the contenders choose, in a run in which they share the lock."""
 
 
 def new_process(world: World, random: Any) -> Remote | Program:
@@ -38,12 +46,13 @@ def new_process(world: World, random: Any) -> Remote | Program:
     return Program(world, random, token)
 
 
-def check_only_holder(world: World, contender: Any) -> None:
-    """Check that nobody else holds the lock, which ``contender`` has just acquired."""
+def check_holders(world: World, contender: Any) -> None:
+    """Check that all holders accept their number, now that ``contender`` has acquired the lock."""
     name = contender.held_key.rpartition("/")[0]
-    for other in world.contenders:
-        if name and other is not contender and other.held_key.rpartition("/")[0] == name:
-            violated(world, f"{contender.id} and {other.id} both hold the lock")
+    holders = [each for each in world.contenders if each.held_key.rpartition("/")[0] == name]
+    if name and len(holders) > min(each.limit for each in holders):
+        limits = {each.id: each.limit for each in holders}
+        violated(world, f"contenders hold the lock together, with the limits {limits}")
 
 
 async def write_and_unlock(program: Program, lock: Lock) -> None:
@@ -83,8 +92,10 @@ class LockHistory:
         self.world = world
         self.deleted: dict[str, int] = {}
         """The revision at which each key of the queue was deleted."""
-        self._writes: list[tuple[int, int]] = []
-        """Revisions of what was written under the lock, and by which token."""
+        self._queue: dict[str, tuple[int, float]] = {}
+        """The token and the limit of each key in the queue."""
+        self._writes: list[tuple[int, int, bool]] = []
+        """Revisions of what was written under the lock, by which token, and whether it shared."""
 
     def apply(self, changes: Sequence[Change]) -> None:
         """Check the changes of the next revision."""
@@ -92,7 +103,10 @@ class LockHistory:
             if not change.name.startswith(CLIENT + f"{NAME}/".encode()):
                 continue
             key = change.name[1:].decode()
+            if change.kv is not None and key.rpartition("/")[0] == NAME:
+                self._queue[key] = change.kv.create_revision, split_limit(change.kv.value)[0]
             if change.kv is None:
+                self._queue.pop(key, None)
                 self.deleted.setdefault(key, change.revision)
                 if any(each.held_key == key for each in self.world.contenders):
                     self.world.properties.violated(f"{key} is deleted while it holds the lock")
@@ -102,13 +116,23 @@ class LockHistory:
                     f"the lock {key} ended at {self.deleted[key]}, and returns at {change.revision}"
                 )
 
-    def wrote(self, revision: int, token: int) -> None:
-        for other, by in self._writes:
+    def check_turn(self, lock: Lock) -> None:
+        """Check that ``lock``, which was just acquired, has not overtaken an older key."""
+        older = [limit for token, limit in self._queue.values() if token < lock.token]
+        if len(older) >= min([lock.limit, *older]):
+            violated(self.world, f"{lock.key} has overtaken keys with the limits {older}")
+        if older:
+            self.world.faults.counts["locks shared"] += 1
+
+    def wrote(self, revision: int, token: int, is_shared: bool) -> None:
+        for other, by, was_shared in self._writes:
+            if is_shared and was_shared:
+                continue
             if (other < revision and by > token) or (other > revision and by < token):
                 violated(
                     self.world, f"{token} wrote under the lock at {revision}, and {by} at {other}"
                 )
-        self._writes.append((revision, token))
+        self._writes.append((revision, token, is_shared))
         self.world.faults.counts["locks: writes"] += 1
 
 
@@ -118,6 +142,7 @@ class Contender(Actor):
 
     world: World
     id: int
+    mixture: Sequence[dict[str, Any]] = ({},)
     random: Any = field(init=False)
     process: Remote | Program = field(init=False)
     clock: Any = field(init=False)
@@ -144,12 +169,17 @@ class Contender(Actor):
         """Its key while it believes that it holds the lock; otherwise empty."""
         return self.lock.key if self.lock is not None and self.lock.is_held else ""
 
+    @property
+    def limit(self) -> float:
+        return 1 if self.lock is None else self.lock.limit
+
     async def _work(self) -> None:
+        kinds = self.world.random(f"kinds of locks {self.id}")
         while not self._over:
             await deferLater(self.clock, self.random.uniform(0.0, 1.0))
             ttl, wait = self.random.uniform(1.2, 3.0), self.random.choice((None, None, 0, 1.0))
             lock = self.lock = self.process.client.lock(
-                NAME, ttl, wait=wait, value=f"contender {self.id}"
+                NAME, ttl, wait=wait, value=f"contender {self.id}", **kinds.choice(self.mixture)
             )
             try:
                 await lock.acquire()
@@ -163,12 +193,13 @@ class Contender(Actor):
 
     async def _hold(self, lock: Lock) -> None:
         self.world.faults.counts["locks held"] += 1
-        check_only_holder(self.world, self)
+        check_holders(self.world, self)
+        self.world.lock_history.check_turn(lock)
         if isinstance(self.process, Program) and self.random.random() < 0.4:
             self.lock = None  # which would not notice that it is released
             await write_and_unlock(self.process, lock)
             return
-        token, fence = lock.token, lock.fence
+        token, fence, is_shared = lock.token, lock.fence, lock.limit > 1
         if self.random.random() < 0.25:
             seconds = lock.ttl * self.random.uniform(0.3, 2.0)
             self.process.cut_off(seconds)
@@ -176,7 +207,7 @@ class Contender(Actor):
         for _ in range(self.random.randrange(4)):
             await deferLater(self.clock, self.random.choice((0.05, 0.05, 1.0)))
             try:
-                self.world.lock_history.wrote(await lock.put(FENCED, f"{token}"), token)
+                self.world.lock_history.wrote(await lock.put(FENCED, f"{token}"), token, is_shared)
             except LockLost:
                 self.world.faults.counts["locks lost"] += 1
                 break
@@ -189,7 +220,7 @@ class Contender(Actor):
             except UringError:
                 return
             if done.succeeded:
-                self.world.lock_history.wrote(done.revision, token)
+                self.world.lock_history.wrote(done.revision, token, is_shared)
             else:
                 self.world.faults.counts["locks: late writes refused"] += 1
 

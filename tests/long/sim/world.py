@@ -24,7 +24,7 @@ from tests.long.sim.final_checks import FinalChecks
 from tests.long.sim.leases import Deadlines, Holder
 from tests.long.sim.limits import small_limits
 from tests.long.sim.linearizable import Operation
-from tests.long.sim.locks import Contender, LockHistory
+from tests.long.sim.locks import MIXTURES, Contender, LockHistory
 from tests.long.sim.migrations import KIND as MIGRATION
 from tests.long.sim.migrations import Migrations
 from tests.long.sim.network import Network
@@ -162,7 +162,11 @@ class World:
         self.holders = [Holder(self, i) for i in range(self._few(holders, 0, 0, 0, 2))]
         contenders = self.random("contenders")
         count = contenders.choice((2, 4)) if self._has_contenders else 0
-        self.contenders: list[Any] = [Contender(self, i) for i in range(count)]
+        mixtures = self.random("mixtures")
+        self.shares_lock = bool(count) and mixtures.random() < 0.5
+        mixture = mixtures.choice(MIXTURES) if self.shares_lock else ({},)
+        count += 2 * self.shares_lock
+        self.contenders: list[Any] = [Contender(self, i, mixture) for i in range(count)]
         if count and contenders.random() < 0.7:
             self.contenders.append(EtcdContender(self, count))
         self.faults = Faults(self)

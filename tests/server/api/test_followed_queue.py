@@ -8,12 +8,18 @@ from tests.selection import slow
 from tests.server.api.multiplexed_peer import Peer
 from tests.support.fake_engine import FakeEngine
 from uring.core.keyspace.commands import DeleteRange, Put, Range, Revoke
+from uring.core.recipes.locks import count_holders, split_limit
 from uring.core.watch import hub
 from uring.errors import Unavailable
 from uring.request_handlers.websocket import lock_queue_cache
 
 LEASES = range(1, 7)
 STEPS = 120
+MIXTURES = (
+    [""],
+    ["uring:limit=2 "],
+    ["", "uring:limit=2 ", "uring:limit=3 ", *["uring:shared "] * 3],
+)
 
 
 def key_of(lease):
@@ -25,20 +31,30 @@ class Run:
         self.test, self.random, self.seed = test, Random(seed), seed
         self.engine = FakeEngine(holding=True)
         self.clients = []
+        self.values = {lease: self.random.choice(MIXTURES[seed % 3]) for lease in LEASES}
+
+    def items(self):
+        found = self.engine.state_machine.query(self.engine.state, Range(b"kjobs/0", b"kjobs/1"))
+        return sorted(found.items, key=lambda item: item.create_revision)
 
     def tokens(self):
-        query = Range(b"kjobs/0", b"kjobs/1")
-        found = self.engine.state_machine.query(self.engine.state, query)
-        return {item.name: item.create_revision for item in found.items}
+        return {item.name: item.create_revision for item in self.items()}
+
+    def is_turn(self, client):
+        older = [
+            split_limit(it.value)[0] for it in self.items() if it.create_revision < client["token"]
+        ]
+        return count_holders([*older, client["limit"]]) > len(older)
 
     def step(self):
         engine, lease = self.engine, self.random.choice(LEASES)
+        value = self.values[lease]
         actions = {
-            lambda: self.join(lease, ttl=5): 5,
+            lambda: self.join(lease, ttl=5, value=value): 5,
             lambda: self.join(lease, token=self.tokens().get(key_of(lease), 1)): 2,
             lambda: engine.submit([Revoke(lease)], list): 3,
             lambda: engine.submit([DeleteRange(key_of(lease))], list): 1,
-            lambda: engine.submit([Put(key_of(lease), b"by hand", lease)], list): 1,
+            lambda: engine.submit([Put(key_of(lease), f"{value}by hand".encode(), lease)], list): 1,
             lambda: engine.submit([Put(b"kjobs/data", b"")], list): 1,
             lambda: engine.held and engine.held.pop(0)(): 25,
             lambda: engine.clock.advance(0): 3,
@@ -51,8 +67,9 @@ class Run:
 
     def join(self, lease, **fields):
         peer = Peer(self.engine)
-        self.clients.append({"peer": peer, "key": key_of(lease), "state": "asking"})
-        peer.send("Lock", name="jobs", lease=lease, **fields)
+        limit, _ = split_limit(self.values[lease].encode())
+        self.clients.append({"peer": peer, "key": key_of(lease), "state": "asking", "limit": limit})
+        peer.send("Lock", name="jobs", lease=lease, shared=limit > 1, **fields)
 
     def disconnect(self):
         if self.clients:
@@ -62,7 +79,7 @@ class Run:
         tokens = self.tokens()
         if tokens.get(client["key"]) != client["token"]:
             return "lost"
-        return "holding" if client["token"] == min(tokens.values()) else "waiting"
+        return "holding" if self.is_turn(client) else "waiting"
 
     def check(self):
         """Nobody is told too early that it has the lock, or that it has lost it."""
@@ -77,8 +94,7 @@ class Run:
                 else:
                     client["state"] = "lost" if "Lost" in message else "ended"
                 if client["state"] == "holding":
-                    older = [each for each in self.tokens().values() if each < client["token"]]
-                    self.test.assertEqual(older, [], self.seed)
+                    self.test.assertTrue(self.is_turn(client), self.seed)
                 elif client["state"] == "lost":
                     self.test.assertEqual(self.true_state(client), "lost", self.seed)
 

@@ -1,10 +1,14 @@
 """The command Lock of the WebSocket."""
 
+import math
+
 from tests.server.api.multiplexed_peer import Peer, PeerTestCase
 from uring.core.keyspace import leases
 from uring.core.keyspace.commands import DeleteRange, Grant, Put, Revoke
+from uring.core.recipes.locks import with_limit
 from uring.errors import NoLeader
 from uring.request_handlers.websocket import lock_queue_cache
+from uring.request_handlers.websocket.locks import Contender
 
 
 class LockTests(PeerTestCase):
@@ -95,6 +99,56 @@ class LockTests(PeerTestCase):
         self.assertEqual([self.news(peer) for peer in peers], [["Lost"], [], ["Acquired"], []])
         self.ask("Revoke", lease=7)
         self.assertEqual([self.news(peer) for peer in peers], [[], [], ["Lost"], ["Acquired"]])
+
+    def share(self, lease, limit):
+        return self.lock(lease, ttl=5, value=with_limit("", limit), shared=True)
+
+    def test_a_release_tells_only_the_waiters_that_it_admits(self):
+        limits = (2, 2, 2, math.inf, math.inf, 1, math.inf)
+        peers, replies = zip(*map(self.share, range(1, 8), limits, strict=True), strict=True)
+        self.assertEqual([each["ahead"] for each in replies], [0, 0, 2, 3, 4, 5, 6])
+        for lease, admitted in ((2, [3]), (1, [4]), (3, [5]), (6, [7])):
+            self.ask("Revoke", lease=lease)
+            told = [number for number, peer in enumerate(peers, 1) if "Acquired" in self.news(peer)]
+            self.assertEqual(told, admitted)
+
+    def test_a_reader_that_joins_or_leaves_wakes_no_crowd(self):
+        for lease in range(1, 21):
+            self.share(lease, math.inf)
+        woken, changed = [], Contender.changed
+        self.patch(Contender, "changed", lambda *it: woken.append(it) or changed(*it))
+        self.share(21, math.inf)
+        self.ask("Revoke", lease=10)
+        self.assertLessEqual(len(woken), 5)
+
+    def test_a_value_that_looks_like_a_limit_does_not_share_a_plain_lock(self):
+        self.lock(1, ttl=5, value="uring:shared a")
+        peer, data = self.lock(2, ttl=5, value="uring:shared b")
+        self.assertEqual((data["ahead"], self.news(peer)), (1, []))
+        self.ask("Revoke", lease=1)
+        self.assertEqual(self.news(peer), ["Acquired"])
+
+    def test_an_older_key_that_joins_the_queue_late_limits_the_readers(self):
+        self.ask("Put", key=f"jobs/{1:016x}", store="data")
+        self.share(2, math.inf)
+        self.engine.submit([Grant(5000, 1), Put(b"kjobs/%016x" % 1, b"", 1)], list)
+        self.assertEqual(self.share(3, math.inf)[1]["ahead"], 2)
+
+    def holders(self):
+        code, items = self.ask("Holders", name="jobs")
+        return [item["lease"] for item in items] if code == 200 else code
+
+    def test_holders_are_current_although_the_cached_queue_lags(self):
+        self.assertEqual(self.holders(), 404)
+        for lease in range(1, 13):
+            self.share(lease, 2)
+        self.assertEqual(self.holders(), [1, 2])
+        self.patch(type(self.engine.hub), "publish", lambda hub, applied: None)
+        self.engine.submit([Revoke(1), DeleteRange(b"kjobs/%016x" % 2)], list)
+        self.engine.submit([Put(b"kjobs/%016x" % 2, b"at the back", 2)], list)
+        self.assertEqual(self.holders(), [3, 4])
+        self.engine.submit(list(map(Revoke, range(3, 10))), list)
+        self.assertEqual(self.holders(), 404)  # it has not read the second holder's key
 
     def test_waiter_that_is_deleted_with_the_holder(self):
         self.lock(1)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -11,8 +11,9 @@ from attrs import define, field, frozen
 
 from uring.client.context import process_name
 from uring.client.leases.fencing import FencedKey, LockLost
+from uring.client.locks.holders import read_holders
 from uring.client.locks.lock import Lock
-from uring.client.locks.queue import Place, check_name, read_queue
+from uring.client.locks.queue import Place, check_name
 from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.problems import LapsingProblem
 from uring.client.results import Item
@@ -254,8 +255,7 @@ class Election:
 
     async def leader(self) -> Leader | None:
         """Return the current :class:`Leader`, or None if there is no leader."""
-        queue, _ = await read_queue(self._context.calls, self.name)
-        return _leader(queue)
+        return _leader(await read_holders(self._context.calls, self.name))
 
     async def observe(self) -> AsyncIterator[Leader | None]:
         """Yield the current :class:`Leader`, and yield again whenever the leader or value changes.
@@ -270,8 +270,6 @@ class Election:
                     yield leader
 
 
-def _leader(queue: Sequence[Item]) -> Leader | None:
-    if not queue:
-        return None
-    first = queue[0]
-    return Leader(first.value, first.created, first.revision, first.key)
+def _leader(queue: Iterable[Item]) -> Leader | None:
+    first = next(iter(queue), None)
+    return None if first is None else Leader(first.value, first.created, first.revision, first.key)

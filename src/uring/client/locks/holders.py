@@ -1,4 +1,4 @@
-"""Finds out who holds a lock that this process failed to acquire, for the error message."""
+"""Finds out who holds a lock, and names the holders in an error message."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 from uring.client.calls.keys import KeyCalls
 from uring.client.locks.queue import read_queue
-from uring.client.results import Item
+from uring.client.results import Item, parse_item
+from uring.client.transport.commands import Command
 from uring.core.recipes.locks import count_holders, is_lock_key, split_limit
 from uring.core.recipes.values import Value, key_bytes, value_bytes
 from uring.errors import OutcomeUnknown, Unavailable, UringError
@@ -16,17 +17,26 @@ NAMES_MAX = 3
 NAME_CHARACTERS = 80
 
 
-async def read_holders(
+async def read_holders(calls: KeyCalls, name: str) -> Sequence[Item]:
+    """Return the lock's holders, oldest first.  List the queue only if the node cannot tell."""
+    answer = await calls._run(Command("Holders", {"name": name}))
+    if answer.code == 200:
+        return list(map(parse_item, answer.data))
+    queue, _ = await read_queue(calls, name)
+    return holders_of(queue)
+
+
+async def read_other_holders(
     calls: KeyCalls, runtime: Runtime, name: str, own_key: str, seconds: float
 ) -> list[Item] | None:
     """Return the lock's other holders, or None if no node responds within ``seconds``."""
     try:
-        queue, _ = await runtime.timeout(seconds, read_queue(calls, name))
+        holders = await runtime.timeout(seconds, read_holders(calls, name))
     except Unavailable, OutcomeUnknown, TimeoutError:
         return None
     except UringError:
         return []
-    return [item for item in holders_of(queue) if item.key != own_key]
+    return [item for item in holders if item.key != own_key]
 
 
 def holders_of(queue: Sequence[Item]) -> Sequence[Item]:

@@ -15,7 +15,7 @@ from uring.client.leases.fencing import FencedKey, LockLost
 from uring.client.leases.renewal import RELEASE_SECONDS, HeldLease
 from uring.client.locks.deadlock_detection import Block, begin_block, enclosing_locks
 from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock
-from uring.client.locks.holders import describe, read_holders, value_of
+from uring.client.locks.holders import describe, read_other_holders, value_of
 from uring.client.locks.queue import Place, check_name
 from uring.client.locks.semaphores import SharedPlace
 from uring.core.recipes.argument_checks import check_timeout, check_ttl
@@ -221,7 +221,9 @@ class Lock(FencedKey):
         place = self._place
         was_behind = place is not None and place.token != 0 and not place.is_first
         seconds = ANSWER_SECONDS if was_behind and self.wait else NAMING_SECONDS
-        reading = runtime.start(read_holders(self._calls, runtime, self.name, self.key, seconds))
+        reading = runtime.start(
+            read_other_holders(self._calls, runtime, self.name, self.key, seconds)
+        )
         try:
             await self._release(ANSWER_SECONDS)
             holders = await reading.join()

@@ -98,10 +98,10 @@ class Place:
         sent_at = self._context.runtime.seconds()
         # Choose the lease ID here, so that the lease can be revoked even if the reply is lost.
         lease.id = new_lease_id(os.urandom)
-        fields = {"name": self.name, "lease": lease.id, "ttl": lease.ttl, "value": to_json(value)}
+        fields = self._lock_fields(ttl=lease.ttl, value=to_json(value))
         self._request = Command("Lock", fields, True, self._feed)
         answer = await self._calls._run_once(self._request)
-        if answer.code != NotSupported.status:
+        if self._is_supported(answer):
             self._learn(answer)
             lease.keep(sent_at)
             return
@@ -127,13 +127,13 @@ class Place:
         else:
             await self._context.runtime.sleep(PAUSE_SECONDS)
         self._awaited = None
-        fields = {"name": self.name, "lease": self.lease.id, "token": self.token}
+        fields = self._lock_fields(token=self.token)
         with suppress(Unavailable):  # the caller retries for as long as the lease is valid
             answer = await self._calls._run(_Resume("Lock", fields, True, self._feed))
-            if answer.code == NotSupported.status:
-                await self._list()
-            else:
+            if self._is_supported(answer):
                 self._learn(answer)
+            else:
+                await self._list()
 
     def close(self) -> None:
         self._feed.close()
@@ -179,6 +179,12 @@ class Place:
         return True
 
     # -- with the command Lock -------------------------------------------------------------------
+
+    def _lock_fields(self, **more: Any) -> dict[str, Any]:
+        return {"name": self.name, "lease": self.lease.id, **more}
+
+    def _is_supported(self, answer: Answer) -> bool:
+        return answer.code != NotSupported.status
 
     def _learn(self, answer: Answer) -> None:
         if answer.expect(200, 404).code == 404:

@@ -1,22 +1,23 @@
 """Semaphores and read locks, which are held by the first several keys in the queue.
 
-:mod:`uring.core.recipes.locks` decides how many of those keys are holders.
+:mod:`uring.core.recipes.locks` decides how many of those keys are holders.  Normally the node
+applies that rule.  Without the command Lock, the client lists and watches the whole queue.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
-from typing import TYPE_CHECKING
+from itertools import chain
+from typing import TYPE_CHECKING, Any
 
 from uring.client.leases.renewal import HeldLease
 from uring.client.locks.holders import limit_of
 from uring.client.locks.queue import Place, read_queue
-from uring.client.transport.failover import PAUSE_SECONDS
+from uring.client.transport.requests import Answer
 from uring.client.watches.watch import Snapshot, watch
 from uring.core.recipes.locks import count_holders, with_limit
 from uring.core.recipes.values import Value
-from uring.errors import Unavailable
+from uring.errors import BadRequest
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -43,18 +44,19 @@ class SharedPlace(Place):
         await super().enter(
             with_limit(value, limit) if isinstance(value, str) else with_limit(bytes(value), limit)
         )
-        if not (self.is_first or self.is_gone or self._awaited):
-            await self._list()
 
     async def advance(self) -> None:
-        if self.is_first:
+        if self.is_first or self._awaited is None:
             await super().advance()
-        elif self._awaited is not None:
-            await self._follow_queue(self._awaited[1])
         else:
-            await self._context.runtime.sleep(PAUSE_SECONDS)
-            with suppress(Unavailable):  # the caller retries for as long as the lease is valid
-                await self._list()
+            await self._follow_queue(self._awaited[1])
+
+    def _lock_fields(self, **more: Any) -> dict[str, Any]:
+        return super()._lock_fields(shared=True, **more)
+
+    def _is_supported(self, answer: Answer) -> bool:
+        # A node of 0.19.1 rejects the field "shared".
+        return super()._is_supported(answer) and answer.code != BadRequest.status
 
     async def _list(self) -> None:
         queue, revision = await read_queue(self._calls, self.name)
@@ -85,4 +87,5 @@ class SharedPlace(Place):
         self._awaited = None
 
     def _check_turn(self) -> None:
-        self.is_first |= count_holders((*self._ahead.values(), self._limit)) > len(self._ahead)
+        limits = chain(self._ahead.values(), (self._limit,))
+        self.is_first |= count_holders(limits) > len(self._ahead)

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from uring.client.transport.requests import Feed
 
 JSON = {"Content-Type": "application/json"}
-_READS = frozenset({"Get", "Look", "List", "Lease", "Stamp"})
-_WEBSOCKET_ONLY = frozenset({"Lock", "Unlock"})
+_READS = frozenset({"Get", "Look", "List", "Lease", "Stamp", "Holders"})
+_WEBSOCKET_ONLY = frozenset({"Lock", "Unlock", "Holders"})
 _ACCEPTS = {"Stamp": NotFound.status, **dict.fromkeys(_WEBSOCKET_ONLY, NotSupported.status)}
 _REVISION_FIELDS = {"Txn": "revision", "List": "revision", "Look": "revision", "Lock": "token"}
 _LEASE_METHODS = {"KeepAlive": "POST", "Revoke": "DELETE", "Lease": "GET"}

@@ -28,8 +28,8 @@ class FollowedKeys:
 
     The first result contains the existing keys.  After that, there is one result per transaction.
     The same dictionary is updated in place until the keys have to be reloaded.  If ``start`` is
-    given, only keys changed at or after that revision are included.  Watch events do not include
-    leases, so a changed key always has a ``lease`` of 0.  For ``raises``, see RecipeWatch.
+    given, only keys changed at or after that revision are included.  The events of a 0.19.1 node
+    have no leases, so a changed key then has a ``lease`` of 0.  For ``raises``, see RecipeWatch.
     """
 
     def __init__(
@@ -152,5 +152,5 @@ def _apply(keys: dict[str, Item], change: Change) -> str:
         keys.pop(key, None)
     else:
         created = keys[key].created if key in keys else change.revision
-        keys[key] = Item(key, value, created, change.revision)
+        keys[key] = Item(key, value, created, change.revision, change._fields.get("lease", 0))
     return key

@@ -8,7 +8,7 @@ from typing import Any
 from uring.core.keyspace import keys
 from uring.core.keyspace.changes import Change, Event
 from uring.core.keyspace.commands import CAS, Put, Range
-from uring.core.keyspace.records import CLIENT, value_start
+from uring.core.keyspace.records import CLIENT, lease_of, value_start
 from uring.core.keyspace.state import Readable
 from uring.core.mring import views
 from uring.core.mring.events import events as ring_events
@@ -107,7 +107,10 @@ def _key_event(event: Event) -> dict[str, Any]:
             return {"Delete": {"scope": 0, "key": key, "old": old}}
         kind = "Cas" if event.label == CAS else "Put"
         value = text_or_base64(event.new[value_start(event.new) :])
-        return {kind: {"scope": 0, "key": key, "new": value, "old": old}}
+        fields = {"scope": 0, "key": key, "new": value, "old": old}
+        if lease := lease_of(event.new):
+            fields["lease"] = lease
+        return {kind: fields}
     txn = event.txn
     check = event.txn.compares[0].operand
     (new,) = (op.value for op in (*txn.then, *txn.otherwise) if isinstance(op, Put))

@@ -1,14 +1,15 @@
 """An in-memory copy of a lock's queue, kept up to date by a watch.
 
 Clients that use the same lock with the same permissions share one copy.  Joining the queue
-therefore needs no read, and a release wakes only the next waiter.
+therefore needs no read, and a release wakes only the waiters that it admits.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Protocol
+from typing import Protocol, Self
 
 from attrs import define, field
 from msgspec.structs import replace
@@ -20,7 +21,7 @@ from uring.core.engine.requests import read
 from uring.core.keyspace.changes import Change
 from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.records import KeyValue
-from uring.core.recipes.locks import is_in_queue, key_range
+from uring.core.recipes.locks import is_in_queue, key_range, split_limit
 from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import UringError
 from uring.request_handlers.encoding import replies
@@ -44,10 +45,9 @@ class Listener(Protocol):
         """Called when the cached queue can no longer be kept up to date."""
 
 
-def first_page(engine: Engine, folder: bytes) -> Range:
+def first_page(folder: bytes) -> Range:
     """Return the query for the first page of the queue whose keys start with ``folder``."""
-    # The lease IDs are needed.  etcd 3.7 omits them with keys_only, so do not use it on etcd.
-    return Range(*key_range(folder[:-1]), FIRST_PAGE_KEYS, keys_only=not engine.is_remote)
+    return Range(*key_range(folder[:-1]), FIRST_PAGE_KEYS)
 
 
 def follow(
@@ -63,10 +63,8 @@ def follow(
         # etcd, this often avoids an expensive watch altogether: the etcd engine briefly delays a
         # watch on a lock holder's key, and never starts it if the lock is released first.
         queue = FollowedQueue(engine, folder, key, page)
-    elif folder in engine.followed_queues:
-        queue = engine.followed_queues[folder]
     else:
-        queue = engine.followed_queues[folder] = FollowedQueue(engine, folder, folder, page)
+        queue = FollowedQueue.shared(engine, folder, page)
     queue.add(key, listener)
     return queue
 
@@ -84,10 +82,31 @@ class FollowedQueue(Sink):
     """Each key's fencing token, which is its create revision."""
     _order: list[tuple[int, bytes]] = field(factory=list, init=False)
     """The (token, key) pairs in queue order, oldest first."""
+    _limits: dict[bytes, float] = field(factory=dict, init=False)
+    """The number of holders that each key accepts."""
+    holders: int = field(default=0, init=False)
+    """The number of keys at the front of the queue that hold the lock."""
+    _held_limits: Counter[float] = field(factory=Counter, init=False)
+    """How many holders have each limit."""
     _listeners: dict[bytes, dict[Listener, None]] = field(factory=dict, init=False)
     _subscription: Subscription | None = field(default=None, init=False)
     _is_started: bool = field(default=False, init=False)
     _is_closed: bool = field(default=False, init=False)
+
+    @classmethod
+    def shared(cls, engine: Engine, folder: bytes, page: RangeResult | None = None) -> Self:
+        """Return the engine's copy of the queue, and create it if there is none."""
+        if (cls, folder) not in engine.followed_queues:
+            engine.followed_queues[cls, folder] = cls(engine, folder, folder, page)
+        queue: Self = engine.followed_queues[cls, folder]
+        return queue
+
+    def oldest(self, count: int) -> list[tuple[int, bytes]]:
+        """Return the first ``count`` (token, key) pairs, as far as no key between is unknown."""
+        return self._order[: min(count, self.ahead(self.revision + 1))]
+
+    def is_holder(self, key: bytes) -> bool:
+        return bisect_left(self._order, (self.tokens[key], key)) < self.holders
 
     def ahead(self, token: int) -> int:
         """Return the number of keys that are ahead of ``token`` in the queue."""
@@ -113,6 +132,7 @@ class FollowedQueue(Sink):
     async def _follow(self) -> None:
         try:
             await self._read()
+            self._admit()
             self._tell(dict.fromkeys(self._listeners, self.revision))
             if not self._is_closed:
                 watch = Watch(
@@ -133,7 +153,7 @@ class FollowedQueue(Sink):
         """
         page = self._page
         self._page = None
-        query = first_page(self._engine, self._folder)
+        query = first_page(self._folder)
         if page is None:
             (page,) = await read(self._engine, query, stale=True)
         revision = page.revision
@@ -149,8 +169,42 @@ class FollowedQueue(Sink):
     def _put(self, item: KeyValue) -> None:
         """Add a key to the cached queue, unless it is an unrelated key with the same prefix."""
         if is_in_queue(self._folder[:-1], item.name, item.lease):
-            self.tokens[item.name] = token = item.create_revision
-            insort(self._order, (token, item.name))
+            self._insert(item)
+
+    def _insert(self, item: KeyValue) -> None:
+        self.tokens[item.name] = token = item.create_revision
+        self._limits[item.name], _ = split_limit(item.value)
+        place = bisect_left(self._order, (token, item.name))
+        self._order.insert(place, (token, item.name))
+        if place < self.holders:  # its limit applies to the holders behind it, so start over
+            self.holders = 0
+            self._held_limits.clear()
+
+    def _delete(self, name: bytes) -> None:
+        limit = self._limits.pop(name)
+        place = bisect_left(self._order, (self.tokens.pop(name), name))
+        del self._order[place]
+        if place < self.holders:
+            self.holders -= 1
+            self._held_limits[limit] -= 1
+            if not self._held_limits[limit]:
+                del self._held_limits[limit]
+
+    def _admit(self) -> list[bytes]:
+        """Extend the holders by the waiters that the limits allow, and return those waiters.
+
+        The result is that of ``count_holders``, without a visit to the present holders.
+        """
+        admitted = []
+        while self.holders < len(self._order):
+            _, name = self._order[self.holders]
+            limit = self._limits[name]
+            if self.holders >= min([limit, *self._held_limits]):
+                break
+            self.holders += 1
+            self._held_limits[limit] += 1
+            admitted.append(name)
+        return admitted
 
     def _tell(self, revisions: dict[bytes, int]) -> None:
         """Notify the listeners of each key in ``revisions``, passing the revision of the change."""
@@ -165,8 +219,8 @@ class FollowedQueue(Sink):
 
     def _close(self) -> None:
         self._is_closed = True
-        if self._engine.followed_queues.get(self._folder) is self:
-            del self._engine.followed_queues[self._folder]
+        if self._engine.followed_queues.get((type(self), self._folder)) is self:
+            del self._engine.followed_queues[type(self), self._folder]
         subscription, self._subscription = self._subscription, None
         if subscription is not None:
             subscription.close()
@@ -180,8 +234,9 @@ class FollowedQueue(Sink):
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
         changed = self._apply(batch)
+        admitted = self._admit()
         if self._listeners:
-            self._tell(dict.fromkeys(self._front(), self.revision) | changed)
+            self._tell(dict.fromkeys((*self._front(), *admitted), self.revision) | changed)
         # Once nobody listens, this cached queue should close.  Returning False makes the watch
         # count as idle, so it calls progress(), which closes the queue.  If this always returned
         # True, a steady flow of events would keep an unused queue open forever.
@@ -197,7 +252,7 @@ class FollowedQueue(Sink):
                 name = event.name
                 self.revision = changed[name] = event.revision
                 if name in self.tokens:
-                    del self._order[bisect_left(self._order, (self.tokens.pop(name), name))]
+                    self._delete(name)
                 if event.new:
                     self._put(KeyValue(name, event.new))
         return changed

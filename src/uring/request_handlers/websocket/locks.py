@@ -115,7 +115,7 @@ class Contender:
         """
         given = self._arguments
         key = self._key
-        page = first_page(self._engine, self._folder)
+        page = first_page(self._folder)
         # Check permission for the whole queue before creating anything.  A permission error later
         # on would leave the lease or the key behind.
         self._engine.require(Permission("write", ((page.key, page.end),)))
@@ -145,14 +145,19 @@ class Contender:
             lost = self._message("Lost", revision=revision)
             self._end(lost if self._has_replied else replies.reply(rid, 404, None, self._encode))
         elif not self._has_replied:
-            ahead = queue.ahead(token)
+            ahead = self._ahead(queue)
             self._is_waiting = ahead > 0
             self._replied()
             data = {"token": token, "revision": queue.revision, "ahead": ahead}
             self._send_now(replies.reply(rid, 200, data, self._encode))
-        elif self._is_waiting and not queue.ahead(token):
+        elif self._is_waiting and not self._ahead(queue):
             self._is_waiting = False
             self._send_now(self._message("Acquired", revision=queue.revision))
+
+    def _ahead(self, queue: FollowedQueue) -> int:
+        """Return the number of keys before this client's, or 0 if it holds the lock."""
+        is_admitted = self._arguments.shared and queue.is_holder(self._key)
+        return 0 if is_admitted else queue.ahead(self._token)
 
     def ended(self, error: UringError) -> None:
         if self._has_replied:

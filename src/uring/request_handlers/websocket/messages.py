@@ -37,6 +37,7 @@ from uring.request_handlers.kv import Base64
 from uring.request_handlers.prefix_deletion import DeletePrefix
 from uring.request_handlers.rings import mring as ring
 from uring.request_handlers.rings import named_rings
+from uring.request_handlers.websocket.lock_holders import Holders
 from uring.request_handlers.websocket.work.messages import Join, Leave, Stopped
 
 RID_MIN = -(1 << 63)
@@ -114,6 +115,8 @@ class Lock(_LockKey, frozen=True):
     value: Value | Base64 = ""
     token: Id = 0
     stamp: Stamp | None = None
+    shared: bool = False
+    """Whether to hold the lock along with others, as far as the limits in the values allow."""
 
 
 class Unlock(_LockKey, frozen=True):
@@ -166,7 +169,7 @@ CONTROL: Commands = {
 _NOT_IN_AS = ("As", "Select", "Auth")
 _MEMBERS = _with_rid(members.COMMANDS)
 _KV: Commands = {
-    **_with_rid((*kv.COMMANDS, DeletePrefix)),
+    **_with_rid((*kv.COMMANDS, DeletePrefix, Holders)),
     "Lock": Lock,
     "Unlock": Unlock,
     **CONTROL,

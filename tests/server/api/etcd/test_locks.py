@@ -14,7 +14,7 @@ from tests.support.commands import get
 from tests.support.fake_engine import FakeEngine
 from uring.core.engine.requests import read, write
 from uring.core.etcd_protocol import messages as m
-from uring.core.keyspace.commands import Grant, Revoke
+from uring.core.keyspace.commands import DeleteRange, Grant, Put, Revoke
 from uring.errors import DiskFull, NoLeader, OutcomeUnknown, Unauthorized
 from uring.server.api.etcd import locks
 from uring.server.api.etcd.errors import EtcdError
@@ -43,6 +43,19 @@ class LockTestCase(SynchronousTestCase):
         for _ in range(5):
             self.clock.advance(0.1)
 
+    def count_keys_read(self) -> list[int]:
+        """Return a list that gets the number of keys that each later range query visits."""
+        counts: list[int] = []
+        query = self.engine.state_machine.query
+
+        def counting(machine: Any, state: Any, asked: Any) -> Any:
+            result = query(state, asked)
+            counts.append(result.count)
+            return result
+
+        self.patch(type(self.engine.state_machine), "query", counting)
+        return counts
+
 
 class LockTests(LockTestCase):
     def test_order(self) -> None:
@@ -55,6 +68,32 @@ class LockTests(LockTestCase):
             self.result(locks.unlock(self.engine, m.UnlockRequest(key)))
             self.settle()
             self.successResultOf(waiting)
+
+    def test_waiters_do_not_read_the_whole_queue(self) -> None:
+        leases = range(10, 70)
+        self.result(write(self.engine, *(Grant(10_000, lease) for lease in leases)))
+        counts = self.count_keys_read()
+        calls = list(map(self.lock, leases))
+        for lease, call in zip(leases, calls, strict=True):
+            self.settle()
+            self.assertEqual(sum(each.called for each in calls), lease - 9)
+            self.result(locks.unlock(self.engine, m.UnlockRequest(self.successResultOf(call).key)))
+        self.assertLess(sum(counts), 10 * len(leases))
+
+    def test_any_older_key_under_the_name_holds_the_lock(self) -> None:
+        self.result(write(self.engine, Put(b"kjobs/some/data", b"")))
+        waiting = self.lock(7)
+        self.settle()
+        self.assertNoResult(waiting)
+        self.result(write(self.engine, DeleteRange(b"kjobs/some/data")))
+        self.successResultOf(waiting)
+
+    def test_a_key_that_is_created_again_waits_at_the_back(self) -> None:
+        _, second, third = map(self.lock, (7, 8, 9))
+        self.result(write(self.engine, DeleteRange(b"kjobs/8"), Put(b"kjobs/8", b"", 8), Revoke(7)))
+        self.settle()
+        self.successResultOf(third)
+        self.assertNoResult(second)
 
     def test_disconnected(self) -> None:
         """A client that disconnects while it waits does not get the lock later."""
@@ -271,6 +310,29 @@ class ElectionTests(LockTestCase):
         self.engine.release()
         headers = [self.successResultOf(each).header for each in responses]
         self.assertEqual([each and each.revision for each in headers], [5, 6, 7, 8])
+
+    def test_observers_read_nothing_when_the_queue_changes(self) -> None:
+        streams = [FakeStream() for _ in range(3)]
+        for stream in streams:
+            locks.LeaderStream(self.engine, stream).received(m.LeaderRequest(b"boss"))
+        self.settle()
+        counts = self.count_keys_read()
+        for command in (Put(b"kboss/7", b"a", 7), Put(b"kboss/8", b"b", 8), Revoke(7)):
+            self.result(write(self.engine, command))
+        self.assertEqual(
+            [[it.kv.value for it in each.sent] for each in streams], [[b"a", b"b"]] * 3
+        )
+        self.assertEqual(counts, [])
+
+    def test_a_new_observer_gets_no_earlier_leader_from_a_lagging_queue(self) -> None:
+        first, second = FakeStream(), FakeStream()
+        self.result(write(self.engine, Put(b"kboss/7", b"a", 7)))
+        locks.LeaderStream(self.engine, first).received(m.LeaderRequest(b"boss"))
+        self.settle()
+        self.patch(type(self.engine.hub), "publish", lambda hub, applied: None)
+        self.result(write(self.engine, Put(b"kboss/7", b"b", 7)))
+        locks.LeaderStream(self.engine, second).received(m.LeaderRequest(b"boss"))
+        self.assertEqual([each.kv.value for each in second.sent], [b"b"])
 
     def test_observe(self) -> None:
         """An observer gets each leader, but only while it reads."""

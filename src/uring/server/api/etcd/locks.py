@@ -8,7 +8,6 @@ etcd's client libraries.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -22,11 +21,11 @@ from uring.core.keyspace.commands import Compare, DeleteRange, Grant, Put, Range
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import KeyValue
 from uring.core.recipes.locks import etcd_lock_key
-from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import UringError
 from uring.server.api.etcd import errors
 from uring.server.api.etcd.errors import EtcdError, translate
 from uring.server.api.etcd.kv import bounds, change, check_size, to_kv, to_put
+from uring.server.api.etcd.lock_queues import LEADER, Follower, PrefixQueue
 from uring.server.api.etcd.response_header import header
 from uring.server.api.etcd.streams import Stream
 
@@ -98,32 +97,6 @@ class Turn:
         self._created = result.revision if result.succeeded else 0
 
 
-@define(eq=False)
-class NextChange(Sink):
-    """A watch sink that waits for the next change under a key prefix."""
-
-    full: bool = field(default=False, init=False)
-    happened: Deferred[None] = field(factory=Deferred, init=False)
-
-    @classmethod
-    async def wait(cls, engine: Engine, prefix: bytes, revision: int) -> None:
-        """Wait for the first change under ``prefix`` after ``revision``."""
-        sink = cls()
-        subscription: Subscription = engine.watch(Watch(prefix=prefix, start=revision + 1), sink)
-        try:
-            await sink.happened
-        finally:
-            subscription.close()
-
-    def on_events(self, batch: Sequence[Notification]) -> None:
-        if not self.happened.called:
-            self.happened.callback(None)
-
-    def ended(self, error: UringError, resume: int | None) -> None:
-        if not self.happened.called:
-            self.happened.errback(error)
-
-
 async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> m.LeaderKey:
     """Join the queue for ``name``, and return this client's key once it is the oldest key.
 
@@ -149,26 +122,26 @@ async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
 
     Return the key's create revision.
     """
+    first = 0
     while True:
-        (own,) = await read(engine, Range(key))
+        some = Range(folder, after(folder), limit=2, keys_only=True)
+        own, found = await read(engine, Range(key, keys_only=True), some)
         if not own.items:
             # The lease expired or was revoked during the wait, which deleted the key.
             raise errors.LEASE_NOT_FOUND
-        created = own.items[0].create_revision
-        older = Range(
-            folder,
-            after(folder),
-            limit=1,
-            sort="create",
-            descending=True,
-            keys_only=True,
-            create=(0, created - 1),
-        )
-        (found,) = await read(engine, older)
-        check_size(found, older)
-        if not found.items:
+        created: int = own.items[0].create_revision
+        if created == first or [item.name for item in found.items] == [key]:
             return created
-        await NextChange.wait(engine, found.items[0].name, found.revision)
+        with Follower.of(engine, folder, key) as follower:
+            await follower.until(partial(_is_wait_over, key, created))
+            first = created if follower.queue.tokens.get(key) == created else 0
+
+
+def _is_wait_over(key: bytes, created: int, queue: PrefixQueue) -> bool:
+    """Return whether the key that was created at that revision is the oldest one, or is gone."""
+    if queue.revision < created:
+        return False
+    return queue.tokens.get(key) != created or not queue.ahead(created)
 
 
 # -- locks -----------------------------------------------------------------------------------------
@@ -234,6 +207,8 @@ class LeaderStream:
     stream: Stream
     _last: KeyValue | None = field(default=None, init=False)
     """The leader key that was sent most recently."""
+    _revision: int = field(default=0, init=False)
+    """The revision at which the leader was last looked up.  The shared queue may lag behind it."""
     _observing: Deferred[None] | None = field(default=None, init=False)
     _readable: Deferred[None] | None = field(default=None, init=False)
     """Fires when the client resumes reading."""
@@ -249,21 +224,26 @@ class LeaderStream:
                 if self.stream.full:
                     self._readable = Deferred()
                     await self._readable
-                send = partial(self._send_next, name)
+                send = partial(self._send_leaders, name)
                 await until_served(self.engine, send, self.stream.needs_leader)
         except CancelledError:
             return
         except Exception as error:
             self.stream.end(translate(error))
 
-    async def _send_next(self, name: bytes) -> None:
-        """Send the leader if it has changed, and wait for the next change."""
-        found, revision = await _find_leader(self.engine, name)
-        if found is not None and found != self._last:
-            self._last = found
-            self.stream.send(m.LeaderResponse(header(self.engine, revision), to_kv(found)))
+    async def _send_leaders(self, name: bytes) -> None:
+        """Send each new leader or value, until the client stops reading."""
+        found, self._revision = await _find_leader(self.engine, name)
         folder, _ = bounds(name + b"/", b"")
-        await NextChange.wait(self.engine, folder, revision)
+        with Follower.of(self.engine, folder, LEADER) as follower:
+            while not self.stream.full:
+                if found is not None and found != self._last:
+                    self._last = found
+                    response = m.LeaderResponse(header(self.engine, self._revision), to_kv(found))
+                    self.stream.send(response)
+                await follower.until(lambda queue: queue.revision > self._revision)
+                found = follower.queue.leader
+                self._revision = follower.queue.revision
 
     def resumed(self) -> None:
         readable, self._readable = self._readable, None
