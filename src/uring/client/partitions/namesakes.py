@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -32,11 +30,21 @@ async def report_namesake(
 ) -> None:
     """Report ``problem`` whenever a newer worker replaces this one.  Runs until cancelled."""
     await context.runtime.sleep(IDLE_SECONDS)
+    namesakes: dict[str, _Worker] = {}
     try:
         async with FollowedKeys(context, keys.workers, raises="never") as changes:
-            async for workers, _ in changes:
-                newer = _newer_than(workers, f"{keys.workers}{worker_id}")
-                other = next((each for each in newer if each.name == name and each.weight), None)
+            async for workers, changed in changes:
+                for key in changed:
+                    namesakes.pop(key, None)
+                    if (
+                        (worker := _decode(workers.get(key)))
+                        and worker.name == name
+                        and worker.weight
+                    ):
+                        namesakes[key] = worker
+                own = workers.get(f"{keys.workers}{worker_id}")
+                newer = (key for key in namesakes if own and workers[key].created > own.created)
+                other = next((namesakes[key] for key in newer), None)
                 if other is None:
                     problem.resolve()
                 else:
@@ -48,9 +56,8 @@ async def report_namesake(
         problem.withdraw()
 
 
-def _newer_than(workers: Mapping[str, Item], own_key: str) -> Iterator[_Worker]:
-    own = workers.get(own_key)
-    for item in workers.values():
-        if own is not None and item.created > own.created:
-            with suppress(msgspec.MsgspecError, UnicodeDecodeError):  # the keeper ignores it too
-                yield msgspec.json.decode(item.value, type=_Worker)
+def _decode(item: Item | None) -> _Worker | None:
+    try:
+        return None if item is None else msgspec.json.decode(item.value, type=_Worker)
+    except msgspec.MsgspecError, UnicodeDecodeError:  # the keeper ignores it too
+        return None
