@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import patch
 
 from tests.client.base import TTL, MemoryClusterTestCase
 from uring.client import Leader, Leadership, LockLost
@@ -77,9 +78,9 @@ class ElectionTests(MemoryClusterTestCase):
         self.done(self.campaign("one").acquire())
         self.done(anext(seen))
         waiting = self.start(anext(seen))
-        self.patch(queue_watch, "OrderedDict", None)
-        for number in range(3):
-            self.start(self.campaign(str(number)).acquire())
+        with patch.object(queue_watch, "sorted", None, create=True):
+            for number in range(3):
+                self.start(self.campaign(str(number)).acquire())
         self.assertNoResult(waiting)
         self.assertNotIn("Look", self.cluster.asked)
 
