@@ -229,6 +229,8 @@ COMMANDS: list[tuple[str, str, dict[str, Any], str, bool]] = [
     ("KV", "Lock", {"name": "q/l", "lease": 99, "ttl": 5}, WRITE, False),
     ("KV", "Unlock", {"name": "p/l", "lease": "{mine}", "token": 1}, WRITE, True),
     ("KV", "Unlock", {"name": "q/l", "lease": "{mine}", "token": 1}, WRITE, False),
+    ("KV", "Holders", {"name": "p/l"}, READ, True),
+    ("KV", "Holders", {"name": "q/l"}, READ, False),
     ("KV", "DeletePrefix", {"prefix": "p/none"}, WRITE, True),
     ("KV", "DeletePrefix", {"prefix": "p"}, WRITE, False),
     ("Work", "Join", {"partitions": "jobs", "lease": 99, "token": 1}, WRITE, False),

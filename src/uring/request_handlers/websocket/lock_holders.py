@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import math
 
+from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
-from uring.core.recipes.locks import count_holders, is_in_queue, split_limit
+from uring.core.recipes.locks import count_holders, is_in_queue, key_range, split_limit
 from uring.errors import NotFound
 from uring.request_handlers.arguments import PAGE_BYTES, Key, Outcome, Task
 from uring.request_handlers.encoding.values import key_name, key_to_json
@@ -24,6 +25,7 @@ class Holders(Task, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         name = key_name(self.name)
+        engine.require(Permission("read", (key_range(name),)))
         queue = engine.followed_queues.get((FollowedQueue, name + b"/"))
         known = queue.oldest(min(queue.holders + SUCCESSORS, FIRST_PAGE_KEYS)) if queue else []
         results = await read(engine, *(Range(key) for _, key in known)) if known else []
