@@ -125,9 +125,10 @@ class CommandTests(SynchronousTestCase):
         # Each kind costs a run, and those of the other layers make no difference.
         self.patch(sim_command, "KINDS", tuple(RATES))
         name = "acknowledged before the sync"
-        found = find(name, Options(), range(60))
+        options = Options(nodes=3, seconds=4.0)
+        found = find(name, options, range(60))
         assert found is not None
         with planted(name):
-            smaller = shrink(found[1].seed, Options())
+            smaller = shrink(found[1].seed, options)
             self.assertNotEqual(simulate(found[1].seed, smaller).problem, "")
         self.assertGreater(len(smaller.without), 5)
