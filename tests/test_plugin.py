@@ -60,6 +60,19 @@ class PluginTests(TestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
 
     @slow
+    def test_node_imports_no_slow_module_that_it_does_not_use(self) -> None:
+        done = run(
+            "import sys\n"
+            "from uring.server import plugin\n"
+            "options = plugin.Options()\n"
+            "options.parseOptions([])\n"
+            "plugin.makeService(options)\n"
+            "slow = {'automat', 'google.protobuf', 'pycparser', 'uring.server.api.etcd'}\n"
+            "assert not slow & sys.modules.keys(), slow & sys.modules.keys()\n"
+        )
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    @slow
     def test_help_begins_with_the_options_that_form_a_cluster(self) -> None:
         for name, code in RUNNERS.items():
             done = run(code, "uring", "--help")

@@ -233,8 +233,8 @@ class ImportTests(SynchronousTestCase):
     def test_requests(self) -> None:
         """Commands that send a request and print the answer do without Twisted."""
         heavy = {"twisted", "treq", "autobahn", "OpenSSL", "klein", "plyvel", "asyncio"}
-        for words in (("get", "k"), ("put", "k", "v"), ("del", "k"), ("status",), ("ring",)):
-            loaded = self.imported("-e", "127.0.0.1:1", *words)
+        for words in ("get k", "put k v", "del k", "status", "ring", "doctor"):
+            loaded = self.imported("-e", "127.0.0.1:1", *words.split())
             self.assertIn("msgspec", loaded)
             self.assertEqual(loaded & heavy, set(), words)
 

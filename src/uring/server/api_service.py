@@ -20,7 +20,6 @@ from uring.core.engine.interface import Engine
 from uring.core.mring.rings import Rings
 from uring.errors import UringError
 from uring.raft_node.peers.address import advertised
-from uring.server.api.etcd.server import EtcdFactory
 from uring.server.api.site import ProbesFactory, UringSite, make_site
 from uring.server.certificate_checks import objections
 from uring.server.file_descriptors import Reserve, fit_limits, usable_descriptors
@@ -175,8 +174,13 @@ class ApiService(MultiService):
         served: list[tuple[str | None, Any, Any]] = [
             (settings.endpoint, peers, site),
             (settings.http, None, ProbesFactory(site) if settings.client_ca else site),
-            (settings.etcd, None, EtcdFactory(site, settings.etcd_progress_ms / 1000)),
         ]
+        if settings.etcd is not None:
+            # Imported here, so that a node without this port starts faster.
+            from uring.server.api.etcd.server import EtcdFactory
+
+            etcd = EtcdFactory(site, settings.etcd_progress_ms / 1000)
+            served.append((settings.etcd, None, etcd))
         reserve = Reserve(usable_descriptors(self.reactor), reactor)
         for endpoint, others, clients in served:
             if endpoint is not None:

@@ -76,6 +76,8 @@ class Options(of_a_node.Options):
 
 def makeService(options: Options) -> IService:
     """Return the node as a Twisted service.  Called by ``twist`` and ``twistd``."""
+    # The node does not use autobahn's native code, which parses C declarations when it is imported.
+    os.environ["AUTOBAHN_USE_NVX"] = "0"
     # Disable the garbage collector during the import.  Collections would take a tenth of the
     # startup time and free nothing, because modules never become garbage.
     gc.disable()

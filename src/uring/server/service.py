@@ -43,7 +43,6 @@ from uring.raft_node.store.disk_thread import DiskThread
 from uring.raft_node.store.file_permissions import is_exposed
 from uring.request_handlers.timers import charts as timer_charts
 from uring.server import admin_token, initial_cluster, replaced_files
-from uring.server.api.etcd.server import Publication
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest
 from uring.server.empty_start import look_for_objection
@@ -132,6 +131,9 @@ class NodeService(ApiService):
         self._add(stop=charts.stop)
         self._add_timer(timer_charts.TICK_SECONDS, charts.tick)
         if settings.etcd is not None:
+            # Imported here, so that a node without this port starts faster.
+            from uring.server.api.etcd.server import Publication
+
             url = client_url(settings.etcd, self._address, settings.etcd in self.security.https)
             publication = Publication(node.engine, settings.node_id, url)
             self._add(publication.start, publication.stop)

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from twisted.application.internet import TimerService
-from twisted.internet.defer import Deferred, succeed
+from twisted.application.service import Service
+from twisted.internet.task import LoopingCall
 
 
-class SystemdNotifier(TimerService):
+class SystemdNotifier(Service):
     """Notifies systemd when the node is ready or stopping, and sends watchdog keep-alives."""
 
     def __init__(self, clock: Any, status: str, environ: Mapping[str, str] = os.environ) -> None:
@@ -20,18 +20,21 @@ class SystemdNotifier(TimerService):
         self._environ = environ
         self._status = status
         self.period = self._period()
-        super().__init__(self.period, self._notify, "WATCHDOG=1")
-        self.clock = clock
+        self._keep_alives = LoopingCall(self._notify, "WATCHDOG=1")
+        self._keep_alives.clock = clock
 
     def startService(self) -> None:
         """Report that the node is ready, and start sending watchdog keep-alives."""
+        super().startService()
         self._notify(f"READY=1\nSTATUS={self._status}")
         if self.period is not None:
-            super().startService()
+            self._keep_alives.start(self.period)
 
-    def stopService(self) -> Deferred[None]:
+    def stopService(self) -> None:
+        super().stopService()
         self._notify("STOPPING=1")
-        return succeed(None) if self.period is None else super().stopService()
+        if self._keep_alives.running:
+            self._keep_alives.stop()
 
     def _period(self) -> float | None:
         """Return the keep-alive interval in seconds, or None if systemd's watchdog is disabled.

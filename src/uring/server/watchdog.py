@@ -16,8 +16,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from twisted.application.internet import TimerService
-from twisted.internet.defer import Deferred
+from twisted.application.service import Service
+from twisted.internet.task import LoopingCall
 
 HANG_SECONDS = 30
 BEAT_SECONDS = 1.0
@@ -25,7 +25,7 @@ FRAMES = 6
 """The number of innermost stack frames to include in the error message."""
 
 
-class Watchdog(TimerService):
+class Watchdog(Service):
     """Calls ``on_hang`` if the reactor makes no progress for ``checks`` consecutive checks.
 
     The watchdog counts checks rather than elapsed time, so that a suspended process isn't mistaken
@@ -47,8 +47,8 @@ class Watchdog(TimerService):
         ``on_hang`` receives a message and must exit the process.  ``progress`` returns a counter
         that increases while useful work is being done.
         """
-        super().__init__(BEAT_SECONDS, self._beat)
-        self.clock = clock
+        self._beats = LoopingCall(self._beat)
+        self._beats.clock = clock
         self._on_hang = on_hang
         self.checks = checks
         self._has_run = True
@@ -61,11 +61,14 @@ class Watchdog(TimerService):
         """Start the watchdog thread.  Must be called from the reactor thread."""
         self._reactor_thread = threading.get_ident()
         super().startService()
+        self._beats.start(BEAT_SECONDS)
         threading.Thread(target=self._run, name="uring-watchdog", daemon=True).start()
 
-    def stopService(self) -> Deferred[None]:
+    def stopService(self) -> None:
+        super().stopService()
         self._stopped.set()
-        return super().stopService()
+        if self._beats.running:
+            self._beats.stop()
 
     def _beat(self) -> None:
         self._has_run = True

@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 import click
 
 from uring.cli import exit_codes
-from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.report import show_diagnosis
 from uring.cli.doctor.service_node import refusals_of_service
 from uring.cli.exit_codes import Stop
-from uring.cli.node_probe import probe_again, probe_all, probe_jobs
+from uring.cli.node_probe import is_address, probe_again, probe_all, probe_jobs
 from uring.cli.parameter_types import UserPath
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 from uring.core.diagnosis.cluster_view import ClusterView
 from uring.core.diagnosis.diagnose import diagnose
 from uring.core.diagnosis.findings import Finding, ordered
+from uring.core.diagnosis.processes import Process, find_listener, is_here
 from uring.utils.inputs.addresses import PLAIN, with_scheme
+from uring.utils.runtime.endpoints import host_and_port
+
+if TYPE_CHECKING:
+    from uring.cli.doctor.local_node import LocalNode
 
 AGAIN_SECONDS = 1.5
 """The delay between rounds of probes.
@@ -59,11 +64,7 @@ def doctor(
     given = [*words]
     given += ["--config", config] if config else []
     given += ["--data-dir", data_dir] if data_dir else []
-    node = None
-    try:
-        node = parse_command(given) if given else None
-    except ValueError as problem:
-        raise Stop(exit_codes.BAD_USE, str(problem)) from None
+    node = _local_node(given) if given else None
     try:
         named = list(settings.nodes if settings.endpoints or node is None else ())
     except Stop:
@@ -71,14 +72,24 @@ def doctor(
             raise
         show_diagnosis(settings, ClusterView([]), refusals)
         raise Stop(exit_codes.FINDINGS) from None
-    named += [_reach(settings, each) for each in endpoints(node)] if node is not None else []
-    view, findings = examine(settings, named, None if node is None else LocalNode(node))
+    named += [_reach(settings, each) for each in node.endpoints] if node is not None else []
+    view, findings = examine(settings, named, node)
     if not (settings.endpoints or node or view.clusters):
         # "uring up" keeps the node's port open until its command has stopped.
         findings = list(refusals_of_service()) or findings
     show_diagnosis(settings, view, findings)
     if findings:
         raise Stop(exit_codes.FINDINGS)
+
+
+def _local_node(words: list[str]) -> LocalNode:
+    # Imported here, because it loads Twisted and the storage code, which double the start-up time.
+    from uring.cli.doctor.local_node import LocalNode, parse_command
+
+    try:
+        return LocalNode(parse_command(words))
+    except ValueError as problem:
+        raise Stop(exit_codes.BAD_USE, str(problem)) from None
 
 
 def _reach(settings: Settings, address: str) -> str:
@@ -96,7 +107,7 @@ def examine(
 ) -> tuple[ClusterView, list[Finding]]:
     """Probe the addresses in ``named``, and return the clusters' state and the problems found."""
     results = probe_all(settings, dict.fromkeys(named), DEPTH_MAX)
-    view = ClusterView(results, process=listener_of)
+    view = ClusterView(results, process=_listener_of)
     for _ in range(PROBES_MAX - 1):
         if is_clear(view):
             break
@@ -112,6 +123,12 @@ def examine(
     if local is not None:
         found = local.examine(view, found)
     return view, ordered(found)
+
+
+def _listener_of(address: str) -> Process | None:
+    """Return the process that is listening on ``address``, if the address is on this machine."""
+    host, port = host_and_port(address) if is_address(address) else ("", 0)
+    return find_listener(host, port) if host and is_here(host) else None
 
 
 def is_clear(view: ClusterView) -> bool:

@@ -33,9 +33,9 @@ from uring.core.diagnosis.findings import (
     replace_member,
     start_again,
 )
-from uring.core.diagnosis.processes import Process, find_listener, is_here, lock_holder
+from uring.core.diagnosis.processes import Process, find_listener, lock_holder
 from uring.raft_node.monitoring.disk_probe import measure
-from uring.raft_node.peers.address import advertised, format_address, listening, parse
+from uring.raft_node.peers.address import advertised, format_address, listening
 from uring.raft_node.store.directory import LOCK, has_data
 from uring.raft_node.store.failures import DirectoryError, DirectoryOutdated, StoreFailed
 from uring.raft_node.store.file_permissions import is_exposed
@@ -82,12 +82,6 @@ def endpoints(settings: Settings) -> list[str]:
     return found + [scheme + peer for peer in settings.peers if is_address(peer)]
 
 
-def listener_of(address: str) -> Process | None:
-    """Return the process that is listening on ``address``, if the address is on this machine."""
-    host, port = parse(address) if is_address(address) else ("", 0)
-    return find_listener(host, port) if host and is_here(host) else None
-
-
 @define
 class LocalNode:
     settings: Settings
@@ -97,9 +91,13 @@ class LocalNode:
         return Path(self.settings.data_dir).absolute()
 
     @property
+    def endpoints(self) -> list[str]:
+        return endpoints(self.settings)
+
+    @property
     def address(self) -> str:
         """The node's address, without "https://"."""
-        return plain(next(iter(endpoints(self.settings)), self.settings.endpoint))
+        return plain(next(iter(self.endpoints), self.settings.endpoint))
 
     @property
     def name(self) -> str:

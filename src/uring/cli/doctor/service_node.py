@@ -8,7 +8,6 @@ from pathlib import Path
 
 from attrs import evolve
 
-from uring.cli.doctor.local_node import LocalNode, parse_command
 from uring.cli.one_machine.node import HOST, PORTS
 from uring.client.local_cluster import (
     NODE_DATA,
@@ -19,8 +18,6 @@ from uring.client.local_cluster import (
 )
 from uring.core.diagnosis.cluster_view import ClusterView, MemberView
 from uring.core.diagnosis.findings import Finding, Kind
-from uring.raft_node.store.directory import has_data
-from uring.server.data_replacement import backup_dir_on_record
 
 
 def refusals_of_service() -> Iterator[Finding]:
@@ -28,6 +25,11 @@ def refusals_of_service() -> Iterator[Finding]:
     named = named_folder()
     nearest = next(filter(None, map(folders_of, places(current_directory()))), [])
     for folder in [named] if named else nearest:
+        # Imported here, because they load Twisted and the storage code.
+        from uring.cli.doctor.local_node import LocalNode, parse_command
+        from uring.raft_node.store.directory import has_data
+        from uring.server.data_replacement import backup_dir_on_record
+
         data = folder / NODE_DATA
         with suppress(OSError, ValueError):  # the caller still reports that it is not running
             # A service's node has no fixed port, and any address will do for its restore.

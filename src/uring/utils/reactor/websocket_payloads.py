@@ -58,7 +58,7 @@ class Utf8Validator:
 def install() -> None:
     """Make autobahn use these classes.
 
-    Setting AUTOBAHN_USE_NVX would be too late, because Twisted's plugin search imports autobahn.
+    AUTOBAHN_USE_NVX is not enough, because Twisted's plugin search may have imported autobahn.
     """
     protocol.create_xor_masker = Masker  # type: ignore[attr-defined,assignment]
     protocol.Utf8Validator = Utf8Validator  # type: ignore[attr-defined,assignment,misc]
