@@ -31,7 +31,7 @@ class InterruptedSource:
 
     def pages(self, prefix: bytes) -> Iterator[list[Any]]:
         if not self.is_interrupted:
-            yield [KeyValue(b"a", mod_revision=5)]
+            yield [KeyValue(key=b"a", mod_revision=5)]
             self.is_interrupted = True
             raise KeyboardInterrupt
         yield []
@@ -64,7 +64,7 @@ class RepeatedCopyTests(SynchronousTestCase):
 
         class Source:
             def pages(self, prefix):
-                yield [KeyValue(key, mod_revision=5) for key in (b"a", b"large", b"z")]
+                yield [KeyValue(key=key, mod_revision=5) for key in (b"a", b"large", b"z")]
 
         class SmallTarget(Target):
             def put(self, prefix, items):

@@ -21,5 +21,12 @@ class ScriptedChannel:
         """Answer the oldest call, and return its request."""
         called, request, answer = self.calls.pop(0)
         assert called is method, called
-        answer.callback(method.response(m.ResponseHeader(1, 1, revision, term), **fields))
+        answer.callback(
+            method.response(
+                header=m.ResponseHeader(
+                    cluster_id=1, member_id=1, revision=revision, raft_term=term
+                ),
+                **fields,
+            )
+        )
         return request

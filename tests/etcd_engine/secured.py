@@ -118,20 +118,22 @@ class SecuredEtcd(ExitStack):
         def serves(number):
             if self.members[number].has_exited:
                 self.members[number].start()
-            return self._ask(number, methods.RANGE, m.RangeRequest(b"a"))
+            return self._ask(number, methods.RANGE, m.RangeRequest(key=b"a"))
 
         numbers = range(len(self.members))
         wait_until(lambda: all(map(serves, numbers)), f"see {self.directory}", TEST_SECONDS)
 
     def compact(self, physical=False):
         """Compact everything but the present revision, and return that."""
-        revision = self.call(methods.RANGE, m.RangeRequest(b"a")).header.revision
+        revision = self.call(methods.RANGE, m.RangeRequest(key=b"a")).header.revision
         with suppress(Refusal):  # nothing has changed since the last time
-            self.call(COMPACT, m.CompactionRequest(revision, physical))
+            self.call(COMPACT, m.CompactionRequest(revision=revision, physical=physical))
         return revision
 
     def change_password(self, name, password):
-        self.call(_CHANGE_PASSWORD, m.AuthenticateRequest(name, password))  # it has these fields
+        self.call(
+            _CHANGE_PASSWORD, m.AuthenticateRequest(name=name, password=password)
+        )  # it has these fields
 
     def pause(self, number):
         self.members[number].send_signal(signal.SIGSTOP)
@@ -151,11 +153,14 @@ class SecuredEtcd(ExitStack):
         self.members[number].kill()
         old = listed().ID
         wait_until(
-            lambda: attempt(_REMOVE_MEMBER, m.MemberRequest(old)) or not listed(), "removal", 300
+            lambda: attempt(_REMOVE_MEMBER, m.MemberRequest(ID=old)) or not listed(), "removal", 300
         )
         shutil.rmtree(self.members[number].data_dir)
         wait_until(
-            lambda: listed() or attempt(_ADD_MEMBER, m.MemberAddRequest((peer,), True)),
+            lambda: (
+                listed()
+                or attempt(_ADD_MEMBER, m.MemberAddRequest(peerURLs=(peer,), isLearner=True))
+            ),
             "adding",
             300,
         )
@@ -165,14 +170,14 @@ class SecuredEtcd(ExitStack):
                 self.members[number].start()
             member = listed()
             if self.status(number):
-                attempt(_PROMOTE_MEMBER, m.MemberRequest(member.ID))
+                attempt(_PROMOTE_MEMBER, m.MemberRequest(ID=member.ID))
             return not member.isLearner
 
         wait_until(is_voter, "promotion", TEST_SECONDS)
 
     def _insist(self, method, request):
         def answer():
-            self.call(methods.RANGE, m.RangeRequest(b"a"))  # etcd 3.4 lists members from memory
+            self.call(methods.RANGE, m.RangeRequest(key=b"a"))  # etcd 3.4 lists members from memory
             return self.call(method, request)
 
         return wait_until(answer, method.name, 300, ignoring=UringError)

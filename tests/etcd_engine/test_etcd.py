@@ -70,7 +70,7 @@ class ScriptedTests(SynchronousTestCase):
 
     def test_member_is_behind(self):
         """A stale read is not older than what the process has seen at another member."""
-        self.cluster.note(m.Response(m.ResponseHeader(revision=9)))
+        self.cluster.note(m.Response(header=m.ResponseHeader(revision=9)))
         reading = Deferred.fromCoroutine(Reads(self.cluster, None).range(Range(b"ka"), None, True))
         self.assertTrue(self.channel.answer(methods.RANGE, revision=8).serializable)
         self.assertFalse(self.channel.answer(methods.RANGE, revision=9).serializable)
@@ -139,7 +139,7 @@ class SharedEtcdTests(EtcdTestCase):
         """A watch whose changes were compacted begins with the present keys, if it can."""
         engine = await self.start_engine()
         first, *_, last = await write(engine, *(Put(b"ka", b"%d" % n) for n in range(5)))
-        request = m.CompactionRequest(last.revision, physical=True)
+        request = m.CompactionRequest(revision=last.revision, physical=True)
         await engine.channel.call(COMPACT, request)
         recorder, other = EventRecorder(), EventRecorder()
         watch = Watch(
@@ -234,7 +234,9 @@ class SharedEtcdTests(EtcdTestCase):
             await write(engine, Put(b"ka", b"1"))
             unaware = await self.start_engine()
             (done,) = await write(engine, change)
-            await engine.channel.call(COMPACT, m.CompactionRequest(done.revision, physical=True))
+            await engine.channel.call(
+                COMPACT, m.CompactionRequest(revision=done.revision, physical=True)
+            )
             for each in (unaware, engine):
                 recorder = EventRecorder()
                 each.watch(Watch(prefix=b"ka", start=done.revision), recorder)
@@ -270,13 +272,15 @@ class SharedEtcdTests(EtcdTestCase):
     async def test_lease_of_another_program(self):
         """It can be neither read, renewed nor revoked."""
         engine = await self.start_engine()
-        lease = (await engine.channel.call(methods.GRANT, m.LeaseGrantRequest(60))).ID
-        put = m.PutRequest(engine.address.prefix + b"other/kv/a", b"", lease)
-        await engine.channel.call(methods.TXN, m.TxnRequest((), (m.RequestOp(request_put=put),)))
+        lease = (await engine.channel.call(methods.GRANT, m.LeaseGrantRequest(TTL=60))).ID
+        put = m.PutRequest(key=engine.address.prefix + b"other/kv/a", value=b"", lease=lease)
+        await engine.channel.call(
+            methods.TXN, m.TxnRequest(compare=(), success=(m.RequestOp(request_put=put),))
+        )
         ((found, _),) = await read(engine, GetLease(lease))
         results = await write(engine, KeepAlive(lease), Revoke(lease))
         self.assertEqual([each.ttl_ms for each in (found, *results)], [0, 0, 0])
-        self.assertTrue((await engine.channel.call(methods.RANGE, m.RangeRequest(put.key))).kvs)
+        self.assertTrue((await engine.channel.call(methods.RANGE, m.RangeRequest(key=put.key))).kvs)
 
     @slow
     async def test_last_second(self):
@@ -284,7 +288,7 @@ class SharedEtcdTests(EtcdTestCase):
         engine = await self.start_engine()
         (lease,) = await write(engine, Grant(2000))
         self.assertLess(lease.id, 2**53)
-        request = m.LeaseTimeToLiveRequest(lease.id)
+        request = m.LeaseTimeToLiveRequest(ID=lease.id)
         while (await engine.channel.call(methods.TIME_TO_LIVE, request)).TTL > 0:
             await turn(0.02)
         self.assertTrue((await read(engine, GetLease(lease.id)))[0][0].alive)

@@ -7,7 +7,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import encode
 from uring.errors import OutcomeUnknown, TooLarge
 from uring.etcd_engine.address import parse
 from uring.etcd_engine.grpc import methods
@@ -45,7 +44,7 @@ class Member:
         """Answer the oldest call, and return its headers."""
         number, headers = self.calls.pop(0)
         if response is not None:
-            data = encode(response)
+            data = response.SerializeToString()
             self.send(h2.Kind.DATA, 0, number, len(data).to_bytes(5) + data)
         block = self._encoder.encode([("grpc-status", str(code)), ("grpc-message", text)])
         self.send(h2.Kind.HEADERS, h2.END_HEADERS | h2.END_STREAM, number, block)
@@ -79,7 +78,7 @@ class ChannelTests(SynchronousTestCase):
 
     def check_moved_on(self, writing):
         self.assertEqual(self.members[-1].endpoint, "b:1")
-        self.greet().answer(m.TxnResponse(HEADER))
+        self.greet().answer(m.TxnResponse(header=HEADER))
         self.assertEqual(self.successResultOf(writing).header, HEADER)
 
     def test_not_started(self):
@@ -121,7 +120,7 @@ class ChannelTests(SynchronousTestCase):
         asking = Deferred.fromCoroutine(self.channel.call_at("a:1", methods.STATUS, m.Empty()))
         member.answer(None, 14, "etcdserver: no leader")
         self.check_moved_on(writing)
-        member.answer(m.StatusResponse(HEADER))
+        member.answer(m.StatusResponse(header=HEADER))
         self.assertEqual(self.successResultOf(asking).header, HEADER)
 
     def test_an_oversized_message_becomes_too_large(self):
@@ -133,7 +132,7 @@ class ChannelTests(SynchronousTestCase):
         """etcd 3.4 lists its alarms without a header."""
         _, member = self.begin()
         listing = Deferred.fromCoroutine(self.channel.call(methods.LIST_ALARMS, m.AlarmRequest()))
-        member.answer(m.TxnResponse(HEADER))
+        member.answer(m.TxnResponse(header=HEADER))
         member.answer(m.AlarmResponse())
         self.assertEqual(self.successResultOf(listing), m.AlarmResponse())
 
@@ -142,20 +141,20 @@ class ChannelTests(SynchronousTestCase):
         writing, member = self.begin("etcd+http://me:secret@a:1")
         member.answer(None, 9, "etcdserver: authentication is not enabled")
         self.assertNotIn("token", member.answer(None, 3, "etcdserver: user name is empty"))
-        member.answer(m.AuthenticateResponse(HEADER, "first"))
-        self.assertEqual(member.answer(m.TxnResponse(HEADER))["token"], "first")
+        member.answer(m.AuthenticateResponse(header=HEADER, token="first"))
+        self.assertEqual(member.answer(m.TxnResponse(header=HEADER))["token"], "first")
         self.successResultOf(writing)
         for code, text in ((16, "invalid auth token"), (3, "revision of auth store is old")):
             writing = self.write()
             member.answer(None, code, text)
-            member.answer(m.AuthenticateResponse(HEADER, f"after-{code}"))
-            self.assertEqual(member.answer(m.TxnResponse(HEADER))["token"], f"after-{code}")
+            member.answer(m.AuthenticateResponse(header=HEADER, token=f"after-{code}"))
+            self.assertEqual(member.answer(m.TxnResponse(header=HEADER))["token"], f"after-{code}")
             self.successResultOf(writing)
 
     def test_streams(self):
         """Calls beyond the member's limit get another connection: watches never end."""
         self.begin(settings=h2.SETTING.pack(h2.MAX_STREAMS, 1))
         second = self.write()
-        self.greet().answer(m.TxnResponse(HEADER))
+        self.greet().answer(m.TxnResponse(header=HEADER))
         self.successResultOf(second)
         self.assertEqual([each.endpoint for each in self.members], ["a:1", "a:1"])

@@ -23,7 +23,7 @@ class MarkerTests(EtcdTestCase):
 
     async def markers(self):
         prefix = self.engine.address.prefix
-        request = m.RangeRequest(prefix + b"once/", prefix + b"once0")
+        request = m.RangeRequest(key=prefix + b"once/", range_end=prefix + b"once0")
         return (await self.engine.channel.call(methods.RANGE, request)).kvs
 
     @slow
@@ -68,7 +68,7 @@ class MarkerTests(EtcdTestCase):
         leases = {each.lease for each in await self.markers()}
         self.assertGreater(len(leases), 1)
         for lease in leases:
-            request = m.LeaseTimeToLiveRequest(lease)
+            request = m.LeaseTimeToLiveRequest(ID=lease)
             found = await self.engine.channel.call(methods.TIME_TO_LIVE, request)
             self.assertEqual(found.grantedTTL, 2 * KEEP_SECONDS)
 
@@ -76,7 +76,7 @@ class MarkerTests(EtcdTestCase):
         """If somebody revokes the lease of the markers, another one is granted."""
         await write(self.engine, Once("1", Put(b"ka", b"")))
         (marker,) = await self.markers()
-        await self.engine.channel.call(methods.REVOKE, m.LeaseRequest(marker.lease))
+        await self.engine.channel.call(methods.REVOKE, m.LeaseRequest(ID=marker.lease))
         await write(self.engine, Once("2", Put(b"ka", b"")))
         with self.assertRaises(Conflict):
             await write(self.engine, Once("3", Put(b"ka", b"", lease=12345)))
@@ -131,7 +131,7 @@ class LostAnswerTests(EtcdTestCase):
             self.applied_at = found[0].mod_revision
             (done,) = await write(self.engine, Put(b"ka", b"newer"))
             if compacts:
-                await self.engine.channel.call(COMPACT, m.CompactionRequest(done.revision))
+                await self.engine.channel.call(COMPACT, m.CompactionRequest(revision=done.revision))
 
         self.proxy.has_marker = has_marker
         self.proxy.meanwhile.append(meanwhile)

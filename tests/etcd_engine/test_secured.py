@@ -150,8 +150,10 @@ class LoginTests(SecuredTestCase):
 class HealthTests(SecuredTestCase):
     def alarm(self, kind):
         member = self.etcd.status(0).header.member_id
-        self.etcd.call(ALARM, m.AlarmRequest("ACTIVATE", member, kind))
-        self.addCleanup(self.etcd.call, ALARM, m.AlarmRequest("DEACTIVATE", member, kind))
+        self.etcd.call(ALARM, m.AlarmRequest(action="ACTIVATE", memberID=member, alarm=kind))
+        self.addCleanup(
+            self.etcd.call, ALARM, m.AlarmRequest(action="DEACTIVATE", memberID=member, alarm=kind)
+        )
 
     def check_reported(self, client, code, check, text):
         status, checks = client.status(), client.checks()

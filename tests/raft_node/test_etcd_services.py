@@ -31,8 +31,10 @@ class MemberTests(ServicesTestCase):
             self.call(node_id, cluster.publish, node_id, f"http://client:{node_id}")
 
     def test_simultaneous_additions_get_different_ids(self):
-        urls = {2: ("http://a:1",), 3: ("http://b:1",)}
-        calls = [self.begin(n, cluster.add, m.MemberAddRequest(url)) for n, url in urls.items()]
+        urls = {2: ["http://a:1"], 3: ["http://b:1"]}
+        calls = [
+            self.begin(n, cluster.add, m.MemberAddRequest(peerURLs=url)) for n, url in urls.items()
+        ]
         self.pass_time(3)
         added = [self.successResultOf(each).member for each in calls]
         self.assertEqual([each.peerURLs for each in added], [*urls.values()])
@@ -48,26 +50,28 @@ class MemberTests(ServicesTestCase):
             changed = change()
             self.pass_time(1)
             self.successResultOf(changed)
-        added = self.call(2, cluster.add, m.MemberAddRequest(("http://a:1",)), seconds=2)
+        added = self.call(2, cluster.add, m.MemberAddRequest(peerURLs=["http://a:1"]), seconds=2)
         self.assertEqual(added.member.ID, 21)
 
     def test_nothing_is_inherited(self):
-        self.call(1, maintenance.alarm, m.AlarmRequest("ACTIVATE", 3, "CORRUPT"))
-        self.call(1, cluster.remove, m.MemberRequest(3))
-        self.assertEqual(self.call(1, maintenance.alarm, m.AlarmRequest()).alarms, ())
+        self.call(
+            1, maintenance.alarm, m.AlarmRequest(action="ACTIVATE", memberID=3, alarm="CORRUPT")
+        )
+        self.call(1, cluster.remove, m.MemberRequest(ID=3))
+        self.assertEqual(self.call(1, maintenance.alarm, m.AlarmRequest()).alarms, [])
         self.add(3)
-        self.assertEqual(self.call(1, cluster.members)[2].clientURLs, ())
-        self.assertEqual(self.call(1, maintenance.alarm, m.AlarmRequest()).alarms, ())
+        self.assertEqual(self.call(1, cluster.members)[2].clientURLs, [])
+        self.assertEqual(self.call(1, maintenance.alarm, m.AlarmRequest()).alarms, [])
         self.call(3, cluster.publish, 3, "http://client:3")
-        self.assertEqual(self.call(1, cluster.members)[2].clientURLs, ("http://client:3",))
+        self.assertEqual(self.call(1, cluster.members)[2].clientURLs, ["http://client:3"])
 
     def test_follower_removes_itself(self):
-        removed = self.call(3, cluster.remove, m.MemberRequest(3), seconds=2)
+        removed = self.call(3, cluster.remove, m.MemberRequest(ID=3), seconds=2)
         self.assertEqual([each.ID for each in removed.members], [1, 2])
         self.assertEqual([*self.harnesses[1].node.engine.members()], [1, 2])
 
     def test_leader_removes_itself(self):
-        removed = self.call(1, cluster.remove, m.MemberRequest(1), seconds=3)
+        removed = self.call(1, cluster.remove, m.MemberRequest(ID=1), seconds=3)
         self.assertEqual([each.ID for each in removed.members], [2, 3])
         self.assertEqual([*self.harnesses[2].node.engine.members()], [2, 3])
 
@@ -76,7 +80,7 @@ class MemberTests(ServicesTestCase):
         self.pass_time(3)
         listed = self.call(1, cluster.member_list, m.MemberListRequest())
         self.assertEqual([each.name for each in listed.members], ["node-1", "node-2", "node-3"])
-        linearizable = self.begin(1, cluster.member_list, m.MemberListRequest(True))
+        linearizable = self.begin(1, cluster.member_list, m.MemberListRequest(linearizable=True))
         self.failureResultOf(linearizable, Unavailable)
         backup, pieces = self.harnesses[1].node.engine.begin_backup(stale=True), []
         while not pieces or pieces[-1]:
@@ -93,11 +97,11 @@ class MemberTests(ServicesTestCase):
 @slow
 class LeaseTests(ServicesTestCase):
     def left(self, node_id, lease_id):
-        return self.call(node_id, lease.time_to_live, m.LeaseTimeToLiveRequest(lease_id)).TTL
+        return self.call(node_id, lease.time_to_live, m.LeaseTimeToLiveRequest(ID=lease_id)).TTL
 
     def test_remaining_time_is_that_of_the_leader(self):
         self.found(2)
-        self.call(1, lease.grant, m.LeaseGrantRequest(20, 5))
+        self.call(1, lease.grant, m.LeaseGrantRequest(TTL=20, ID=5))
         self.pass_time(7)
         self.add(3)
         self.assertIn(self.left(3, 5), (9, 10))
@@ -109,10 +113,10 @@ class LeaseTests(ServicesTestCase):
         self.found(2)
         for lease_id in (-1, -(2**63)):
             self.assertEqual(
-                self.call(2, lease.grant, m.LeaseGrantRequest(9, lease_id)).ID, lease_id
+                self.call(2, lease.grant, m.LeaseGrantRequest(TTL=9, ID=lease_id)).ID, lease_id
             )
             self.assertIn(self.left(2, lease_id), (7, 8))
-        listed = self.call(2, lease.leases, m.Empty()).leases
+        listed = m.LeaseLeasesResponse(**self.call(2, lease.leases, m.Empty()).fields).leases
         self.assertEqual({each.ID for each in listed}, {-1, -(2**63)})
         self.pass_time(8)
         self.assertEqual(self.left(2, -1), -1)

@@ -13,13 +13,12 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from attrs import evolve
-from msgspec.structs import replace
+from google.protobuf.message import Message
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.settings import Settings
 from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import Message
 from uring.errors import Unauthorized, UringError
 from uring.etcd_engine.address import SCHEMES, EtcdAddress, Login, parse, require_no_password
 from uring.etcd_engine.grpc import methods
@@ -72,11 +71,13 @@ class EtcdClient:
             raise refusal.to_error() from None
         except LoginFailed as error:
             raise Unauthorized(str(error)) from None
-        self.revision = response.header.revision if response.header else 0
+        self.revision = response.header.revision
         return response
 
     def has_keys(self, prefix: bytes) -> bool:
-        request = m.RangeRequest(prefix or b"\0", _after(prefix), limit=1, keys_only=True)
+        request = m.RangeRequest(
+            key=prefix or b"\0", range_end=_after(prefix), limit=1, keys_only=True
+        )
         return bool(self.call(methods.RANGE, request).kvs)
 
     def pages(self, prefix: bytes) -> Iterator[list[m.KeyValue]]:
@@ -88,20 +89,23 @@ class EtcdClient:
         key = prefix or b"\0"
         end = _after(prefix)
         while True:
-            page = self.call(methods.RANGE, m.RangeRequest(key, end, PAGE_KEYS))
-            yield [replace(each, key=each.key[len(prefix) :]) for each in page.kvs]
+            page = self.call(methods.RANGE, m.RangeRequest(key=key, range_end=end, limit=PAGE_KEYS))
+            items = list(page.kvs)
+            for each in items:
+                each.key = each.key[len(prefix) :]
+            yield items
             if not page.more:
                 return
-            key = page.kvs[-1].key + b"\0"
+            key = prefix + items[-1].key + b"\0"
 
     def put(self, prefix: bytes, items: Iterable[m.KeyValue]) -> None:
         """Store keys in one transaction."""
-        puts = (m.PutRequest(prefix + each.key, each.value) for each in items)
+        puts = (m.PutRequest(key=prefix + each.key, value=each.value) for each in items)
         self._transact(m.RequestOp(request_put=each) for each in puts)
 
     def delete(self, prefix: bytes, keys: Iterable[bytes]) -> None:
         """Delete keys in one transaction."""
-        deletes = (m.DeleteRangeRequest(prefix + key) for key in keys)
+        deletes = (m.DeleteRangeRequest(key=prefix + key) for key in keys)
         self._transact(m.RequestOp(request_delete_range=each) for each in deletes)
 
     def _transact(self, ops: Iterable[m.RequestOp]) -> None:
@@ -119,7 +123,7 @@ class EtcdClient:
         programs that use etcd without uring would see those writes.
         """
         try:
-            self.call(methods.RAISE_REVISION, m.RaiseRevisionRequest(other.revision))
+            self.call(methods.RAISE_REVISION, m.RaiseRevisionRequest(revision=other.revision))
             return ""
         except UringError as error:
             reason = f"raising it requires uring nodes and the admin role ({error})"
@@ -130,7 +134,7 @@ class EtcdClient:
         if self.revision < other.revision and (self.is_engine or other.is_engine):
             deadline = time.monotonic() + seconds
             while self.revision < other.revision and time.monotonic() < deadline:
-                self.put(self.keys, [m.KeyValue(MARKER)])
+                self.put(self.keys, [m.KeyValue(key=MARKER)])
             self.delete(self.keys, [MARKER])
             reason = "--follow raises it for as long as it runs"
         if self.revision >= other.revision:

@@ -97,7 +97,7 @@ class Cluster:
 
     def note(self, response: m.Response) -> int:
         """Record a response's header if it is the newest, and return the response's revision."""
-        header = response.header or self.header
+        header = response.header if response.HasField("header") else self.header
         if header.revision >= self.header.revision:
             self.header = header
         return header.revision
@@ -147,7 +147,6 @@ class Cluster:
         except Refusal as refusal:
             prefix = self.names.prefix.decode()
             raise Unavailable(f"etcd does not show the keys below {prefix}: {refusal}") from None
-        assert found.header is not None
         if not is_stale:
             self._answered_at = self.seconds()
             self.problem = None

@@ -27,6 +27,7 @@ _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 _IN_USE = "etcd_mvcc_db_total_size_in_use_in_bytes"
 _HAS_LEADER = "etcd_server_has_leader"
 _ALARM = re.compile(r"alarm:\s*(\w+)")
+_ALARMS = {each.value: each.name for each in m.AlarmType}
 _CRASHES_ON_CANCEL = re.compile(r"3\.5\.[0-4]\b")
 
 
@@ -134,7 +135,8 @@ class Health:
                 member.version = ""
                 request = m.AlarmRequest()
                 found = await self._channel.call_at(member.endpoint, methods.LIST_ALARMS, request)
-                member.alarms = tuple({each.alarm: None for each in found.alarms})
+                names = (_ALARMS.get(each.alarm, f"number {each.alarm}") for each in found.alarms)
+                member.alarms = tuple(dict.fromkeys(names))
         except (Refusal, UringError) as error:
             member.problem = str(error)
             member.has_leader = None

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from uring.core.engine.callbacks import Forgotten
 from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import Fields
 from uring.core.keyspace.commands import (
     DeleteRange,
     DeleteResult,
@@ -72,15 +73,15 @@ class Marker:
         digest = hashlib.blake2b(_ENCODER.encode(command.command), digest_size=16).digest()
         return cls(names.prefix + b"once/" + command.key.encode("utf-8", "surrogatepass"), digest)
 
-    def is_absent(self) -> m.Compare:
-        return m.Compare("EQUAL", "CREATE", self.key)
+    def is_absent(self) -> Fields:
+        return {"result": "EQUAL", "target": "CREATE", "key": self.key}
 
     def read(self) -> m.RangeRequest:
-        return m.RangeRequest(self.key)
+        return m.RangeRequest(key=self.key)
 
-    def store(self, has_succeeded: bool, lease: int) -> m.RequestOp:
+    def store(self, has_succeeded: bool, lease: int) -> Fields:
         value = self.digest + (b"+" if has_succeeded else b"-")
-        return m.RequestOp(request_put=m.PutRequest(self.key, value, lease))
+        return {"request_put": {"key": self.key, "value": value, "lease": lease}}
 
     def has_succeeded(self, stored: m.KeyValue) -> bool | None:
         """Return whether the transaction that stored this marker succeeded.
@@ -123,7 +124,7 @@ class MarkerLeases:
 
     async def drop_if_ended(self, lease: int) -> bool:
         """Return whether ``lease`` has been revoked, and if so, stop using it for new markers."""
-        found = await self._channel.call(methods.TIME_TO_LIVE, m.LeaseTimeToLiveRequest(lease))
+        found = await self._channel.call(methods.TIME_TO_LIVE, m.LeaseTimeToLiveRequest(ID=lease))
         if not found.grantedTTL and lease == self._lease:
             self._usable_until = float("-inf")
         return not found.grantedTTL
@@ -139,7 +140,7 @@ class MarkerLeases:
     async def _grant(self) -> None:
         lease = _LEASE_IDS | int.from_bytes(os.urandom(6))
         sent_at = self._runtime.seconds()
-        request = m.LeaseGrantRequest(math.ceil(2 * self._keep_seconds), lease)
+        request = m.LeaseGrantRequest(TTL=math.ceil(2 * self._keep_seconds), ID=lease)
         try:
             await self._channel.call(methods.GRANT, request, repeatable=True)
         except Refusal as refusal:

@@ -56,7 +56,7 @@ class Leases:
         # as numbers in JavaScript clients.
         lease = command.id or new_lease_id(os.urandom)
         seconds = -(-command.ttl_ms // 1000)
-        request = m.LeaseGrantRequest(seconds, signed(lease))
+        request = m.LeaseGrantRequest(TTL=seconds, ID=signed(lease))
         health = self._reads.health
         if health.is_full:
             await health.refuse_if_full()
@@ -92,7 +92,7 @@ class Leases:
         """
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
         cluster = self._cluster
-        request = m.LeaseRequest(signed(lease))
+        request = m.LeaseRequest(ID=signed(lease))
         was_missing = False
         seconds = ATTEMPT_SECONDS
         if len(cluster.channel.endpoints) > 1:
@@ -102,7 +102,7 @@ class Leases:
                 methods.KEEP_ALIVE, request, repeatable=True, attempt_seconds=seconds
             )
             header = await cluster.read_tokens(attempt_seconds=seconds)
-            if kept.header is None or kept.header.raft_term != header.raft_term:
+            if kept.header.raft_term != header.raft_term:
                 continue
             if kept.TTL > 0:
                 return Lease(lease, kept.TTL * 1000, True)
@@ -119,7 +119,7 @@ class Leases:
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
         if ttl_ms:
             try:
-                request = m.LeaseRequest(signed(lease))
+                request = m.LeaseRequest(ID=signed(lease))
                 self._cluster.note(
                     await self._cluster.channel.call(methods.REVOKE, request, repeatable=True)
                 )
@@ -185,7 +185,7 @@ class Leases:
     async def _read(self, lease: int) -> tuple[Lease, list[bytes]]:
         names = self._cluster.names
         missing = (Lease(lease, 0, False), list[bytes]())
-        request = m.LeaseTimeToLiveRequest(signed(lease), keys=True)
+        request = m.LeaseTimeToLiveRequest(ID=signed(lease), keys=True)
         try:
             found = await self._cluster.channel.call(methods.TIME_TO_LIVE, request)
         except Refusal as refusal:

@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeAlias
 
 from attrs import define, field
-from msgspec.structs import replace
 
 from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import Fields
 from uring.core.keyspace.commands import Compare, DeleteRange, Range, RangeResult, Txn, TxnResult
 from uring.core.keyspace.keys import AUTH, after
 from uring.core.keyspace.limits import RANGE_BYTES_MAX
@@ -88,26 +88,26 @@ class Reads:
         request = cluster.names.txn(txn)
         harmless = self._harmless(request)
         try:
-            response = await cluster.channel.call(methods.READING_TXN, harmless)
+            response = await cluster.channel.call(methods.READING_TXN, m.TxnRequest(**harmless))
         except Refusal as refusal:
             if harmless is request or refusal.says(errors.COMPACTED, errors.FUTURE_REVISION):
                 raise
             # The no-op write may have caused the refusal, for example if the etcd user has
             # read-only access.  Retry without it.
-            response = await cluster.channel.call(methods.READING_TXN, request)
+            response = await cluster.channel.call(methods.READING_TXN, m.TxnRequest(**request))
         revision = cluster.note(response)
         await self._check(permit, revision)
         return cluster.names.txn_result(txn, response, revision)
 
-    def _harmless(self, request: m.TxnRequest) -> m.TxnRequest:
+    def _harmless(self, request: Fields) -> Fields:
         """Add a no-op write to a read-only transaction, if needed to work around an etcd bug.
 
         etcd 3.5.0 to 3.5.4 panic if a client disconnects during a read-only transaction.
         """
         if not self.health.crashes_on_cancel:
             return request
-        write = tuple(map(self._cluster.names.op, _THROUGH_THE_LOG))
-        return replace(request, failure=request.failure + write)
+        write = map(self._cluster.names.op, _THROUGH_THE_LOG)
+        return request | {"failure": [*request["failure"], *write]}
 
     async def holds(self, compare: Compare, permit: Permit) -> TxnResult | None:
         """Evaluate a comparison of a key's create revision by reading the key.

@@ -7,11 +7,11 @@ A "name" is a key as uring stores it: its first byte selects the client or the s
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from attrs import frozen
 
 from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import Fields
 from uring.core.etcd_protocol.messages import signed, unsigned
 from uring.core.keyspace import commands
 from uring.core.keyspace.commands import KEEP_LEASE, Op, OpResult, Range, Txn
@@ -23,7 +23,7 @@ _SPACES = {CLIENT: b"kv/", b"l": b"kv0", SYSTEM: b"system/", b"t": b"system0"}
 A range over a whole namespace ends at the next higher byte: "l" for CLIENT, and "t" for SYSTEM.
 Those bytes map to the end of the etcd prefix ("0" is the byte after "/").
 """
-_RESULTS: dict[str, Any] = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
+_RESULTS = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 _OPERANDS = {
     "version": "version",
     "create": "create_revision",
@@ -65,53 +65,53 @@ class Translation:
 
     # -- requests --------------------------------------------------------------------------------
 
-    def compare(self, compare: commands.Compare) -> m.Compare:
+    def compare(self, compare: commands.Compare) -> Fields:
         operand = compare.operand
         if compare.target == "lease" and isinstance(operand, int):
             operand = signed(operand)
-        return m.Compare(
-            _RESULTS[compare.operator],
-            compare.target.upper(),  # type: ignore[arg-type]
-            self.key(compare.key),
-            range_end=self.key(compare.end),
-            **{_OPERANDS[compare.target]: operand},  # type: ignore[arg-type]
-        )
+        return {
+            "result": _RESULTS[compare.operator],
+            "target": compare.target.upper(),
+            "key": self.key(compare.key),
+            "range_end": self.key(compare.end),
+            _OPERANDS[compare.target]: operand,
+        }
 
-    def txn(self, txn: Txn, is_stale: bool = False) -> m.TxnRequest:
-        return m.TxnRequest(
-            tuple(map(self.compare, txn.compares)),
-            tuple(self.op(op, is_stale) for op in txn.then),
-            tuple(self.op(op, is_stale) for op in txn.otherwise),
-        )
+    def txn(self, txn: Txn, is_stale: bool = False) -> Fields:
+        return {
+            "compare": [*map(self.compare, txn.compares)],
+            "success": [self.op(op, is_stale) for op in txn.then],
+            "failure": [self.op(op, is_stale) for op in txn.otherwise],
+        }
 
-    def op(self, op: Op, is_stale: bool = False) -> m.RequestOp:
+    def op(self, op: Op, is_stale: bool = False) -> Fields:
         if isinstance(op, Txn):
-            return m.RequestOp(request_txn=self.txn(op, is_stale))
+            return {"request_txn": self.txn(op, is_stale)}
         key = self.key(op.key)
         if isinstance(op, Range):
-            return m.RequestOp(request_range=self.range(op, is_stale))
+            return {"request_range": self.range(op, is_stale)}
         if isinstance(op, commands.DeleteRange):
-            delete = m.DeleteRangeRequest(key, self.key(op.end), prev_kv=True)
-            return m.RequestOp(request_delete_range=delete)
-        put = m.PutRequest(
-            key,
-            op.value or b"",
-            0 if op.lease == KEEP_LEASE else signed(op.lease),
-            prev_kv=True,
-            ignore_value=op.value is None,
-            ignore_lease=op.lease == KEEP_LEASE,
-        )
-        return m.RequestOp(request_put=put)
+            delete = {"key": key, "range_end": self.key(op.end), "prev_kv": True}
+            return {"request_delete_range": delete}
+        put = {
+            "key": key,
+            "value": op.value,
+            "lease": 0 if op.lease == KEEP_LEASE else signed(op.lease),
+            "prev_kv": True,
+            "ignore_value": op.value is None,
+            "ignore_lease": op.lease == KEEP_LEASE,
+        }
+        return {"request_put": put}
 
     def range(self, query: Range, is_stale: bool = False) -> m.RangeRequest:
         is_sorted = query.sort or query.descending
         return m.RangeRequest(
-            self.key(query.key),
-            self.key(query.end),
-            query.limit,
+            key=self.key(query.key),
+            range_end=self.key(query.end),
+            limit=query.limit,
             revision=query.revision,
             sort_order=("DESCEND" if query.descending else "ASCEND") if is_sorted else "NONE",
-            sort_target=(query.sort or "key").upper(),  # type: ignore[arg-type]
+            sort_target=(query.sort or "key").upper(),
             serializable=is_stale,
             keys_only=query.keys_only,
             count_only=query.count_only,
@@ -140,15 +140,15 @@ class Translation:
 
     def _result(self, op: Op, response: m.ResponseOp, revision: int) -> OpResult:
         if isinstance(op, Txn):
-            return self.txn_result(op, response.response_txn or m.TxnResponse(), revision)
+            return self.txn_result(op, response.response_txn, revision)
         if isinstance(op, commands.Put):
             put = response.response_put
-            previous = None if put is None or put.prev_kv is None else self.item(put.prev_kv)
+            previous = self.item(put.prev_kv) if put.HasField("prev_kv") else None
             return commands.PutResult(revision, previous)
         if isinstance(op, commands.DeleteRange):
-            deleted = response.response_delete_range or m.DeleteRangeResponse()
+            deleted = response.response_delete_range
             return commands.DeleteResult(revision, tuple(map(self.item, deleted.prev_kvs)))
-        return self.range_result(op, response.response_range or m.RangeResponse(), revision)
+        return self.range_result(op, response.response_range, revision)
 
     def range_result(
         self, op: Range, found: m.RangeResponse, revision: int

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from attrs import define, field
@@ -11,7 +11,6 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
 from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import decode, encode
 from uring.core.keyspace.changes import Change
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import after
@@ -44,7 +43,7 @@ HOLDER_DELAY_SECONDS = 0.02
 Many locks are released within this time, and their watches are then never sent.  The delay loses no
 events, because the watch has a start revision.
 """
-_PROGRESS_REQUEST = encode(m.WatchRequest(progress_request=m.Empty()))
+_PROGRESS_REQUEST = m.WatchRequest(progress_request=m.Empty()).SerializeToString()
 
 
 class _Compacted(Exception):
@@ -227,13 +226,14 @@ class EtcdWatch:
 
         def received(data: bytes) -> None:
             try:
-                self._take(decode(m.WatchResponse, data), known)
+                self._take(m.WatchResponse.FromString(data), known)
             except Exception as error:
                 self._end_stream()
                 resolve(ended, error)
 
-        keys = cluster.names.key(prefix), cluster.names.key(after(prefix))
-        request = m.WatchRequest(m.WatchCreateRequest(*keys, self._start, prev_kv=True))
+        key, end = cluster.names.key(prefix), cluster.names.key(after(prefix))
+        create = {"key": key, "range_end": end, "start_revision": self._start, "prev_kv": True}
+        request = m.WatchRequest(create_request=create)
         call = ClientCall(received, lambda failure: resolve(ended, failure))
         connection, forget_token = await cluster.channel.open_stream(methods.WATCH, request, call)
         self._stream = connection, call
@@ -284,9 +284,13 @@ class EtcdWatch:
             if len(self._reports) == PROGRESS_REPORTS:
                 subscription.next = max(subscription.next, self._reports[0] + 1)
 
-    def _send_events(self, events: tuple[m.Event, ...]) -> None:
+    def _send_events(self, events: Sequence[m.Event]) -> None:
         subscription = self.subscription
-        changes = [self._change(it) for it in events if it.kv and it.kv.mod_revision >= self._first]
+        changes = [
+            self._change(it)
+            for it in events
+            if it.HasField("kv") and it.kv.mod_revision >= self._first
+        ]
         if not changes:
             return
         # etcd reported progress past these events before it sent them, so the watch has already
@@ -301,15 +305,17 @@ class EtcdWatch:
             self._stream[1].is_paused = True
 
     def _change(self, event: m.Event) -> Change:
-        item = event.kv or m.KeyValue()
+        item = event.kv
         names = self._cluster.names
-        is_creation = event.type == "PUT" and item.create_revision == item.mod_revision
+        is_put = m.EventType(event.type) is m.EventType.PUT
+        has_previous = event.HasField("prev_kv")
+        is_creation = is_put and item.create_revision == item.mod_revision
         # etcd includes the previous value in every update and deletion, unless that value has just
         # been compacted.
-        if event.prev_kv is None and not is_creation:
+        if not (has_previous or is_creation):
             raise _Compacted(item.mod_revision + 1)
-        old = b"" if event.prev_kv is None else names.item(event.prev_kv).record
-        new = b"" if event.type == "DELETE" else names.item(item).record
+        old = names.item(event.prev_kv).record if has_previous else b""
+        new = names.item(item).record if is_put else b""
         return Change(item.mod_revision, names.name(item.key), new, old)
 
     def _subscribed(self, revision: int) -> None:

@@ -19,6 +19,7 @@ from twisted.internet.defer import DeferredLock
 
 from uring.core.auth.permissions import needed
 from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import Fields
 from uring.core.keyspace.commands import (
     ASSIGNMENT,
     Command,
@@ -144,7 +145,7 @@ class Writes:
             revision = cluster.note(response)
             if response.succeeded:
                 break
-            tokens, *marks = (_keys(each) for each in response.responses)
+            tokens, *marks = (each.response_range.kvs for each in response.responses)
             cluster.load_tokens(tokens, revision)
             if any(marks):
                 if len(ops) > 1:
@@ -160,7 +161,7 @@ class Writes:
             with suppress(UringError):
                 await cluster.catch_up()
         if is_nested:
-            response = response.responses[0].response_txn or m.TxnResponse()
+            response = response.responses[0].response_txn
         result = cluster.names.txn_result(txn, response, revision)
         return (result,) if txn is first else result.results
 
@@ -189,7 +190,7 @@ class Writes:
             return False
 
     def _guarded(
-        self, request: m.TxnRequest, is_nested: bool, checked_at: int, markers: Sequence[Marker]
+        self, request: Fields, is_nested: bool, checked_at: int, markers: Sequence[Marker]
     ) -> m.TxnRequest:
         """Wrap ``request`` in a transaction that checks the access tokens and idempotency markers.
 
@@ -202,22 +203,18 @@ class Writes:
         otherwise = [names.op(Range(AUTH))]
         for marker in markers:
             compares.append(marker.is_absent())
-            otherwise.append(m.RequestOp(request_range=marker.read()))
-        then = (m.RequestOp(request_txn=request),) if is_nested else request.success
-        return m.TxnRequest(tuple(compares), then, tuple(otherwise))
+            otherwise.append({"request_range": marker.read()})
+        then = [{"request_txn": request}] if is_nested else request["success"]
+        return m.TxnRequest(compare=compares, success=then, failure=otherwise)
 
 
-def _marked(request: m.TxnRequest, markers: Sequence[Marker], lease: int) -> m.TxnRequest:
+def _marked(request: Fields, markers: Sequence[Marker], lease: int) -> Fields:
     """Extend ``request`` to store idempotency markers, which record the branch that it takes."""
-    success = (*request.success, *(each.store(True, lease) for each in markers))
-    failure = request.failure
-    if request.compare:
-        failure += tuple(each.store(False, lease) for each in markers)
-    return m.TxnRequest(request.compare, success, failure)
-
-
-def _keys(response: m.ResponseOp) -> tuple[m.KeyValue, ...]:
-    return response.response_range.kvs if response.response_range else ()
+    success = [*request["success"], *(each.store(True, lease) for each in markers)]
+    failure = request["failure"]
+    if request["compare"]:
+        failure = [*failure, *(each.store(False, lease) for each in markers)]
+    return request | {"success": success, "failure": failure}
 
 
 def _puts(op: Op) -> bool:

@@ -2,82 +2,87 @@
 
 from __future__ import annotations
 
-from typing import Any, get_args, get_origin
+import subprocess
+import sys
+from typing import Any
 
-import msgspec
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.message import DecodeError, Message
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from uring.core.etcd_protocol import messages as m
 from uring.core.etcd_protocol.encoding import (
-    DecodingError,
-    Message,
-    Unsigned,
-    Unsigned32,
-    decode,
-    encode,
-    from_json,
+    REQUEST_FIELDS_MAX,
+    TooManyFields,
+    decode_request,
+    request_from_json,
     to_json,
 )
 from uring.server.api.etcd.method_table import METHODS
 
 RECORDED: list[tuple[str, Message]] = [
-    ("0a03666f6f12036261722001", m.PutRequest(b"foo", b"bar", prev_kv=True)),
+    ("0a03666f6f12036261722001", m.PutRequest(key=b"foo", value=b"bar", prev_kv=True)),
     (
         "0a02666f12026670180328023003",
-        m.RangeRequest(b"fo", b"fp", 3, sort_order="DESCEND", sort_target="MOD"),
+        m.RangeRequest(
+            key=b"fo", range_end=b"fp", limit=3, sort_order="DESCEND", sort_target="MOD"
+        ),
     ),
     (
         "0a0c10031a03666f6f3a036261720a0b080110021a03666f6f3001120c120a0a03666f6f12036e6577"
         "12070a050a03666f6f1a0e1a0c0a04666f6f321204666f6f33",
         m.TxnRequest(
-            (
-                m.Compare("EQUAL", "VALUE", b"foo", value=b"bar"),
-                m.Compare("GREATER", "MOD", b"foo", mod_revision=1),
+            compare=(
+                m.Compare(result="EQUAL", target="VALUE", key=b"foo", value=b"bar"),
+                m.Compare(result="GREATER", target="MOD", key=b"foo", mod_revision=1),
             ),
-            (
-                m.RequestOp(request_put=m.PutRequest(b"foo", b"new")),
-                m.RequestOp(request_range=m.RangeRequest(b"foo")),
+            success=(
+                m.RequestOp(request_put=m.PutRequest(key=b"foo", value=b"new")),
+                m.RequestOp(request_range=m.RangeRequest(key=b"foo")),
             ),
-            (m.RequestOp(request_delete_range=m.DeleteRangeRequest(b"foo2", b"foo3")),),
+            failure=(
+                m.RequestOp(
+                    request_delete_range=m.DeleteRangeRequest(key=b"foo2", range_end=b"foo3")
+                ),
+            ),
         ),
     ),
     (
         "0a0e0a03666f6f1203666f7018023001",
-        m.WatchRequest(m.WatchCreateRequest(b"foo", b"fop", 2, prev_kv=True)),
+        m.WatchRequest(
+            create_request=m.WatchCreateRequest(
+                key=b"foo", range_end=b"fop", start_revision=2, prev_kv=True
+            )
+        ),
     ),
-    ("08011001", m.LeaseTimeToLiveRequest(1, True)),
+    ("08011001", m.LeaseTimeToLiveRequest(ID=1, keys=True)),
 ]
 """Messages as etcdctl 3.5 has sent them."""
 
 
-def _values(shape: Any) -> st.SearchStrategy[Any]:
-    """Return a strategy for the values of a field."""
-    if get_origin(shape) is tuple:
-        return st.lists(_values(get_args(shape)[0]), max_size=2).map(tuple)
-    if type(None) in get_args(shape):
-        return st.none() | _values(get_args(shape)[0])
-    if isinstance(shape, type) and issubclass(shape, Message):
-        return messages(shape)
-    known: dict[Any, st.SearchStrategy[Any]] = {
-        int: st.integers(-(1 << 63), (1 << 63) - 1),
-        Unsigned: st.integers(0, (1 << 64) - 1),
-        Unsigned32: st.integers(0, (1 << 32) - 1),
-        bool: st.booleans(),
-        bytes: st.binary(max_size=200),
-        str: st.text(max_size=9),
-    }
-    return known[shape] if shape in known else st.sampled_from(get_args(shape))
+_SCALARS: dict[int, st.SearchStrategy[Any]] = {
+    FieldDescriptor.TYPE_INT64: st.integers(-(1 << 63), (1 << 63) - 1),
+    FieldDescriptor.TYPE_UINT64: st.integers(0, (1 << 64) - 1),
+    FieldDescriptor.TYPE_BOOL: st.booleans(),
+    FieldDescriptor.TYPE_BYTES: st.binary(max_size=200),
+    FieldDescriptor.TYPE_STRING: st.text(max_size=9),
+    FieldDescriptor.TYPE_ENUM: st.integers(0, 1),
+}
 
 
-def messages(shape: type[Message]) -> st.SearchStrategy[Message]:
-    """Return a strategy for messages of one type."""
-    fields = {field.name: field.type for field in msgspec.structs.fields(shape)}
+def _values(field: Any) -> st.SearchStrategy[Any]:
+    one = _fields(field.message_type) if field.message_type else _SCALARS[field.type]
+    return st.lists(one, max_size=2) if field.is_repeated else one
+
+
+def _fields(descriptor: Any) -> st.SearchStrategy[dict[str, Any]]:
     return st.deferred(
         lambda: st.fixed_dictionaries(
-            {}, optional={name: _values(kind) for name, kind in fields.items()}
-        ).map(lambda values: shape(**values))
+            {}, optional={it.name: _values(it) for it in descriptor.fields}
+        )
     )
 
 
@@ -85,30 +90,32 @@ class EncodingTests(SynchronousTestCase):
     def test_recorded(self) -> None:
         """Messages of etcd's own client are understood, and encoded in the same way."""
         for data, message in RECORDED:
-            self.assertEqual(decode(type(message), bytes.fromhex(data)), message)
-            self.assertEqual(encode(message).hex(), data)
+            self.assertEqual(decode_request(type(message), bytes.fromhex(data)), message)
+            self.assertEqual(message.SerializeToString().hex(), data)
 
     @given(st.sampled_from(sorted({method.request for method in METHODS}, key=str)), st.data())
     def test_round_trips(self, shape: type[Message], data: st.DataObject) -> None:
         """Every message survives both encodings."""
-        message = data.draw(messages(shape))
-        self.assertEqual(decode(shape, encode(message)), message)
-        self.assertEqual(from_json(shape, to_json(message)), message)
+        message = shape(**data.draw(_fields(shape.DESCRIPTOR)))
+        self.assertEqual(decode_request(shape, message.SerializeToString()), message)
+        self.assertEqual(request_from_json(shape, to_json(message)), message)
 
     def test_unknown_fields(self) -> None:
         """Unknown fields of every type are skipped, as newer clients may send them."""
         more = bytes.fromhex("a00601 a1060000000000000000 a2060161 a50600000000")
-        self.assertEqual(decode(m.LeaseRequest, more + b"\x08\x07" + more), m.LeaseRequest(7))
-        self.assertEqual(from_json(m.LeaseRequest, b'{"ID":7,"more":[1]}'), m.LeaseRequest(7))
+        self.assertEqual(decode_request(m.LeaseRequest, more + b"\x08\x07" + more).ID, 7)
+        self.assertEqual(
+            request_from_json(m.LeaseRequest, b'{"ID":7,"more":[1]}'), m.LeaseRequest(ID=7)
+        )
 
     def test_lists_of_numbers(self) -> None:
         """Repeated numbers may come one by one or together."""
         for data in ("28002801", "2a020001"):
-            found = decode(m.WatchCreateRequest, bytes.fromhex(data))
-            self.assertEqual(found.filters, ("NOPUT", "NODELETE"))
+            found = decode_request(m.WatchCreateRequest, bytes.fromhex(data))
+            self.assertEqual(found.filters, [m.Filter.NOPUT, m.Filter.NODELETE])
 
     def test_damaged(self) -> None:
-        """Damaged messages raise DecodingError."""
+        """Damaged messages raise DecodeError."""
         for data in (
             "0a",
             "0a05",
@@ -117,13 +124,12 @@ class EncodingTests(SynchronousTestCase):
             "08ff",
             "08" + "ff" * 11,
             "0b",
-            "2805",
             "0a02ff",
         ):
-            with self.assertRaises(DecodingError, msg=data):
-                decode(m.RangeRequest, bytes.fromhex(data))
-        with self.assertRaises(DecodingError):
-            decode(m.AuthenticateRequest, b"\x0a\x01\xff")
+            with self.assertRaises(DecodeError, msg=data):
+                decode_request(m.RangeRequest, bytes.fromhex(data))
+        with self.assertRaises(DecodeError):
+            decode_request(m.AuthenticateRequest, b"\x0a\x01\xff")
 
     def test_deep(self) -> None:
         """Transactions nested thousands of times are refused."""
@@ -131,13 +137,36 @@ class EncodingTests(SynchronousTestCase):
         for _ in range(2000):
             data = b"\x22" + _size(data) + data  # request_txn
             data = b"\x12" + _size(data) + data  # success
-        with self.assertRaises(DecodingError):
-            decode(m.TxnRequest, data)
+        with self.assertRaises(DecodeError):
+            decode_request(m.TxnRequest, data)
+
+    def test_too_many_fields_are_refused_wherever_they_are(self) -> None:
+        half = [{}] * (REQUEST_FIELDS_MAX // 2)
+        for request in (
+            m.TxnRequest(compare=half, failure=[{"request_txn": {"success": half}}]),
+            m.WatchRequest(create_request={"filters": [0] * REQUEST_FIELDS_MAX}),
+        ):
+            with self.assertRaises(TooManyFields):
+                decode_request(type(request), request.SerializeToString())
+        large = m.TxnRequest(success=[{"request_put": {"value": bytes(2 * REQUEST_FIELDS_MAX)}}])
+        self.assertEqual(decode_request(m.TxnRequest, large.SerializeToString()), large)
+
+    def test_an_empty_nested_message_is_present(self) -> None:
+        for request in (
+            m.WatchRequest(progress_request=m.Empty()),
+            m.WatchRequest(progress_request={}),
+            request_from_json(m.WatchRequest, b'{"progress_request":{}}'),
+        ):
+            self.assertEqual(request.SerializeToString(), b"\x1a\x00")
 
     def test_json(self) -> None:
         """64-bit numbers are strings, bytes are base64, and default values are absent."""
-        item = m.KeyValue(b"a", 2, 3, 1, b"\xff")
-        response = m.RangeResponse(m.ResponseHeader(1 << 63, 1, 5), (item,), count=1)
+        item = m.KeyValue(key=b"a", create_revision=2, mod_revision=3, version=1, value=b"\xff")
+        response = m.RangeResponse(
+            header=m.ResponseHeader(cluster_id=1 << 63, member_id=1, revision=5),
+            kvs=(item,),
+            count=1,
+        )
         self.assertEqual(
             to_json(response),
             b'{"header":{"cluster_id":"9223372036854775808","member_id":"1","revision":"5"},'
@@ -151,20 +180,50 @@ class EncodingTests(SynchronousTestCase):
         text = b'{"success":[{"requestRange":{"rangeEnd":"YQ==","sort_order":2,"limit":null}}]}'
         query = m.RangeRequest(range_end=b"a", sort_order="DESCEND")
         expected = m.TxnRequest(success=(m.RequestOp(request_range=query),))
-        self.assertEqual(from_json(m.TxnRequest, text), expected)
+        self.assertEqual(request_from_json(m.TxnRequest, text), expected)
 
     def test_wrong_json(self) -> None:
-        """JSON of another form raises DecodingError."""
+        """JSON of another form raises DecodeError."""
         for text in (
             b"x",
             b"[]",
             b'{"key":"?"}',
+            b'{"key":"hello world!!"}',
+            b'{"key":"foo"}',
             b'{"limit":"x"}',
+            b'{"limit":true}',
+            b'{"limit":"9223372036854775808"}',
+            b'{"sort_order":true}',
             b'{"sort_order":"UP"}',
             b"\xff",
         ):
-            with self.assertRaises(DecodingError, msg=repr(text)):
-                from_json(m.RangeRequest, text)
+            with self.assertRaises(DecodeError, msg=repr(text)):
+                request_from_json(m.RangeRequest, text)
+
+
+_GENERATED = """
+from google.protobuf import descriptor_pb2, descriptor_pool
+from google.protobuf.internal import builder
+
+for name, package in (("rpc.proto", "etcdserverpb"), ("etcd.proto", "etcd")):
+    file = descriptor_pb2.FileDescriptorProto(name=name, package=package, syntax="proto3")
+    file.message_type.add(name="PutRequest").field.add(name="other", number=1, type="TYPE_INT32")
+    described = descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
+    builder.BuildTopDescriptorsAndMessages(described, "rpc_pb2", globals())
+"""
+"""What a module that protoc has generated does, for etcd's names and for those that uring uses."""
+
+
+class OtherPackagesTests(SynchronousTestCase):
+    @slow
+    def test_generated_code_can_be_imported_before_or_after_the_messages(self) -> None:
+        ours = "from uring.core.etcd_protocol import messages\n"
+        use = "print(PutRequest(other=1).ByteSize(), messages.PutRequest(key=b'k').ByteSize())"
+        for code in (ours + _GENERATED, _GENERATED + ours):
+            done = subprocess.run(
+                [sys.executable, "-c", code + use], capture_output=True, text=True
+            )
+            self.assertEqual((done.stdout, done.stderr), ("2 3\n", ""))
 
 
 def _size(data: bytes) -> bytes:

@@ -13,7 +13,7 @@ from tests.server.api.etcd.watch_support import WatchTestCase as EtcdWatchTestCa
 from tests.server.api.watch_support import Events, WatchTestCase
 from tests.support.commands import cas, delete, put
 from tests.support.watch_harness import Recorder
-from uring.core.etcd_protocol.encoding import decode, to_json
+from uring.core.etcd_protocol.encoding import to_json
 from uring.core.etcd_protocol.messages import WatchCreateRequest, WatchRequest, WatchResponse
 from uring.core.keyspace.commands import Txn
 from uring.core.watch import large_batches
@@ -123,7 +123,7 @@ class JsonForms(FakeStream):
     """Keeps the responses with events in their JSON form, however they were encoded."""
 
     def send_encoded(self, response):
-        text = response if self.is_json else to_json(decode(WatchResponse, response))
+        text = response if self.is_json else to_json(WatchResponse.FromString(response))
         self.sent.append(json.loads(text))
 
 
@@ -132,8 +132,8 @@ class EtcdTests(EtcdWatchTestCase):
         self.setUp()
         self.stream = JsonForms(is_json=is_json)
         self.watches = WatchStream(self.engine, self.stream)
-        request = WatchCreateRequest(b"a", b"z", prev_kv=True, watch_id=7, **options)
-        self.watches.received(WatchRequest(request))
+        request = WatchCreateRequest(key=b"a", range_end=b"z", prev_kv=True, watch_id=7, **options)
+        self.watches.received(WatchRequest(create_request=request))
         self.stream.sent.clear()
         for ops in (ALL.then, (put("a", "2"), put("b", "2"), *map(delete, "cde"))):
             self.submit(Txn((), ops))

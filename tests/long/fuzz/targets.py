@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from attrs import frozen
+from google.protobuf.message import DecodeError
 from hpack import Encoder
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
@@ -270,20 +271,26 @@ def _call(name: str) -> bytes:
 
 
 _SITE = make_site(FakeEngine(), Limits(), frozenset(), Clock(), "0")
-_ETCD_PUT = etcd.encode(PutRequest(b"k", b"v", 7))
-_ETCD_WATCH = etcd.encode(WatchRequest(WatchCreateRequest(b"k", b"l", 1)))
+_ETCD_PUT = PutRequest(key=b"k", value=b"v", lease=7).SerializeToString()
+_ETCD_WATCH = WatchRequest(
+    create_request=WatchCreateRequest(key=b"k", range_end=b"l", start_revision=1)
+).SerializeToString()
 
 TARGETS: dict[str, Target] = {
     "etcd transactions": Target(
-        _round_trip(partial(etcd.decode, TxnRequest), etcd.encode, etcd.DecodingError),
-        [etcd.encode(TxnRequest((), (RequestOp(request_put=PutRequest(b"k")),)))],
+        _round_trip(
+            partial(etcd.decode_request, TxnRequest), TxnRequest.SerializeToString, DecodeError
+        ),
+        [TxnRequest(success=[RequestOp(request_put=PutRequest(key=b"k"))]).SerializeToString()],
     ),
     "etcd watches": Target(
-        _round_trip(partial(etcd.decode, WatchRequest), etcd.encode, etcd.DecodingError),
+        _round_trip(
+            partial(etcd.decode_request, WatchRequest), WatchRequest.SerializeToString, DecodeError
+        ),
         [_ETCD_WATCH],
     ),
     "etcd JSON": Target(
-        _round_trip(partial(etcd.from_json, TxnRequest), etcd.to_json, etcd.DecodingError),
+        _round_trip(partial(etcd.request_from_json, TxnRequest), etcd.to_json, DecodeError),
         [b'{"compare":[{"target":"MOD","mod_revision":"-1"}],"failure":[{"request_txn":{}}]}'],
     ),
     "HTTP/2": Target(

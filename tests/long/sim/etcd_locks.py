@@ -72,7 +72,9 @@ class EtcdContender(Actor):
         name, patience = (
             (f"{NAME}/free", PATIENCE) if self.random.random() < 0.4 else (NAME, 0.8 * TTL)
         )
-        while not await self._call(locks.lock, LockRequest(name.encode(), lease), patience):
+        while not await self._call(
+            locks.lock, LockRequest(name=name.encode(), lease=lease), patience
+        ):
             if self._over or self.world.now > valid_until:
                 return
         self._key, self._held_until = f"{name}/{lease:x}", valid_until

@@ -189,7 +189,7 @@ class EtcdTests(ProtectedTestCase, EtcdTestCase):
 
     async def test_each_grpc_call_is_judged_by_itself(self):
         client = await self.grpc()
-        request = m.PutRequest(b"a", b"1")
+        request = m.PutRequest(key=b"a", value=b"1")
         local = {":authority": "localhost:1"}
         for headers in ({":authority": "uring.example"}, {**local, "x-forwarded-for": "a"}):
             await client.call("KV/Put", request, m.PutResponse, **local)

@@ -189,12 +189,12 @@ class EtcdTests(WaitingTestCase, EtcdTestCase):
         return await asked
 
     async def test_call_waits_for_a_new_token(self):
-        call = "KV/Range", m.RangeRequest(b"k"), m.RangeResponse
+        call = "KV/Range", m.RangeRequest(key=b"k"), m.RangeResponse
         found = await self.call_with_new_token(*call, token=f"{TOKEN}.secret")
         self.assertEqual(found.count, 1)
 
     async def test_login_waits_for_a_new_token(self):
-        login = m.AuthenticateRequest("ada", f"{TOKEN}.secret")
+        login = m.AuthenticateRequest(name="ada", password=f"{TOKEN}.secret")
         found = await self.call_with_new_token("Auth/Authenticate", login, m.AuthenticateResponse)
         self.assertEqual(found.token, login.password)
 

@@ -1,23 +1,15 @@
 """The protobuf messages of etcd's API, with the names, types and numbers of their fields.
 
-``encoding.py`` derives the binary and JSON encodings from these classes.
+At the end of this module, the protobuf package's classes replace the declarations.  They take only
+keyword arguments.  A missing nested message reads as an empty one: ``HasField`` tells them apart.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import IntEnum
-from typing import Literal, TypeAlias
 
-from uring.core.etcd_protocol.encoding import Message, Unsigned, Unsigned32
-
-Order: TypeAlias = Literal["NONE", "ASCEND", "DESCEND"]
-Target: TypeAlias = Literal["KEY", "VERSION", "CREATE", "MOD", "VALUE"]
-Comparison: TypeAlias = Literal["EQUAL", "GREATER", "LESS", "NOT_EQUAL"]
-ComparedField: TypeAlias = Literal["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
-EventType: TypeAlias = Literal["PUT", "DELETE"]
-Filter: TypeAlias = Literal["NOPUT", "NODELETE"]
-AlarmAction: TypeAlias = Literal["GET", "ACTIVATE", "DEACTIVATE"]
-AlarmType: TypeAlias = Literal["NONE", "NOSPACE", "CORRUPT"]
+from uring.core.etcd_protocol.schema import Declaration, Enum, Unsigned, Unsigned32, message_classes
 
 
 class Code(IntEnum):
@@ -36,393 +28,454 @@ class Code(IntEnum):
     UNAUTHENTICATED = 16
 
 
-class ResponseHeader(Message, frozen=True):
-    cluster_id: Unsigned = 0
-    member_id: Unsigned = 0
-    revision: int = 0
-    raft_term: Unsigned = 0
+class ResponseHeader(Declaration):
+    cluster_id: Unsigned
+    member_id: Unsigned
+    revision: int
+    raft_term: Unsigned
 
 
-class Response(Message, frozen=True):
+class Response(Declaration):
     """A response that contains only a header.  It is also the base class of other responses."""
 
-    header: ResponseHeader | None = None
+    header: ResponseHeader
 
 
-class Empty(Message, frozen=True):
+class Empty(Declaration):
     """A request without fields."""
 
 
 # -- keys ------------------------------------------------------------------------------------------
 
 
-class KeyValue(Message, frozen=True):
-    key: bytes = b""
-    create_revision: int = 0
-    mod_revision: int = 0
-    version: int = 0
-    value: bytes = b""
-    lease: int = 0
+class KeyValue(Declaration):
+    key: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+    value: bytes
+    lease: int
 
 
-class RangeRequest(Message, frozen=True):
-    key: bytes = b""
-    range_end: bytes = b""
-    limit: int = 0
-    revision: int = 0
-    sort_order: Order = "NONE"
-    sort_target: Target = "KEY"
-    serializable: bool = False
-    keys_only: bool = False
-    count_only: bool = False
-    min_mod_revision: int = 0
-    max_mod_revision: int = 0
-    min_create_revision: int = 0
-    max_create_revision: int = 0
+class SortOrder(Enum):
+    NONE = 0
+    ASCEND = 1
+    DESCEND = 2
 
 
-class RangeResponse(Response, frozen=True):
-    kvs: tuple[KeyValue, ...] = ()
-    more: bool = False
-    count: int = 0
+class SortTarget(Enum):
+    KEY = 0
+    VERSION = 1
+    CREATE = 2
+    MOD = 3
+    VALUE = 4
 
 
-class PutRequest(Message, frozen=True):
-    key: bytes = b""
-    value: bytes = b""
-    lease: int = 0
-    prev_kv: bool = False
-    ignore_value: bool = False
-    ignore_lease: bool = False
+class RangeRequest(Declaration):
+    key: bytes
+    range_end: bytes
+    limit: int
+    revision: int
+    sort_order: SortOrder
+    sort_target: SortTarget
+    serializable: bool
+    keys_only: bool
+    count_only: bool
+    min_mod_revision: int
+    max_mod_revision: int
+    min_create_revision: int
+    max_create_revision: int
 
 
-class PutResponse(Response, frozen=True):
-    prev_kv: KeyValue | None = None
+class RangeResponse(Response):
+    kvs: Sequence[KeyValue]
+    more: bool
+    count: int
 
 
-class DeleteRangeRequest(Message, frozen=True):
-    key: bytes = b""
-    range_end: bytes = b""
-    prev_kv: bool = False
+class PutRequest(Declaration):
+    key: bytes
+    value: bytes
+    lease: int
+    prev_kv: bool
+    ignore_value: bool
+    ignore_lease: bool
 
 
-class DeleteRangeResponse(Response, frozen=True):
-    deleted: int = 0
-    prev_kvs: tuple[KeyValue, ...] = ()
+class PutResponse(Response):
+    prev_kv: KeyValue
 
 
-class Compare(Message, frozen=True):
+class DeleteRangeRequest(Declaration):
+    key: bytes
+    range_end: bytes
+    prev_kv: bool
+
+
+class DeleteRangeResponse(Response):
+    deleted: int
+    prev_kvs: Sequence[KeyValue]
+
+
+class Comparison(Enum):
+    EQUAL = 0
+    GREATER = 1
+    LESS = 2
+    NOT_EQUAL = 3
+
+
+class ComparedField(Enum):
+    VERSION = 0
+    CREATE = 1
+    MOD = 2
+    VALUE = 3
+    LEASE = 4
+
+
+class Compare(Declaration):
     numbers = {"range_end": 64}
 
-    result: Comparison = "EQUAL"
-    target: ComparedField = "VERSION"
-    key: bytes = b""
-    version: int = 0
-    create_revision: int = 0
-    mod_revision: int = 0
-    value: bytes = b""
-    lease: int = 0
-    range_end: bytes = b""
+    result: Comparison
+    target: ComparedField
+    key: bytes
+    version: int
+    create_revision: int
+    mod_revision: int
+    value: bytes
+    lease: int
+    range_end: bytes
 
 
-class RequestOp(Message, frozen=True):
+class RequestOp(Declaration):
     """One operation in a transaction.  Only one of the fields is set."""
 
-    request_range: RangeRequest | None = None
-    request_put: PutRequest | None = None
-    request_delete_range: DeleteRangeRequest | None = None
-    request_txn: TxnRequest | None = None
+    request_range: RangeRequest
+    request_put: PutRequest
+    request_delete_range: DeleteRangeRequest
+    request_txn: TxnRequest
 
 
-class TxnRequest(Message, frozen=True):
-    compare: tuple[Compare, ...] = ()
-    success: tuple[RequestOp, ...] = ()
-    failure: tuple[RequestOp, ...] = ()
+class TxnRequest(Declaration):
+    compare: Sequence[Compare]
+    success: Sequence[RequestOp]
+    failure: Sequence[RequestOp]
 
 
-class ResponseOp(Message, frozen=True):
+class ResponseOp(Declaration):
     """The result of one operation in a transaction.  Only one of the fields is set."""
 
-    response_range: RangeResponse | None = None
-    response_put: PutResponse | None = None
-    response_delete_range: DeleteRangeResponse | None = None
-    response_txn: TxnResponse | None = None
+    response_range: RangeResponse
+    response_put: PutResponse
+    response_delete_range: DeleteRangeResponse
+    response_txn: TxnResponse
 
 
-class TxnResponse(Response, frozen=True):
-    succeeded: bool = False
-    responses: tuple[ResponseOp, ...] = ()
+class TxnResponse(Response):
+    succeeded: bool
+    responses: Sequence[ResponseOp]
 
 
-class CompactionRequest(Message, frozen=True):
-    revision: int = 0
-    physical: bool = False
+class CompactionRequest(Declaration):
+    revision: int
+    physical: bool
 
 
 # -- watches ---------------------------------------------------------------------------------------
 
 
-class WatchCreateRequest(Message, frozen=True):
-    key: bytes = b""
-    range_end: bytes = b""
-    start_revision: int = 0
-    progress_notify: bool = False
-    filters: tuple[Filter, ...] = ()
-    prev_kv: bool = False
-    watch_id: int = 0
-    fragment: bool = False
+class Filter(Enum):
+    NOPUT = 0
+    NODELETE = 1
 
 
-class WatchCancelRequest(Message, frozen=True):
-    watch_id: int = 0
+class WatchCreateRequest(Declaration):
+    key: bytes
+    range_end: bytes
+    start_revision: int
+    progress_notify: bool
+    filters: Sequence[Filter]
+    prev_kv: bool
+    watch_id: int
+    fragment: bool
 
 
-class WatchRequest(Message, frozen=True):
+class WatchCancelRequest(Declaration):
+    watch_id: int
+
+
+class WatchRequest(Declaration):
     """A request on a watch stream.  Only one of the fields is set."""
 
-    create_request: WatchCreateRequest | None = None
-    cancel_request: WatchCancelRequest | None = None
-    progress_request: Empty | None = None
+    create_request: WatchCreateRequest
+    cancel_request: WatchCancelRequest
+    progress_request: Empty
 
 
-class Event(Message, frozen=True):
-    type: EventType = "PUT"
-    kv: KeyValue | None = None
-    prev_kv: KeyValue | None = None
+class EventType(Enum):
+    PUT = 0
+    DELETE = 1
 
 
-class WatchResponse(Response, frozen=True):
+class Event(Declaration):
+    type: EventType
+    kv: KeyValue
+    prev_kv: KeyValue
+
+
+class WatchResponse(Response):
     numbers = {"events": 11}
 
-    watch_id: int = 0
-    created: bool = False
-    canceled: bool = False
-    compact_revision: int = 0
-    cancel_reason: str = ""
-    fragment: bool = False
-    events: tuple[Event, ...] = ()
+    watch_id: int
+    created: bool
+    canceled: bool
+    compact_revision: int
+    cancel_reason: str
+    fragment: bool
+    events: Sequence[Event]
 
 
 # -- leases ----------------------------------------------------------------------------------------
 
 
-class LeaseGrantRequest(Message, frozen=True):
-    TTL: int = 0
-    ID: int = 0
+class LeaseGrantRequest(Declaration):
+    TTL: int
+    ID: int
 
 
-class LeaseGrantResponse(Response, frozen=True):
-    ID: int = 0
-    TTL: int = 0
-    error: str = ""
+class LeaseGrantResponse(Response):
+    ID: int
+    TTL: int
+    error: str
 
 
-class LeaseRequest(Message, frozen=True):
+class LeaseRequest(Declaration):
     """A request to renew or revoke a lease."""
 
-    ID: int = 0
+    ID: int
 
 
-class LeaseKeepAliveResponse(Response, frozen=True):
-    ID: int = 0
-    TTL: int = 0
+class LeaseKeepAliveResponse(Response):
+    ID: int
+    TTL: int
 
 
-class LeaseTimeToLiveRequest(Message, frozen=True):
-    ID: int = 0
-    keys: bool = False
+class LeaseTimeToLiveRequest(Declaration):
+    ID: int
+    keys: bool
 
 
-class LeaseTimeToLiveResponse(Response, frozen=True):
-    ID: int = 0
-    TTL: int = 0
-    grantedTTL: int = 0
-    keys: tuple[bytes, ...] = ()
+class LeaseTimeToLiveResponse(Response):
+    ID: int
+    TTL: int
+    grantedTTL: int
+    keys: Sequence[bytes]
 
 
-class LeaseStatus(Message, frozen=True):
-    ID: int = 0
+class LeaseStatus(Declaration):
+    ID: int
 
 
-class LeaseLeasesResponse(Response, frozen=True):
-    leases: tuple[LeaseStatus, ...] = ()
+class LeaseLeasesResponse(Response):
+    leases: Sequence[LeaseStatus]
 
 
 # -- locks and elections ---------------------------------------------------------------------------
 
 
-class LockRequest(Message, frozen=True):
-    name: bytes = b""
-    lease: int = 0
+class LockRequest(Declaration):
+    name: bytes
+    lease: int
 
 
-class LockResponse(Response, frozen=True):
-    key: bytes = b""
+class LockResponse(Response):
+    key: bytes
 
 
-class UnlockRequest(Message, frozen=True):
-    key: bytes = b""
+class UnlockRequest(Declaration):
+    key: bytes
 
 
-class LeaderKey(Message, frozen=True):
+class LeaderKey(Declaration):
     """Identifies an election's winner, which sends it with later requests to prove leadership."""
 
-    name: bytes = b""
-    key: bytes = b""
-    rev: int = 0
-    lease: int = 0
+    name: bytes
+    key: bytes
+    rev: int
+    lease: int
 
 
-class CampaignRequest(Message, frozen=True):
-    name: bytes = b""
-    lease: int = 0
-    value: bytes = b""
+class CampaignRequest(Declaration):
+    name: bytes
+    lease: int
+    value: bytes
 
 
-class CampaignResponse(Response, frozen=True):
-    leader: LeaderKey | None = None
+class CampaignResponse(Response):
+    leader: LeaderKey
 
 
-class LeaderRequest(Message, frozen=True):
-    name: bytes = b""
+class LeaderRequest(Declaration):
+    name: bytes
 
 
-class LeaderResponse(Response, frozen=True):
-    kv: KeyValue | None = None
+class LeaderResponse(Response):
+    kv: KeyValue
 
 
-class ResignRequest(Message, frozen=True):
-    leader: LeaderKey | None = None
+class ResignRequest(Declaration):
+    leader: LeaderKey
 
 
-class ProclaimRequest(Message, frozen=True):
-    leader: LeaderKey | None = None
-    value: bytes = b""
+class ProclaimRequest(Declaration):
+    leader: LeaderKey
+    value: bytes
 
 
 # -- members ---------------------------------------------------------------------------------------
 
 
-class Member(Message, frozen=True):
-    ID: Unsigned = 0
-    name: str = ""
-    peerURLs: tuple[str, ...] = ()
-    clientURLs: tuple[str, ...] = ()
-    isLearner: bool = False
+class Member(Declaration):
+    ID: Unsigned
+    name: str
+    peerURLs: Sequence[str]
+    clientURLs: Sequence[str]
+    isLearner: bool
 
 
-class MemberAddRequest(Message, frozen=True):
-    peerURLs: tuple[str, ...] = ()
-    isLearner: bool = False
+class MemberAddRequest(Declaration):
+    peerURLs: Sequence[str]
+    isLearner: bool
 
 
-class MemberAddResponse(Response, frozen=True):
-    member: Member | None = None
-    members: tuple[Member, ...] = ()
+class MemberAddResponse(Response):
+    member: Member
+    members: Sequence[Member]
 
 
-class MemberRequest(Message, frozen=True):
+class MemberRequest(Declaration):
     """A request to remove or promote a member."""
 
-    ID: Unsigned = 0
+    ID: Unsigned
 
 
-class MemberUpdateRequest(Message, frozen=True):
-    ID: Unsigned = 0
-    peerURLs: tuple[str, ...] = ()
+class MemberUpdateRequest(Declaration):
+    ID: Unsigned
+    peerURLs: Sequence[str]
 
 
-class MemberListRequest(Message, frozen=True):
-    linearizable: bool = False
+class MemberListRequest(Declaration):
+    linearizable: bool
 
 
-class MembersResponse(Response, frozen=True):
-    members: tuple[Member, ...] = ()
+class MembersResponse(Response):
+    members: Sequence[Member]
 
 
 # -- maintenance -----------------------------------------------------------------------------------
 
 
-class AlarmRequest(Message, frozen=True):
-    action: AlarmAction = "GET"
-    memberID: Unsigned = 0
-    alarm: AlarmType = "NONE"
+class AlarmAction(Enum):
+    GET = 0
+    ACTIVATE = 1
+    DEACTIVATE = 2
 
 
-class AlarmMember(Message, frozen=True):
-    memberID: Unsigned = 0
-    alarm: AlarmType = "NONE"
+class AlarmType(Enum):
+    NONE = 0
+    NOSPACE = 1
+    CORRUPT = 2
 
 
-class AlarmResponse(Response, frozen=True):
-    alarms: tuple[AlarmMember, ...] = ()
+class AlarmRequest(Declaration):
+    action: AlarmAction
+    memberID: Unsigned
+    alarm: AlarmType
 
 
-class StatusResponse(Response, frozen=True):
+class AlarmMember(Declaration):
+    memberID: Unsigned
+    alarm: AlarmType
+
+
+class AlarmResponse(Response):
+    alarms: Sequence[AlarmMember]
+
+
+class StatusResponse(Response):
     numbers = {"dbSizeQuota": 12}
 
-    version: str = ""
-    dbSize: int = 0
-    leader: Unsigned = 0
-    raftIndex: Unsigned = 0
-    raftTerm: Unsigned = 0
-    raftAppliedIndex: Unsigned = 0
-    errors: tuple[str, ...] = ()
-    dbSizeInUse: int = 0
-    isLearner: bool = False
-    dbSizeQuota: int = 0
+    version: str
+    dbSize: int
+    leader: Unsigned
+    raftIndex: Unsigned
+    raftTerm: Unsigned
+    raftAppliedIndex: Unsigned
+    errors: Sequence[str]
+    dbSizeInUse: int
+    isLearner: bool
+    dbSizeQuota: int
 
 
-class HashKVRequest(Message, frozen=True):
-    revision: int = 0
+class HashKVRequest(Declaration):
+    revision: int
 
 
-class HashKVResponse(Response, frozen=True):
-    hash: Unsigned32 = 0
-    compact_revision: int = 0
+class HashKVResponse(Response):
+    hash: Unsigned32
+    compact_revision: int
 
 
-class SnapshotResponse(Response, frozen=True):
-    remaining_bytes: Unsigned = 0
-    blob: bytes = b""
+class SnapshotResponse(Response):
+    remaining_bytes: Unsigned
+    blob: bytes
 
 
-class MoveLeaderRequest(Message, frozen=True):
-    targetID: Unsigned = 0
+class MoveLeaderRequest(Declaration):
+    targetID: Unsigned
 
 
-class RaiseRevisionRequest(Message, frozen=True):
+class RaiseRevisionRequest(Declaration):
     """A request to raise the revision.  This is a uring extension that etcd does not have."""
 
-    revision: int = 0
+    revision: int
 
 
 # -- login -----------------------------------------------------------------------------------------
 
 
-class AuthenticateRequest(Message, frozen=True):
-    name: str = ""
-    password: str = ""
+class AuthenticateRequest(Declaration):
+    name: str
+    password: str
 
 
-class AuthenticateResponse(Response, frozen=True):
-    token: str = ""
+class AuthenticateResponse(Response):
+    token: str
 
 
-class AuthStatusResponse(Response, frozen=True):
-    enabled: bool = False
-    authRevision: Unsigned = 0
+class AuthStatusResponse(Response):
+    enabled: bool
+    authRevision: Unsigned
 
 
 # -- grpc.health.v1 --------------------------------------------------------------------------------
 
 
-class HealthCheckRequest(Message, frozen=True):
-    service: str = ""
+class HealthCheckRequest(Declaration):
+    service: str
 
 
-class HealthCheckResponse(Message, frozen=True):
-    status: Literal["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"] = "UNKNOWN"
+class ServingStatus(Enum):
+    UNKNOWN = 0
+    SERVING = 1
+    NOT_SERVING = 2
+    SERVICE_UNKNOWN = 3
+
+
+class HealthCheckResponse(Declaration):
+    status: ServingStatus
+
+
+globals().update(message_classes(globals()))
 
 
 # -- lease IDs have 64 bits: signed in etcd's API, and unsigned in the keyspace --------------------

@@ -8,8 +8,9 @@ from functools import partial
 from typing import Any
 from weakref import WeakSet
 
+from google.protobuf.message import DecodeError, Message
+
 from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import DecodingError, Message, decode, encode
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import AUTH
 from uring.core.recipes.known_cluster import REPLACED, KnownCluster
@@ -65,7 +66,7 @@ class Channel:
         self.cluster.followers[self] = None
         self._verified: WeakSet[GrpcConnection] = WeakSet()
         """The connections that are known to lead to :attr:`cluster`."""
-        self._probe = encode(Translation(address.prefix).range(Range(AUTH), False))
+        self._probe = Translation(address.prefix).range(Range(AUTH)).SerializeToString()
         self.dialer = Dialer(network, address.ca, address.certificate)
         self._runtime = runtime
         self._login = address.login
@@ -129,7 +130,7 @@ class Channel:
         Raises Refusal if etcd rejects the call, and UringError if no member could serve it in time.
         A write that may already have taken effect is retried only if it is ``repeatable``.
         """
-        data = encode(request)
+        data = request.SerializeToString()
         seconds = self._runtime.seconds
         deadline = seconds() + self._timeout
         retries = 0
@@ -181,7 +182,7 @@ class Channel:
         """
         try:
             return await self._attempt(
-                endpoint, method, encode(request), ATTEMPT_SECONDS, can_move=False
+                endpoint, method, request.SerializeToString(), ATTEMPT_SECONDS, can_move=False
             )
         except CallFailed as failure:
             kind = Refusal if failure.kind is Kind.REFUSED else Unavailable
@@ -205,7 +206,7 @@ class Channel:
             raise Unavailable(f"{endpoint} ({failure})")
         if endpoint != self.endpoint:
             raise Unavailable(f"{endpoint} is not used any more")
-        connection.start(call, method.name, token, encode(request), is_last=False)
+        connection.start(call, method.name, token, request.SerializeToString(), is_last=False)
         return connection, partial(self._forget_token, token)
 
     def _is_worth_another_round(self, failures: dict[str, Exception]) -> bool:
@@ -256,7 +257,7 @@ class Channel:
                 )
             if failure is None:
                 response = _response(method, messages)
-                if generation == self.cluster.generation and response.header is not None:
+                if generation == self.cluster.generation and response.HasField("header"):
                     self._note(connection, response.header, known)
                 return response
             # Without an auth token, etcd takes the user from the client certificate's Common Name.
@@ -284,7 +285,6 @@ class Channel:
             if failure is not None:
                 raise failure
             header = _response(RANGE, messages).header
-            assert header is not None
             expected.require_id(_id_in(header))
             expected.require_revision(header.revision)
         except CallFailed as problem:
@@ -409,7 +409,9 @@ class Channel:
     async def _log_in(self) -> None:
         assert self._login is not None
         try:
-            request = m.AuthenticateRequest(self._login.name, self._login.read_password())
+            request = m.AuthenticateRequest(
+                name=self._login.name, password=self._login.read_password()
+            )
             self._token = (await self.call(AUTHENTICATE, request)).token
         except (Refusal, ValueError) as problem:
             if errors.LOGIN_IS_OFF in str(problem):
@@ -422,10 +424,10 @@ class Channel:
 
 def _response(method: Method[R], messages: list[bytes]) -> R:
     try:
-        response = decode(method.response, messages[0])
-    except IndexError, DecodingError:
+        response = method.response.FromString(messages[0])
+    except IndexError, DecodeError:
         response = None
-    if response is None or (response.header is None and method.has_header):
+    if response is None or (method.has_header and not response.HasField("header")):
         raise CallFailed("it does not respond like etcd", Kind.IN_DOUBT)
     return response
 

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from typing import Any, TypeVar
 from urllib.parse import unquote
 
+from google.protobuf.message import Message
 from hpack import Decoder, Encoder
 
 from tests.server.api.etcd.watch_support import PROGRESS_SECONDS
 from tests.support.http import RawClient, SiteTestCase
-from uring.core.etcd_protocol.encoding import Message, decode, encode
 from uring.core.etcd_protocol.http2_frames import (
     END_HEADERS,
     END_STREAM,
@@ -93,7 +93,7 @@ class GrpcClient:
         return self._last
 
     def send(self, stream: int, message: Message, flags: int = 0) -> None:
-        data = encode(message)
+        data = message.SerializeToString()
         data = b"\0" + len(data).to_bytes(4) + data
         pieces = [data[start : start + 16_384] for start in range(0, len(data), 16_384)]
         for piece in pieces[:-1]:
@@ -110,7 +110,7 @@ class GrpcClient:
         found = []
         while len(data) >= 5 and len(data) >= 5 + int.from_bytes(data[1:5]):
             end = 5 + int.from_bytes(data[1:5])
-            found.append(decode(shape, data[5:end]))
+            found.append(shape.FromString(data[5:end]))
             data = data[end:]
         return found
 

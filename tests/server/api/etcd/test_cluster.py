@@ -104,7 +104,7 @@ class PublicationTests(SynchronousTestCase):
         self.assertNoResult(listed)
         self.engine.access.is_current = True
         (member,) = self.successResultOf(listed)
-        self.assertEqual(member.clientURLs, ("http://a:2379",))
+        self.assertEqual(member.clientURLs, ["http://a:2379"])
 
     def test_no_members(self) -> None:
         """The list is empty if there are no members, because the data is in an etcd cluster."""

@@ -35,7 +35,7 @@ from uring.server.api.etcd.calls import ELECTION_SECONDS
 from uring.server.api.etcd.http2 import PONG_SECONDS
 from uring.server.api.websocket.protocol import SessionFactory
 
-PUT = m.PutRequest(b"a", b"1")
+PUT = m.PutRequest(key=b"a", value=b"1")
 
 
 def calls_in_memory():
@@ -48,10 +48,19 @@ class CallTests(EtcdTestCase):
         """One request gets one response, and the status 0."""
         client = await self.grpc()
         response = await client.call("KV/Put", PUT, m.PutResponse)
-        assert response.header is not None
         self.assertEqual(response.header.revision, 2)
-        found = await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
-        self.assertEqual(found.kvs, (m.KeyValue(b"a", 2, 2, 1, b"1"),))
+        found = await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
+        self.assertEqual(
+            found.kvs,
+            [m.KeyValue(key=b"a", create_revision=2, mod_revision=2, version=1, value=b"1")],
+        )
+
+    async def test_only_a_get_without_options_takes_the_fast_path(self) -> None:
+        for size in (1, 125, 126, 127, 128, 129, 1024):
+            key = b"k" * size
+            self.assertEqual(grpc._plain_key(m.RangeRequest(key=key).SerializeToString()), key)
+            for other in ({"key": key, "limit": 1}, {"range_end": key}, {"key": b"\0" + key}):
+                self.assertEqual(grpc._plain_key(m.RangeRequest(**other).SerializeToString()), b"")
 
     async def test_errors(self) -> None:
         """Errors are in the trailers."""
@@ -77,8 +86,11 @@ class CallTests(EtcdTestCase):
         """A write that the present state does not allow gets the same reason as from etcd."""
         client = await self.grpc()
         for request, status in (
-            (m.PutRequest(b"a", b"1", lease=9), (5, "etcdserver: requested lease not found")),
-            (m.PutRequest(b"a", ignore_value=True), (3, "etcdserver: key not found")),
+            (
+                m.PutRequest(key=b"a", value=b"1", lease=9),
+                (5, "etcdserver: requested lease not found"),
+            ),
+            (m.PutRequest(key=b"a", ignore_value=True), (3, "etcdserver: key not found")),
         ):
             self.assertEqual(await client.error("KV/Put", request), status)
 
@@ -87,7 +99,7 @@ class CallTests(EtcdTestCase):
         self.engine.holding = True
         client = await self.grpc()
         stream = client.open("KV/Put")
-        client.send(stream, m.PutRequest(b"a", b"1", lease=9), END_STREAM)
+        client.send(stream, m.PutRequest(key=b"a", value=b"1", lease=9), END_STREAM)
         client.write(frame(Kind.RST_STREAM, 0, stream, NUMBER.pack(8)))
         client.write(frame(Kind.PING, 0, 0, bytes(8)))
         await client.raw.until(lambda received: bool(client.of(Kind.PING)))
@@ -101,7 +113,7 @@ class CallTests(EtcdTestCase):
         await client.call("KV/Put", PUT, m.PutResponse)
         self.patch(SessionFactory, "flush_later", lambda factory, protocol: None)
         await client.call("KV/Put", PUT, m.PutResponse)
-        found = await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+        found = await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
         self.assertEqual(found.kvs[0].version, 2)
 
     async def test_late_error(self) -> None:
@@ -112,7 +124,7 @@ class CallTests(EtcdTestCase):
             reactor.callLater(0, submit, *arguments)  # type: ignore[attr-defined]
 
         self.patch(type(self.engine), "submit", submit_later)
-        client, unknown = await self.grpc(), m.LeaseRequest(9)
+        client, unknown = await self.grpc(), m.LeaseRequest(ID=9)
         status = await client.error("Lease/LeaseRevoke", unknown)
         self.assertEqual(status, (5, "etcdserver: requested lease not found"))
         self.engine.error = OutcomeUnknown()
@@ -122,10 +134,10 @@ class CallTests(EtcdTestCase):
         """An error in the node's code ends only its call, and is logged."""
         client = await self.grpc()
 
-        def fail(response: m.Response) -> bytes:
+        def fail(*arguments: object) -> bytes:
             raise RuntimeError("broken")
 
-        with patch.object(grpc, "encode", fail):
+        with patch.object(grpc.SingleCommand, "encode_plain", fail):
             self.assertEqual((await client.error("KV/Put", PUT))[0], 13)
         self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
         await client.call("KV/Put", PUT, m.PutResponse)
@@ -140,28 +152,32 @@ class CallTests(EtcdTestCase):
     async def test_renewals(self) -> None:
         """A stream of renewals gets a response to each, and ends after the last request."""
         client = await self.grpc()
-        await client.call("Lease/LeaseGrant", m.LeaseGrantRequest(20, 7), m.LeaseGrantResponse)
+        await client.call(
+            "Lease/LeaseGrant", m.LeaseGrantRequest(TTL=20, ID=7), m.LeaseGrantResponse
+        )
         stream = client.open("Lease/LeaseKeepAlive")
         for lease in (7, 8):
-            client.send(stream, m.LeaseRequest(lease))
+            client.send(stream, m.LeaseRequest(ID=lease))
         found = await client.receive(stream, m.LeaseKeepAliveResponse, 2)
         self.assertEqual([(each.ID, each.TTL) for each in found], [(7, 20), (8, 0)])
-        client.send(stream, m.LeaseRequest(7), END_STREAM)
+        client.send(stream, m.LeaseRequest(ID=7), END_STREAM)
         self.assertEqual((await client.ended(stream))[0], 0)
         self.assertEqual(len(client.messages(stream, m.LeaseKeepAliveResponse)), 3)
 
     async def test_repeated_renewals(self) -> None:
         """Requests that arrive during a renewal share the next one, and each gets a response."""
         client = await self.grpc()
-        await client.call("Lease/LeaseGrant", m.LeaseGrantRequest(20, 7), m.LeaseGrantResponse)
+        await client.call(
+            "Lease/LeaseGrant", m.LeaseGrantRequest(TTL=20, ID=7), m.LeaseGrantResponse
+        )
         submit, held = self.engine.submit, []
         with patch.object(type(self.engine), "submit", lambda _, *given: held.append(given)):
             stream = client.open("Lease/LeaseKeepAlive")
-            client.send(stream, m.LeaseRequest(7))
-            await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+            client.send(stream, m.LeaseRequest(ID=7))
+            await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
             for flags in (0, 0, END_STREAM):
-                client.send(stream, m.LeaseRequest(7), flags)
-            await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+                client.send(stream, m.LeaseRequest(ID=7), flags)
+            await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
             self.assertEqual(len(held), 1)
             submit(*held.pop())
             await client.receive(stream, m.LeaseKeepAliveResponse, 1)
@@ -174,15 +190,17 @@ class CallTests(EtcdTestCase):
     async def test_renewals_that_arrive_together(self):
         """They have waited in the socket of a busy node, so one renewal is new enough for all."""
         client = await self.grpc()
-        await client.call("Lease/LeaseGrant", m.LeaseGrantRequest(20, 7), m.LeaseGrantResponse)
+        await client.call(
+            "Lease/LeaseGrant", m.LeaseGrantRequest(TTL=20, ID=7), m.LeaseGrantResponse
+        )
         submit, held = self.engine.submit, []
         with patch.object(type(self.engine), "submit", lambda _, *given: held.append(given)):
             stream = client.open("Lease/LeaseKeepAlive")
             for flags in (0, 0, END_STREAM):
-                client.send(stream, m.LeaseRequest(7), flags)
-            await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+                client.send(stream, m.LeaseRequest(ID=7), flags)
+            await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
             submit(*held.pop())
-            await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+            await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
         found = client.messages(stream, m.LeaseKeepAliveResponse)
         self.assertEqual(([(each.ID, each.TTL) for each in found], held), ([(7, 20)] * 3, []))
 
@@ -190,7 +208,7 @@ class CallTests(EtcdTestCase):
         """The token is in the metadata."""
         client = await self.grpc()
         response = await client.call("KV/Put", PUT, m.PutResponse, token="any")
-        self.assertIsNotNone(response.header)
+        self.assertTrue(response.HasField("header"))
 
     async def put_without_a_leader(self, **headers: str) -> tuple[GrpcClient, int]:
         """Return the client and the stream of a call that waits."""
@@ -251,7 +269,10 @@ class CallTests(EtcdTestCase):
     async def test_watch_without_a_leader(self) -> None:
         """A watch waits for a leader, unless the client asks for an error."""
         self.engine.access.is_current, self.engine.error = False, NoLeader()
-        client, create = await self.grpc(), m.WatchRequest(m.WatchCreateRequest(b"a"))
+        client, create = (
+            await self.grpc(),
+            m.WatchRequest(create_request=m.WatchCreateRequest(key=b"a")),
+        )
         streams = [client.open("Watch/Watch") for _ in range(3)]
         for stream in streams:
             client.send(stream, create)
@@ -270,13 +291,13 @@ class CallTests(EtcdTestCase):
         client = await self.grpc()
         with patch.object(type(self.engine), "submit", lambda *given: None):
             stream = client.open("Lease/LeaseKeepAlive")
-            client.send(stream, m.LeaseRequest(7), 0)
+            client.send(stream, m.LeaseRequest(ID=7), 0)
             for elections, error in ((2, NoLeader()), (3, None), (3, NoLeader())):
                 await client.error("KV/Unknown", m.Empty())  # the node has read all requests
                 self.assertIsNone(client.status(stream))
                 self.engine.access.is_current = False
                 self.engine.silent_elections, self.engine.error = elections, error
-                client.send(stream, m.LeaseRequest(7), 0)
+                client.send(stream, m.LeaseRequest(ID=7), 0)
             await client.error("KV/Unknown", m.Empty())
         self.assertEqual(client.status(stream), (14, "etcdserver: no leader"))
 
@@ -294,9 +315,9 @@ class FlowTests(EtcdTestCase):
         """The largest value passes in both directions, as the client opens its windows."""
         client = await self.grpc()
         value = b"x" * (1 << 20)
-        await client.call("KV/Put", m.PutRequest(b"a", value), m.PutResponse)
+        await client.call("KV/Put", m.PutRequest(key=b"a", value=value), m.PutResponse)
         stream = client.open("KV/Range")
-        client.send(stream, m.RangeRequest(b"a"), END_STREAM)
+        client.send(stream, m.RangeRequest(key=b"a"), END_STREAM)
         await client.raw.until(lambda received: sum(map(len, client.of(Kind.DATA))) >= 65_535 - 30)
         self.assertIsNone(client.status(stream))
         for number in (0, stream):
@@ -309,13 +330,13 @@ class FlowTests(EtcdTestCase):
         """A large response goes to the socket in several turns, however large the windows are."""
         self.patch(http2, "TURN_BYTES", 50_000)
         client, value, sizes = await self.grpc(), b"x" * (1 << 20), []
-        await client.call("KV/Put", m.PutRequest(b"a", value), m.PutResponse)
+        await client.call("KV/Put", m.PutRequest(key=b"a", value=value), m.PutResponse)
         write = http2.write_now
         self.patch(http2, "write_now", lambda to, data: (sizes.append(len(data)), write(to, data)))
         client.write(frame(Kind.SETTINGS, 0, 0, SETTING.pack(INITIAL_WINDOW, 2 << 20)))
         client.write(frame(Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(2 << 20)))
         stream = client.open("KV/Range")
-        client.send(stream, m.RangeRequest(b"a"), END_STREAM)
+        client.send(stream, m.RangeRequest(key=b"a"), END_STREAM)
         await client.ended(stream)
         self.assertEqual(client.messages(stream, m.RangeResponse)[0].kvs[0].value, value)
         self.assertLess(max(sizes), 100_000)
@@ -325,7 +346,7 @@ class FlowTests(EtcdTestCase):
         client = await self.grpc()
         client.write(frame(Kind.SETTINGS, 0, 0, SETTING.pack(INITIAL_WINDOW, 10)))
         stream = client.open("KV/Range")
-        client.send(stream, m.RangeRequest(b"a"), END_STREAM)
+        client.send(stream, m.RangeRequest(key=b"a"), END_STREAM)
         await client.raw.until(lambda received: bool(client.of(Kind.DATA)))
         self.assertEqual([len(data) for data in client.of(Kind.DATA)], [10])
         client.write(frame(Kind.SETTINGS, 0, 0, SETTING.pack(INITIAL_WINDOW, 1000)))
@@ -377,14 +398,14 @@ class BacklogTests(EtcdTestCase):
         client = await self.grpc()
         client.write(frame(Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(1 << 30)))
         for key in (b"a", b"b", b"c"):
-            await client.call("KV/Put", m.PutRequest(key, b"x" * 100_000), m.PutResponse)
+            await client.call("KV/Put", m.PutRequest(key=key, value=b"x" * 100_000), m.PutResponse)
         return client
 
     async def test_slow_client(self) -> None:
         """While a client does not read a large response, its writes are carried out, or refused."""
-        client, read = await self.client_with_keys(), m.RangeRequest(b"a", b"d")
+        client, read = await self.client_with_keys(), m.RangeRequest(key=b"a", range_end=b"d")
         client.send(client.open("KV/Range"), read, END_STREAM)
-        await client.call("KV/Put", m.PutRequest(b"d"), m.PutResponse)
+        await client.call("KV/Put", m.PutRequest(key=b"d"), m.PutResponse)
         self.patch(grpc, "RANGE_BYTES_MAX", 0)
         for name, request in (("KV/Put", PUT), ("KV/Range", read)):
             found = await client.error(name, request)
@@ -398,7 +419,7 @@ class BacklogTests(EtcdTestCase):
         self.engine.holding = True
         reads = [client.open("KV/Range") for _ in range(3)]
         for stream in reads:
-            client.send(stream, m.RangeRequest(b"a", b"d"), END_STREAM)
+            client.send(stream, m.RangeRequest(key=b"a", range_end=b"d"), END_STREAM)
         write = client.open("KV/Put")
         client.send(write, PUT, END_STREAM)
         while len(self.engine.held) < 4:
@@ -473,9 +494,9 @@ class HostileTests(EtcdTestCase):
 
     async def test_damaged_message_after_others(self) -> None:
         """A message that cannot be decoded also ends the watches and the waiting of its call."""
-        client, lock = await self.grpc(), m.LockRequest(b"jobs")
+        client, lock = await self.grpc(), m.LockRequest(name=b"jobs")
         await client.call("v3lockpb.Lock/Lock", lock, m.LockResponse)
-        create = m.WatchRequest(m.WatchCreateRequest(b"a"))
+        create = m.WatchRequest(create_request=m.WatchCreateRequest(key=b"a"))
         for name, request in (("v3lockpb.Lock/Lock", lock), ("Watch/Watch", create)):
             stream = client.open(name)
             client.send(stream, request)
@@ -487,7 +508,7 @@ class HostileTests(EtcdTestCase):
 
     async def test_second_request(self) -> None:
         """A client cannot wait several times for a lock in one call."""
-        client, lock = await self.grpc(), m.LockRequest(b"jobs")
+        client, lock = await self.grpc(), m.LockRequest(name=b"jobs")
         await client.call("v3lockpb.Lock/Lock", lock, m.LockResponse)
         stream = client.open("v3lockpb.Lock/Lock")
         client.send(stream, lock)
@@ -513,7 +534,7 @@ class HostileTests(EtcdTestCase):
         client = await self.grpc()
         stream = client.open("Watch/Watch")
         for key in (b"a" * (KEY_BYTES_MAX + 1), b"a"):
-            client.send(stream, m.WatchRequest(m.WatchCreateRequest(key)))
+            client.send(stream, m.WatchRequest(create_request=m.WatchCreateRequest(key=key)))
         client.write(frame(Kind.PING, 0, 0, bytes(8)))
         await client.raw.until(lambda received: bool(client.of(Kind.PING)))
         self.engine.access.is_current = True
@@ -531,7 +552,7 @@ class HostileTests(EtcdTestCase):
         """A connection without calls is closed after a while; one with a watch is kept."""
         idle, watching = await self.grpc(), await self.grpc()
         stream = watching.open("Watch/Watch")
-        watching.send(stream, m.WatchRequest(m.WatchCreateRequest(b"a")))
+        watching.send(stream, m.WatchRequest(create_request=m.WatchCreateRequest(key=b"a")))
         await watching.receive(stream, m.WatchResponse)
         pings = 0
         for _ in range(70):
@@ -550,7 +571,7 @@ class HostileTests(EtcdTestCase):
         """A connection with a watch is closed if the client answers no pings."""
         client = await self.grpc()
         stream = client.open("Watch/Watch")
-        client.send(stream, m.WatchRequest(m.WatchCreateRequest(b"a")))
+        client.send(stream, m.WatchRequest(create_request=m.WatchCreateRequest(key=b"a")))
         await client.receive(stream, m.WatchResponse)
         for _ in range(45):
             self.clock.advance(1.0)

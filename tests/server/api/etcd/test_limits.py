@@ -12,7 +12,7 @@ from uring.core.etcd_protocol import encoding
 from uring.core.etcd_protocol import messages as m
 from uring.core.keyspace import keys
 from uring.core.keyspace.commands import Put
-from uring.server.api.etcd import large_responses
+from uring.server.api.etcd import kv, large_responses
 
 RING = "\0uring/ring/"
 
@@ -31,7 +31,7 @@ class SystemKeyTests(EtcdTestCase):
         for name in ("auth", "etcd/1", "ring", ""):
             self.assertEqual(await self.codes(f"\0uring/{name}"), {7}, name)
         client = await self.grpc()
-        self.assertEqual((await client.error("KV/Put", m.PutRequest(b"\0uring/auth")))[0], 7)
+        self.assertEqual((await client.error("KV/Put", m.PutRequest(key=b"\0uring/auth")))[0], 7)
         self.assertEqual(list(self.engine.state.iterate(b"s")), [])
 
     async def test_rings_need_an_admin(self):
@@ -40,7 +40,7 @@ class SystemKeyTests(EtcdTestCase):
             await update(self.engine, tokens.QUERY, partial(tokens.add, token=token))
         self.assertEqual(await self.codes(RING + "a", Authorization=f"{0:016}.s"), {0})
         self.assertEqual(await self.codes(RING + "a", Authorization=f"{1:016}.s"), {7})
-        client, request = await self.grpc(), m.PutRequest(f"{RING}a".encode())
+        client, request = await self.grpc(), m.PutRequest(key=f"{RING}a".encode())
         self.assertEqual((await client.error("KV/Put", request, token=f"{1:016}.s"))[0], 7)
 
     async def test_range_ends_with_the_rings(self):
@@ -50,12 +50,39 @@ class SystemKeyTests(EtcdTestCase):
             self.assertEqual([each["key"] for each in found["kvs"]], [b64(RING + "a")])
 
 
+class EnumTests(EtcdTestCase):
+    async def test_an_unknown_number_is_refused_and_changes_nothing(self):
+        client, store = await self.grpc(), [{"request_put": {"key": b"k"}}]
+        for name, request in (
+            ("KV/Range", m.RangeRequest(key=b"k", sort_order=3)),
+            ("KV/Range", m.RangeRequest(key=b"k", sort_target=-1)),
+            ("KV/Txn", m.TxnRequest(compare=[{"key": b"k", "result": 4}], success=store)),
+            ("KV/Txn", m.TxnRequest(compare=[{"key": b"k", "target": -1}], success=store)),
+            ("Maintenance/Alarm", m.AlarmRequest(action=3)),
+            ("Maintenance/Alarm", m.AlarmRequest(action="ACTIVATE", alarm=3)),
+            ("Watch/Watch", m.WatchRequest(create_request={"key": b"k", "filters": [2]})),
+        ):
+            code, text = await client.error(name, request)
+            self.assertEqual(code, 3, request)
+            self.assertIn("use one of", text)
+        found = await self.ask("kv/range", {"key": b64("k"), "sort_order": 3})
+        self.assertIn("use one of NONE (0), ASCEND (1), DESCEND (2)", found["error"])
+        self.assertEqual([*self.engine.state.iterate(b"k"), *self.engine.state.iterate(b"s")], [])
+
+    async def test_an_alarm_is_stored_under_the_name_of_its_type(self):
+        await write(self.engine, Put(b"setcd-alarm/%d/CORRUPT" % (1 << 64), b""))
+        await self.ask("maintenance/alarm", {"action": 1, "memberID": 9, "alarm": 1})
+        self.assertIsNotNone(self.engine.state.get(b"setcd-alarm/9/NOSPACE"))
+        found = await self.ask("maintenance/alarm", {})
+        self.assertEqual(found["alarms"], [{"memberID": "9", "alarm": "NOSPACE"}])
+
+
 class SizeTests(EtcdTestCase):
     async def test_too_many_fields(self):
         self.patch(encoding, "REQUEST_FIELDS_MAX", 50)
         found = await self.ask("kv/txn", {"compare": [{"key": b64("a")}] * 60})
         self.assertIn("too many operations", found["error"])
-        client, request = await self.grpc(), m.TxnRequest((m.Compare(key=b"a"),) * 30)
+        client, request = await self.grpc(), m.TxnRequest(compare=(m.Compare(key=b"a"),) * 30)
         self.assertIn("too many operations", (await client.error("KV/Txn", request))[1])
 
     async def test_write_is_never_refused_afterwards(self):
@@ -71,7 +98,7 @@ class SizeTests(EtcdTestCase):
     async def test_response_in_pieces(self):
         """The pieces, with pauses between them, make the same response as one piece."""
         await write(self.engine, *(put(key, key) for key in "abcdefg"))
-        client, everything = await self.grpc(), m.RangeRequest(b"a", b"\0")
+        client, everything = await self.grpc(), m.RangeRequest(key=b"a", range_end=b"\0")
         request = m.TxnRequest(success=(m.RequestOp(request_range=everything),) * 2)
         as_json = {"success": [{"request_range": {"key": b64("a"), "range_end": b64("\0")}}] * 2}
         whole = (
@@ -84,8 +111,34 @@ class SizeTests(EtcdTestCase):
         async def pause(clock, seconds):
             pauses.append(seconds)
 
+        self.patch(kv, "PIECE_BYTES", 30)
         self.patch(large_responses, "TURN_PARTS", 3)
         self.patch(large_responses, "PIECE_BYTES", 30)
         self.patch(large_responses, "deferLater", pause)
         self.assertEqual(await client.call("KV/Txn", request, m.TxnResponse), whole[0])
-        self.assertEqual((await self.ask("kv/txn", as_json), len(pauses)), (whole[1], 12))
+        self.assertEqual((await self.ask("kv/txn", as_json), len(pauses)), (whole[1], 13))
+
+    async def test_every_kind_of_result_is_the_same_in_pieces(self):
+        everything = {"key": b"a", "range_end": b"\0"}
+        ops = [
+            {"request_put": {"key": b"a", "prev_kv": True}},
+            {"request_range": {"key": b"missing"}},
+            {"request_txn": {}},
+            {"request_txn": {"success": [{"request_range": everything | {"limit": 2}}]}},
+            {"request_delete_range": {"key": b"b", "range_end": b"z", "prev_kv": True}},
+            {"request_delete_range": {"key": b"z"}},
+        ]
+        request = m.TxnRequest(success=ops)
+        await write(self.engine, *(put(key, key * 100) for key in "abcd"))
+        (result,) = await write(self.engine, kv._to_txn(request))
+
+        def large():
+            return large_responses.LargeResponse(m.TxnResponse, kv._txn_fields(result, request, {}))
+
+        whole = m.TxnResponse(**large().fields)
+        self.patch(large_responses, "PIECE_BYTES", 30)
+        pieces = await large_responses.encode_in_pieces(large(), None, as_json=False)
+        self.assertGreater(len(pieces), 5)
+        self.assertEqual(m.TxnResponse.FromString(b"".join(pieces)), whole)
+        pieces = await large_responses.encode_in_pieces(large(), None, as_json=True)
+        self.assertEqual(b"".join(pieces), encoding.to_json(whole))

@@ -35,7 +35,7 @@ class LockTestCase(SynchronousTestCase):
         return str(self.failureResultOf(Deferred.fromCoroutine(call), EtcdError).value)
 
     def lock(self, lease: int) -> Deferred[m.LockResponse]:
-        request = m.LockRequest(b"jobs", lease)
+        request = m.LockRequest(name=b"jobs", lease=lease)
         return Deferred.fromCoroutine(locks.lock(self.engine, request))
 
     def settle(self) -> None:
@@ -52,7 +52,7 @@ class LockTests(LockTestCase):
         for key, waiting in ((b"jobs/7", second), (b"jobs/8", third)):
             self.settle()
             self.assertNoResult(waiting)
-            self.result(locks.unlock(self.engine, m.UnlockRequest(key)))
+            self.result(locks.unlock(self.engine, m.UnlockRequest(key=key)))
             self.settle()
             self.successResultOf(waiting)
 
@@ -69,7 +69,7 @@ class LockTests(LockTestCase):
         """A client gets the lock although the node notices late that its first request is over."""
         self.lock(7)
         lost, again = self.lock(8), self.lock(8)
-        self.result(locks.unlock(self.engine, m.UnlockRequest(b"jobs/7")))
+        self.result(locks.unlock(self.engine, m.UnlockRequest(key=b"jobs/7")))
         lost.cancel()
         self.failureResultOf(lost, CancelledError)
         self.settle()
@@ -98,7 +98,7 @@ class LockTests(LockTestCase):
         self.assertNoResult(second)
         access.is_current, self.engine.error = True, None
         access.is_current = True
-        self.result(locks.unlock(self.engine, m.UnlockRequest(first.key)))
+        self.result(locks.unlock(self.engine, m.UnlockRequest(key=first.key)))
         self.settle()
         self.successResultOf(second)
         self.assertNoResult(third)
@@ -137,7 +137,7 @@ class RepetitionTests(LockTestCase):
         self.late: list[Any] = []
 
     def campaign(self, lease: int, value: bytes = b"") -> Deferred[m.CampaignResponse]:
-        request = m.CampaignRequest(b"jobs", lease, value)
+        request = m.CampaignRequest(name=b"jobs", lease=lease, value=value)
         return Deferred.fromCoroutine(locks.campaign(self.engine, request))
 
     def stalled_and_cancelled(self) -> None:
@@ -185,7 +185,7 @@ class RepetitionTests(LockTestCase):
     def test_late_call_after_the_release(self) -> None:
         self.stalled_and_cancelled()
         self.successResultOf(self.campaign(8))
-        self.result(locks.unlock(self.engine, m.UnlockRequest(b"jobs/8")))
+        self.result(locks.unlock(self.engine, m.UnlockRequest(key=b"jobs/8")))
         self.resume()
         self.assertEqual(self.items(), ())
 
@@ -238,21 +238,21 @@ class RepetitionTests(LockTestCase):
 
 class ElectionTests(LockTestCase):
     def campaign(self, lease: int, value: bytes) -> Deferred[m.CampaignResponse]:
-        request = m.CampaignRequest(b"boss", lease, value)
+        request = m.CampaignRequest(name=b"boss", lease=lease, value=value)
         return Deferred.fromCoroutine(locks.campaign(self.engine, request))
 
     def test_leader(self) -> None:
         """The leader can change its value and resign; then the next candidate leads."""
-        request = m.LeaderRequest(b"boss")
+        request = m.LeaderRequest(name=b"boss")
         self.assertEqual(self.error(locks.leader(self.engine, request)), "election: no leader")
         leader = self.successResultOf(self.campaign(7, b"a")).leader
         waiting = self.campaign(8, b"b")
-        self.result(locks.proclaim(self.engine, m.ProclaimRequest(leader, b"c")))
+        self.result(locks.proclaim(self.engine, m.ProclaimRequest(leader=leader, value=b"c")))
         self.assertEqual(self.result(locks.leader(self.engine, request)).kv.value, b"c")
-        self.result(locks.resign(self.engine, m.ResignRequest(leader)))
+        self.result(locks.resign(self.engine, m.ResignRequest(leader=leader)))
         self.settle()
         self.successResultOf(waiting)
-        proclaimed = locks.proclaim(self.engine, m.ProclaimRequest(leader, b"d"))
+        proclaimed = locks.proclaim(self.engine, m.ProclaimRequest(leader=leader, value=b"d"))
         self.assertEqual(self.error(proclaimed), "election: not leader")
 
     def test_revisions(self) -> None:
@@ -262,10 +262,10 @@ class ElectionTests(LockTestCase):
         self.campaign(9, b"c")
         self.engine.holding = True
         calls = [
-            locks.proclaim(self.engine, m.ProclaimRequest(leader, b"d")),
-            locks.resign(self.engine, m.ResignRequest(leader)),
-            locks.unlock(self.engine, m.UnlockRequest(b"boss/8")),
-            revoke(self.engine, m.LeaseRequest(9)),
+            locks.proclaim(self.engine, m.ProclaimRequest(leader=leader, value=b"d")),
+            locks.resign(self.engine, m.ResignRequest(leader=leader)),
+            locks.unlock(self.engine, m.UnlockRequest(key=b"boss/8")),
+            revoke(self.engine, m.LeaseRequest(ID=9)),
         ]
         responses = [Deferred.fromCoroutine(call) for call in calls]
         self.engine.release()
@@ -276,12 +276,12 @@ class ElectionTests(LockTestCase):
         """An observer gets each leader, but only while it reads."""
         stream = FakeStream()
         observer = locks.LeaderStream(self.engine, stream)
-        observer.received(m.LeaderRequest(b"boss"))
+        observer.received(m.LeaderRequest(name=b"boss"))
         leader = self.successResultOf(self.campaign(7, b"a")).leader
         self.settle()
         stream.full = True
         self.campaign(8, b"b")
-        self.result(locks.resign(self.engine, m.ResignRequest(leader)))
+        self.result(locks.resign(self.engine, m.ResignRequest(leader=leader)))
         self.settle()
         self.assertEqual([each.kv.value for each in stream.sent], [b"a"])
         stream.full = False
@@ -306,7 +306,7 @@ class ConnectionTests(EtcdTestCase):
         grpc, http = await self.grpc(), await self.connect()
         grpc.send(grpc.open("x"), m.Empty())
         client = await self.grpc()
-        client.send(client.open("v3lockpb.Lock/Lock"), m.LockRequest(b"jobs", 8))
+        client.send(client.open("v3lockpb.Lock/Lock"), m.LockRequest(name=b"jobs", lease=8))
         body = b'{"name": "%b", "lease": 9}' % b64("jobs").encode()
         head = b"POST /v3/lock/lock HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n"
         http.write(head % len(body) + body)

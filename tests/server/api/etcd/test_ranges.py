@@ -1,9 +1,7 @@
-"""Large ranges, and the fast encoding of keys."""
+"""Large ranges."""
 
 from __future__ import annotations
 
-from hypothesis import given
-from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -12,28 +10,11 @@ from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from uring.core.engine.requests import write
 from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import encode
 from uring.core.etcd_protocol.http2_frames import END_STREAM, NUMBER, Kind, frame
 from uring.core.keyspace.commands import Compact
-from uring.core.keyspace.records import KeyValue, make_record
 from uring.server.api.etcd import grpc, ranges
-from uring.server.api.etcd.key_encoding import encode_key
-from uring.server.api.etcd.kv import to_kv
 
-ALL = m.RangeRequest(b"k", b"l")
-NUMBERS = st.integers(0, 62).flatmap(lambda bits: st.integers(1 << bits, (2 << bits) - 1))
-
-
-class EncodingTests(SynchronousTestCase):
-    @given(
-        st.binary(min_size=1, max_size=200),
-        st.tuples(NUMBERS, NUMBERS, st.integers(1, 2**32 - 1)),
-        st.sampled_from((0, 1, 127, 128, 20_000)),
-        st.sampled_from((0, 5, 2**63 - 1, 2**64 - 1)),
-    )
-    def test_same_as_messages(self, key, numbers, size, lease):
-        item = KeyValue(b"k" + key, make_record(*numbers, bytes(size), lease))
-        self.assertEqual(encode_key(b"\x12", item), encode(m.RangeResponse(kvs=(to_kv(item),))))
+ALL = m.RangeRequest(key=b"k", range_end=b"l")
 
 
 class PagesTests(SynchronousTestCase):
@@ -46,22 +27,27 @@ class PagesTests(SynchronousTestCase):
     def do(self, work):
         return self.successResultOf(Deferred.fromCoroutine(work))
 
+    def read(self, large):
+        return m.RangeResponse(**self.do(large.read(lambda: True)).fields)
+
     def test_all_pages_are_read_at_one_revision(self):
         large = self.do(ranges.read_range(self.engine, ALL))
         self.do(write(self.engine, put("k39", "new"), put("k40", "new")))
-        found = self.do(large.read(lambda: True))
+        found = self.read(large)
         self.assertEqual((found.header.revision, found.count, found.more), (41, 40, False))
         self.assertEqual([each.value for each in found.kvs], [b"old"] * 40)
 
     def test_the_limit_applies_across_pages(self):
-        large = self.do(ranges.read_range(self.engine, m.RangeRequest(b"k", b"l", 33)))
-        found = self.do(large.read(lambda: True))
+        large = self.do(
+            ranges.read_range(self.engine, m.RangeRequest(key=b"k", range_end=b"l", limit=33))
+        )
+        found = self.read(large)
         self.assertEqual((len([*found.kvs]), found.count, found.more), (33, 40, True))
 
     def test_a_read_restarts_after_a_compaction(self):
         large = self.do(ranges.read_range(self.engine, ALL))
         self.do(write(self.engine, put("k40", "new"), Compact(42)))
-        found = self.do(large.read(lambda: True))
+        found = self.read(large)
         self.assertEqual((found.header.revision, found.count), (42, 41))
 
 
@@ -80,7 +66,7 @@ class LargeRangeTests(EtcdTestCase):
         for stream in streams:
             client.send(stream, ALL, END_STREAM)
         client.write(frame(Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(1 << 30)))
-        await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+        await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse)
         for stream in streams[:2]:  # one that is being sent, and one that waits
             client.write(frame(Kind.RST_STREAM, 0, stream, NUMBER.pack(8)))
         for stream in streams[2:]:

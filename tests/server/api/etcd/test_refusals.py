@@ -23,7 +23,7 @@ class LoginTests(TokenTestCase):
         self.login = Login(authenticator, "client")
 
     def log_in(self, name, password):
-        return self.login.authenticate(m.AuthenticateRequest(name, password))
+        return self.login.authenticate(m.AuthenticateRequest(name=name, password=password))
 
     def test_a_login_is_refused_while_the_cluster_has_no_tokens(self):
         self.assertRaises(errors.AUTH_NOT_ENABLED, self.log_in, "root", PASSWORD)
@@ -44,7 +44,7 @@ class LoginTests(TokenTestCase):
 class LeaseTests(TokenTestCase):
     def grant(self, seconds, lease_id):
         return Deferred.fromCoroutine(
-            lease.grant(self.engine, m.LeaseGrantRequest(seconds, lease_id))
+            lease.grant(self.engine, m.LeaseGrantRequest(TTL=seconds, ID=lease_id))
         )
 
     def test_an_excessive_ttl_is_refused(self):
@@ -59,5 +59,5 @@ class LeaseTests(TokenTestCase):
         self.failureResultOf(self.grant(5, 8), Conflict)
 
     def test_revoking_an_unknown_lease_fails(self):
-        revoking = Deferred.fromCoroutine(lease.revoke(self.engine, m.LeaseRequest(7)))
+        revoking = Deferred.fromCoroutine(lease.revoke(self.engine, m.LeaseRequest(ID=7)))
         self.failureResultOf(revoking, errors.LEASE_NOT_FOUND)

@@ -38,7 +38,7 @@ class TlsTests(EtcdTestCase):
 
     async def test_both_protocols(self) -> None:
         """JSON and gRPC share the port."""
-        await (await self.grpc()).call("KV/Put", PutRequest(b"a"), PutResponse)
+        await (await self.grpc()).call("KV/Put", PutRequest(key=b"a"), PutResponse)
         self.assertEqual((await self.ask("kv/range", {"key": b64("a")}))["count"], "1")
 
     async def test_choice(self) -> None:

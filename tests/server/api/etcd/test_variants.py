@@ -11,11 +11,10 @@ from tests.server.api.etcd.base import EtcdTestCase, b64
 from uring.core.auth import tokens
 from uring.core.engine.requests import update
 from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import encode
 from uring.core.etcd_protocol.http2_frames import END_HEADERS, END_STREAM, SETTING, Kind, frame
 from uring.errors import NoLeader
 
-PUT = m.PutRequest(b"a", b"1")
+PUT = m.PutRequest(key=b"a", value=b"1")
 
 
 class Http2Tests(EtcdTestCase):
@@ -40,7 +39,7 @@ class Http2Tests(EtcdTestCase):
         self.assertEqual(await client.ended(1), (0, ""))
 
     async def test_only_valid_gzip_messages_are_accepted(self):
-        client, packed = await self.grpc(), gzip.compress(encode(PUT))
+        client, packed = await self.grpc(), gzip.compress(PUT.SerializeToString())
         for encoding, data, code in (
             ("gzip", packed, 0),
             ("gzip", packed[:-9], 13),
@@ -123,11 +122,13 @@ class HealthTests(EtcdTestCase):
         client, shape = await self.grpc(), m.HealthCheckResponse
         check, watch = ({":path": f"/grpc.health.v1.Health/{name}"} for name in ("Check", "Watch"))
         found = await client.call("", m.HealthCheckRequest(), shape, **check)
-        self.assertEqual(found.status, "SERVING")
-        self.assertEqual((await client.error("", m.HealthCheckRequest("x"), **check))[0], 5)
+        self.assertEqual(found.status, m.ServingStatus.SERVING)
+        self.assertEqual((await client.error("", m.HealthCheckRequest(service="x"), **check))[0], 5)
         stream = client.open("", **watch)
         client.send(stream, m.HealthCheckRequest(), END_STREAM)
         await client.receive(stream, shape)
         self.engine.known.clear()
         self.engine.access.is_current = False
-        self.assertEqual((await client.receive(stream, shape, 2))[1].status, "NOT_SERVING")
+        self.assertEqual(
+            (await client.receive(stream, shape, 2))[1].status, m.ServingStatus.NOT_SERVING
+        )

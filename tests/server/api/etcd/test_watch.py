@@ -55,7 +55,7 @@ class RangeTests(WatchTestCase):
         self.create(prev_kv=True)
         self.submit(put("a", "1"), put("a", "2"))
         values = [
-            event.prev_kv and event.prev_kv.value
+            event.prev_kv.value if event.HasField("prev_kv") else None
             for response in self.taken()
             for event in response.events
         ]
@@ -74,7 +74,6 @@ class StartTests(WatchTestCase):
         self.submit(put("a1", "1"), put("a3", "1"))
         self.create(b"a1", b"a3", start_revision=1)
         (response,) = self.taken()
-        assert response.header is not None
         self.assertEqual((len(response.events), response.header.revision), (1, 3))
 
     def test_future(self) -> None:
@@ -148,7 +147,7 @@ class StreamTests(WatchTestCase):
     def test_cancel(self) -> None:
         """A cancelled watch gets no more events."""
         self.create()
-        self.watches.received(WatchRequest(cancel_request=WatchCancelRequest(0)))
+        self.watches.received(WatchRequest(cancel_request=WatchCancelRequest(watch_id=0)))
         (response,) = self.taken()
         self.assertTrue(response.canceled)
         self.submit(put("a", "1"))
@@ -160,12 +159,11 @@ class StreamTests(WatchTestCase):
         self.submit(put("b", "1"))
         self.watches.received(WatchRequest(progress_request=Empty()))
         (response,) = self.taken()
-        assert response.header is not None
         self.assertEqual((response.watch_id, response.header.revision), (NO_WATCH, 2))
         self.clock.advance(PROGRESS_SECONDS)
         self.engine.hub.sweep()
         (response,) = self.taken()
-        self.assertEqual((response.watch_id, response.events), (0, ()))
+        self.assertEqual((response.watch_id, response.events), (0, []))
 
     def test_progress_despite_other_events(self) -> None:
         """Events of other keys do not delay the present revision."""
@@ -193,7 +191,8 @@ class StreamTests(WatchTestCase):
             self.create(**options)
         self.engine._apply([put("a", "2"), delete("a")], lambda results: None)  # in one entry
         got = [
-            (each.watch_id, len(each.events), bool(each.events[0].prev_kv)) for each in self.taken()
+            (each.watch_id, len(each.events), each.events[0].HasField("prev_kv"))
+            for each in self.taken()
         ]
         self.assertEqual(
             got, [(0, 2, False), (1, 2, False), (2, 2, True), (3, 1, False), (4, 1, False)]
@@ -244,7 +243,9 @@ class StreamTests(WatchTestCase):
         """If the node cannot serve another watch, the stream ends with all its watches."""
         self.create()
         self.engine.stopping = True
-        receive(self.watches, self.stream, WatchRequest(WatchCreateRequest(b"b")))
+        receive(
+            self.watches, self.stream, WatchRequest(create_request=WatchCreateRequest(key=b"b"))
+        )
         assert self.stream.error is not None
         self.assertEqual(self.stream.error.code, 14)
         self.assertEqual(self.engine.hub._all, {})
@@ -317,8 +318,8 @@ class NoLeaderTests(WatchTestCase):
         """A watch that is created without a leader begins when there is one."""
         self.lose_leader()
         for start_revision in (0, 2):
-            request = WatchCreateRequest(b"a", start_revision=start_revision)
-            self.watches.received(WatchRequest(request))
+            request = WatchCreateRequest(key=b"a", start_revision=start_revision)
+            self.watches.received(WatchRequest(create_request=request))
         self.submit(put("a", "1"))
         self.assertEqual(self.taken(), [])
         self.tick(True)
@@ -342,7 +343,7 @@ class NoLeaderTests(WatchTestCase):
         for _ in range(2):
             self.create()
         self.lose_leader()
-        self.watches.received(WatchRequest(cancel_request=WatchCancelRequest(0)))
+        self.watches.received(WatchRequest(cancel_request=WatchCancelRequest(watch_id=0)))
         self.watches.closed()
         self.tick(True)
         self.assertEqual(self.engine.hub._all, {})

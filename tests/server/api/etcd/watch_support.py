@@ -11,8 +11,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.fake_engine import FakeEngine
 from uring.core.engine.requests import write
-from uring.core.etcd_protocol.encoding import decode
-from uring.core.etcd_protocol.messages import WatchCreateRequest, WatchRequest, WatchResponse
+from uring.core.etcd_protocol.messages import (
+    EventType,
+    WatchCreateRequest,
+    WatchRequest,
+    WatchResponse,
+)
 from uring.server.api.etcd.errors import EtcdError
 from uring.server.api.etcd.watch import WatchStream
 
@@ -34,7 +38,7 @@ class FakeStream:
         self.sent.append(response)
 
     def send_encoded(self, response: bytes) -> None:
-        self.sent.append(decode(WatchResponse, response))
+        self.sent.append(WatchResponse.FromString(response))
 
     def send_pieces(self, pieces: list[bytes]) -> None:
         self.send_encoded(b"".join(pieces))
@@ -55,7 +59,9 @@ class WatchTestCase(SynchronousTestCase):
 
     def create(self, key: bytes = b"a", end: bytes = b"", **more: Any) -> WatchResponse:
         """Create a watch, and return the response."""
-        self.watches.received(WatchRequest(WatchCreateRequest(key, end, **more)))
+        self.watches.received(
+            WatchRequest(create_request=WatchCreateRequest(key=key, range_end=end, **more))
+        )
         response: WatchResponse = self.stream.sent.pop()
         return response
 
@@ -72,8 +78,8 @@ class WatchTestCase(SynchronousTestCase):
     def events(self) -> list[str]:
         """Return the type, key and revision of each event that was sent."""
         return [
-            f"{event.type} {event.kv.key.decode()} {event.kv.mod_revision}"
+            f"{EventType(event.type).name} {event.kv.key.decode()} {event.kv.mod_revision}"
             for response in self.taken()
             for event in response.events
-            if event.kv is not None
+            if event.HasField("kv")
         ]

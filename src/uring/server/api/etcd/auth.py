@@ -77,9 +77,11 @@ class Login:
             self.authenticator.authenticate(request.password, self.address)
         except Unauthorized:
             raise errors.WRONG_PASSWORD from None
-        return m.AuthenticateResponse(header(engine), request.password)
+        return m.AuthenticateResponse(header=header(engine), token=request.password)
 
 
 async def status(engine: Engine, request: m.Empty) -> m.AuthStatusResponse:
     access = engine.access
-    return m.AuthStatusResponse(header(engine), access.required, max(1, access.revision))
+    return m.AuthStatusResponse(
+        header=header(engine), enabled=access.required, authRevision=max(1, access.revision)
+    )

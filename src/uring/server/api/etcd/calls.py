@@ -6,14 +6,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from google.protobuf.message import Message
 from twisted.internet.defer import CancelledError
 
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import until_served
-from uring.core.etcd_protocol.encoding import Message
 from uring.errors import NoLeader
 from uring.server.api.etcd.auth import Login
 from uring.server.api.etcd.errors import NO_LEADER, translate
+from uring.server.api.etcd.large_responses import LargeResponse
 from uring.server.api.etcd.method_table import Method
 from uring.server.api.etcd.ranges import LargeRange
 from uring.server.api.etcd.streams import Receiver, Stream
@@ -45,7 +46,7 @@ def _engine(login: Login, token: str, method: Method) -> Engine:
 
 async def respond(
     login: Login, token: str, method: Method, request: Any, is_waiting: Callable[[float], bool]
-) -> Message | LargeRange:
+) -> Message | LargeResponse | LargeRange:
     """Execute one request and return its response.  Any failure is raised as an EtcdError.
 
     A request that fails because there is no leader has had no effect, so it is retried for up to

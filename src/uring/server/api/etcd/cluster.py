@@ -5,7 +5,7 @@ As in etcd, each node publishes its own client URL on startup.  The URLs are sto
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from itertools import count, filterfalse
 from urllib.parse import urlsplit
 
@@ -70,7 +70,7 @@ async def member_list(engine: Engine, request: m.MemberListRequest) -> m.Members
     """Return the member list.  As in etcd, only a linearizable request needs a quorum."""
     if request.linearizable or engine.position().node_id not in engine.members():
         await engine.catch_up()
-    return m.MembersResponse(header(engine, 0), await members(engine))
+    return m.MembersResponse(header=header(engine, 0), members=await members(engine))
 
 
 async def members(engine: Engine) -> tuple[m.Member, ...]:
@@ -91,11 +91,11 @@ async def members(engine: Engine) -> tuple[m.Member, ...]:
         name = f"node-{member['id']}" if url else ""
         listed.append(
             m.Member(
-                member["id"],
-                name,
-                (f"http://{member['address']}",),
-                (url,) if url else (),
-                not member["voter"],
+                ID=member["id"],
+                name=name,
+                peerURLs=(f"http://{member['address']}",),
+                clientURLs=(url,) if url else (),
+                isLearner=not member["voter"],
             )
         )
     return tuple(listed)
@@ -122,8 +122,8 @@ async def add(engine: Engine, request: m.MemberAddRequest) -> m.MemberAddRespons
         for member in present:
             # Check the address too, because a node with the same ID may have been added
             # concurrently through another API.
-            if (added_id, (f"http://{address}",)) == (member.ID, member.peerURLs):
-                return m.MemberAddResponse(header(engine, 0), member, present)
+            if (added_id, f"http://{address}") == (member.ID, *member.peerURLs):
+                return m.MemberAddResponse(header=header(engine, 0), member=member, members=present)
     raise Overloaded("the membership is changing too often; try again later")
 
 
@@ -134,7 +134,7 @@ def _unused_id(engine: Engine) -> int:
     return following if following < ID_END else next(filterfalse(used.__contains__, count(1)))
 
 
-def _address(urls: tuple[str, ...]) -> str:
+def _address(urls: Sequence[str]) -> str:
     """Return the address in the only URL in ``urls``.
 
     Raises EtcdError unless ``urls`` contains exactly one URL, with a valid address.
@@ -153,7 +153,7 @@ async def remove(engine: Engine, request: m.MemberRequest) -> m.MembersResponse:
         raise errors.MEMBER_NOT_FOUND from None
     # Filter out the removed member, because a node that removed itself may never apply the change.
     others = tuple(member for member in await members(engine) if member.ID != request.ID)
-    return m.MembersResponse(header(engine, 0), others)
+    return m.MembersResponse(header=header(engine, 0), members=others)
 
 
 async def update_member(engine: Engine, request: m.MemberUpdateRequest) -> m.MembersResponse:
@@ -165,7 +165,7 @@ async def update_member(engine: Engine, request: m.MemberUpdateRequest) -> m.Mem
     _address(request.peerURLs)
     if request.ID not in engine.members():
         raise errors.MEMBER_NOT_FOUND
-    return m.MembersResponse(header(engine, 0), await members(engine))
+    return m.MembersResponse(header=header(engine, 0), members=await members(engine))
 
 
 async def promote(engine: Engine, request: m.MemberRequest) -> m.MembersResponse:

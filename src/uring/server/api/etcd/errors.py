@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from google.protobuf.message import DecodeError
 from twisted.logger import Logger
 
 from uring import errors
-from uring.core.etcd_protocol.encoding import DecodingError, TooManyFields
+from uring.core.etcd_protocol.encoding import TooManyFields
 from uring.core.etcd_protocol.messages import Code
 from uring.errors import UringError
 
@@ -122,7 +123,7 @@ def translate(error: Exception) -> EtcdError:
         return error
     if isinstance(error, TooManyFields):
         return TOO_MANY_OPERATIONS()
-    if isinstance(error, DecodingError):
+    if isinstance(error, DecodeError):
         return EtcdError(Code.INVALID_ARGUMENT, str(error))
     for kind in type(error).__mro__:
         if kind in _EXACT:

@@ -8,14 +8,15 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from attrs import field, frozen
+from attrs import define, field
+from google.protobuf.message import Message
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from uring.core.engine.interface import Engine
-from uring.core.etcd_protocol.encoding import Message, decode_request, encode
-from uring.core.etcd_protocol.messages import Code, RangeRequest, RangeResponse, TxnResponse
+from uring.core.etcd_protocol.encoding import decode_request, varint
+from uring.core.etcd_protocol.messages import Code, RangeRequest, TxnRequest
 from uring.core.keyspace.commands import Range, RangeResult, Refused
 from uring.core.keyspace.limits import RANGE_BYTES_MAX
 from uring.errors import Conflict, NoLeader, UringError
@@ -33,7 +34,7 @@ from uring.server.api.etcd.grpc_messages import (
 )
 from uring.server.api.etcd.http2_stream import Stream, StreamConnection
 from uring.server.api.etcd.kv import SingleCommand, bounds, encode_found
-from uring.server.api.etcd.large_responses import encode_in_pieces, is_large
+from uring.server.api.etcd.large_responses import LargeResponse, encode_in_pieces
 from uring.server.api.etcd.method_table import BY_NAME, unsupported
 from uring.server.api.etcd.ranges import LargeRange
 from uring.server.api.etcd.streams import LOST_ELECTIONS, Receiver
@@ -46,7 +47,7 @@ REPEATS_MAX = 64
 """The maximum number of duplicate keep-alive requests for a lease that share one renewal."""
 
 
-@frozen
+@define(eq=False)
 class GrpcClient:
     """The state shared by all calls on one connection."""
 
@@ -57,24 +58,32 @@ class GrpcClient:
     large_ranges: DeferredLock = field(factory=DeferredLock)
     """A lock that limits the connection to one large Range response at a time.  The lock is held
     until the client has read the response."""
+    _latest: tuple[dict[bytes, bytes], Login] | None = field(default=None, init=False)
+    """The previous call's headers and login.  Equal header blocks are decoded to one object."""
 
     def login(self, headers: dict[bytes, bytes]) -> Login:
         """Return the login of a call.  A proxy's connection carries the calls of many clients."""
-        host = headers.get(b":authority") or headers.get(b"host", b"")
-        authenticator = self.authenticators.select(host, headers.__contains__)
-        return Login(authenticator, self.address, self.transport)
+        if self._latest is None or self._latest[0] is not headers:
+            host = headers.get(b":authority") or headers.get(b"host", b"")
+            authenticator = self.authenticators.select(host, headers.__contains__)
+            self._latest = headers, Login(authenticator, self.address, self.transport)
+        return self._latest[1]
 
 
-def _is_plain_get(request: RangeRequest) -> bool:
-    """Return whether ``request`` reads a single non-system key, with no options set."""
-    return request == RangeRequest(request.key) and request.key[:1] != b"\0"
+def _plain_key(message: bytes) -> bytes:
+    """Return the key if an encoded Range request has only that field, and it is no system key.
+
+    Decoding the request would make such a get a tenth slower.
+    """
+    key = message[2:] if len(message) < 130 else message[3:]  # after the tag and the length
+    return key if message == b"\x0a" + varint(len(key)) + key and key[:1] != b"\0" else b""
 
 
-def _is_read(response: Message) -> bool:
-    """Return whether ``response`` is the result of a read-only request."""
-    if isinstance(response, TxnResponse):
-        return all(part.response_range is not None for part in response.responses)
-    return isinstance(response, RangeResponse)
+def _is_read(request: Message) -> bool:
+    """Return whether ``request`` only reads keys."""
+    if isinstance(request, TxnRequest):
+        return all(op.HasField("request_range") for op in (*request.success, *request.failure))
+    return isinstance(request, RangeRequest)
 
 
 class GrpcCall(Stream):
@@ -90,6 +99,8 @@ class GrpcCall(Stream):
     _running = 0
     """The number of requests that are still being processed."""
     _receiver: Receiver | None = None
+    _decoder: FrameDecoder | None = None
+    """Holds incomplete messages.  Most calls have none, and are faster without it."""
     _readable: Deferred[None] | None = None
     """Fires when the client resumes reading or disconnects."""
 
@@ -104,9 +115,10 @@ class GrpcCall(Stream):
         self._client = client
         self._login = client.login(headers)
         self._metadata = headers
+        token = headers.get(b"token") or headers.get(b"authorization", b"")
+        self._token = token.decode("latin-1")
         self.needs_leader = headers.get(b"hasleader") == b"true"
         self._method = BY_NAME.get(headers.get(b":path", b""))
-        self._decoder = FrameDecoder(connection.limits.message_bytes - PREFIX_BYTES, has_flags=True)
         self._renewals: dict[int, deque[int]] = {}
         """The unanswered keep-alive requests, by lease ID.  Only each request's arrival time is
         stored, measured by the ``connection.reads`` counter."""
@@ -125,11 +137,6 @@ class GrpcCall(Stream):
     def progress_seconds(self) -> float:
         return self._client.progress_seconds
 
-    @property
-    def _token(self) -> str:
-        token = self._metadata.get(b"token") or self._metadata.get(b"authorization", b"")
-        return token.decode("latin-1")
-
     # -- requests --------------------------------------------------------------------------------
 
     def received(self, data: bytes) -> None:
@@ -137,7 +144,7 @@ class GrpcCall(Stream):
             return
         try:
             is_whole = len(data) == PREFIX_BYTES + int.from_bytes(data[1:PREFIX_BYTES])
-            if is_whole and not (self._decoder.buffer or self._is_opening):  # the common case
+            if is_whole and not (self._decoder or self._is_opening):  # the common case
                 self._handle(data[0], data[PREFIX_BYTES:])
             else:
                 self._collect(data)
@@ -150,29 +157,36 @@ class GrpcCall(Stream):
     def _collect(self, data: bytes) -> None:
         """Append ``data`` to the buffer, and handle any messages that are now complete."""
         connection = self.connection
-        self._decoder.buffer += data
+        limit = connection.limits.message_bytes - PREFIX_BYTES
+        decoder = self._decoder = self._decoder or FrameDecoder(limit, has_flags=True)
+        decoder.buffer += data
         connection.incomplete += len(data)
         if connection.incomplete > connection.limits.backlog_bytes:
             raise TOO_MANY_REQUESTS
         try:
             while not (self._is_opening or self.is_ended):
-                if (message := self._decoder.take()) is None:
+                if (message := decoder.take()) is None:
                     break
                 connection.incomplete -= PREFIX_BYTES + len(message)
-                self._handle(self._decoder.flags, message)
+                self._handle(decoder.flags, message)
         except FrameError:
             raise TOO_LARGE from None
+        if not decoder.buffer:
+            self._decoder = None
 
     def _discard_buffer(self) -> None:
-        self.connection.incomplete -= len(self._decoder.buffer)
-        self._decoder.buffer.clear()
+        if self._decoder is not None:
+            self.connection.incomplete -= len(self._decoder.buffer)
+            self._decoder.buffer.clear()
 
     def _handle(self, is_compressed: int, message: bytes) -> None:
         assert self._method is not None
         if is_compressed:
             encoding = self._metadata.get(b"grpc-encoding", b"")
             message = decompress(message, encoding, self.connection.limits.message_bytes)
-        request: Any = decode_request(self._method.request, message)
+        key = _plain_key(message) if self._method is _RANGE else b""
+        is_plain_get = key and self._login.can_check(self._token)
+        request: Any = None if is_plain_get else decode_request(self._method.request, message)
         if self._is_requested and not self._method.is_stream:
             raise EtcdError(Code.UNIMPLEMENTED, "this call accepts only one request")
         self._is_requested = True
@@ -180,13 +194,14 @@ class GrpcCall(Stream):
             assert self._receiver is not None
             receive(self._receiver, self, request)
             return
-        self._check_unsent()
+        if self._is_behind():
+            raise TOO_MANY_REQUESTS
         call = self._method.call
-        can_check = self._login.can_check(self._token)
-        if isinstance(call, SingleCommand) and call.is_plain(request) and can_check:
+        can_check = self._login.can_check
+        if is_plain_get:
+            self._get(key)
+        elif isinstance(call, SingleCommand) and call.is_plain(request) and can_check(self._token):
             self._submit(call, request)
-        elif self._method is _RANGE and _is_plain_get(request) and can_check:
-            self._get(request)
         elif self._method is _KEEP_ALIVE and request.ID not in self._renewals:
             self._start(self._keep_alive(request))
         elif self._method is _KEEP_ALIVE and len(self._renewals[request.ID]) <= REPEATS_MAX:
@@ -219,32 +234,33 @@ class GrpcCall(Stream):
             elif isinstance(result, UringError):
                 raise result
             else:
-                self._write(encode(call.response(engine, request, result)), OK)
+                self._write(call.encode_plain(engine, request, result), OK)
         except Exception as error:
             self.end(translate(error))
         self._finished(None)
         self.connection.flush_if_idle()
 
-    def _get(self, request: RangeRequest) -> None:
+    def _get(self, key: bytes) -> None:
         """Read a single key.  This fast path is three times as fast as :meth:`_respond`."""
         engine = self._login.engine(self._token)
-        query = Range(*bounds(request.key, b""))
+        query = Range(*bounds(key, b""))
         self._running += 1
         self.connection.running += 1
-        engine.query((query,), partial(self._found, engine, request))
+        engine.query((query,), partial(self._found, engine, key))
 
-    def _found(self, engine: Engine, request: RangeRequest, results: Sequence[Any]) -> None:
+    def _found(self, engine: Engine, key: bytes, results: Sequence[Any]) -> None:
         (result,) = results
         try:
             if type(result) is RangeResult:
-                self._check_unsent()
+                if self._is_behind():
+                    raise TOO_MANY_REQUESTS
                 self._write(encode_found(engine, result), OK)
             elif isinstance(result, UringError) and not isinstance(result, NoLeader):
                 raise result
             # Retry the read through :meth:`_respond`.  That slower path waits for a leader, or
             # works out which etcd error to return.
             elif not self.is_ended:
-                self._start(self._respond(request))
+                self._start(self._respond(RangeRequest(key=key)))
         except Exception as error:
             self.end(translate(error))
         self._finished(None)
@@ -298,7 +314,7 @@ class GrpcCall(Stream):
             response = await respond(
                 self._login, self._token, _KEEP_ALIVE, request, self._is_waiting
             )
-            assert not isinstance(response, LargeRange)
+            assert isinstance(response, Message)
             while waiting and waiting[0] <= began:
                 waiting.popleft()
                 self.send(response)
@@ -313,15 +329,22 @@ class GrpcCall(Stream):
             if isinstance(response, LargeRange):
                 await self._send_range(response)
                 return
-            pieces = await self._encode(response)
+            if isinstance(response, LargeResponse):
+                pieces = await self._encode(response)
+            else:
+                pieces = [response.SerializeToString()]
             # If the client is behind on reading its responses, reject the request.  Only reads can
             # be rejected here, because a write has already taken effect.
-            if _is_read(response):
-                self._check_unsent()
+            if self._is_behind() and _is_read(request):
+                raise TOO_MANY_REQUESTS
         except EtcdError as error:
             self.end(error)
+            return
+        trailers = b"" if self._method.is_stream else OK
+        if len(pieces) == 1:
+            self._write(pieces[0], trailers)
         else:
-            await self._send_pieces(pieces, b"" if self._method.is_stream else OK)
+            await self._send_pieces(pieces, trailers)
 
     async def _send_range(self, large: LargeRange) -> None:
         if self._client.large_ranges.locked:
@@ -331,9 +354,7 @@ class GrpcCall(Stream):
                 pieces = await self._encode(await large.read(lambda: not self.is_ended))
                 await self._send_pieces(pieces, OK, is_paced=True)
 
-    async def _encode(self, response: Message) -> list[bytes]:
-        if not is_large(response):
-            return [encode(response)]
+    async def _encode(self, response: LargeResponse) -> list[bytes]:
         return await encode_in_pieces(response, self._login.authenticator.clock, as_json=False)
 
     async def _send_pieces(
@@ -359,14 +380,13 @@ class GrpcCall(Stream):
                 await deferLater(self._login.authenticator.clock, 0)
         self.write(headers, pieces[0], trailers)
 
-    def _check_unsent(self) -> None:
-        """Raise TOO_MANY_REQUESTS if the client is too far behind in reading its responses.
+    def _is_behind(self) -> bool:
+        """Return whether the client is too far behind in reading its responses.
 
         The limit includes RANGE_BYTES_MAX so that there is always room for one large response.
         """
         connection = self.connection
-        if connection.unsent > connection.limits.backlog_bytes + RANGE_BYTES_MAX:
-            raise TOO_MANY_REQUESTS
+        return connection.unsent > connection.limits.backlog_bytes + RANGE_BYTES_MAX
 
     def _is_waiting(self, waited: float) -> bool:
         """Return whether the client still wants a response ``waited`` seconds after its request."""
@@ -388,7 +408,7 @@ class GrpcCall(Stream):
     # -- responses -------------------------------------------------------------------------------
 
     def send(self, response: Message) -> None:
-        self.send_encoded(encode(response))
+        self.send_encoded(response.SerializeToString())
 
     def send_encoded(self, response: bytes) -> None:
         if self._headers:

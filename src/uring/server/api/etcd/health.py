@@ -27,8 +27,8 @@ check always passes, because a node with corrupt data exits."""
 def _status(engine: Engine, request: HealthCheckRequest) -> HealthCheckResponse:
     """Return the serving status.  As in etcd, a member is SERVING even without a quorum."""
     if request.service:
-        return HealthCheckResponse("SERVICE_UNKNOWN")
-    return HealthCheckResponse("SERVING" if engine.is_member else "NOT_SERVING")
+        return HealthCheckResponse(status="SERVICE_UNKNOWN")
+    return HealthCheckResponse(status="SERVING" if engine.is_member else "NOT_SERVING")
 
 
 async def check(engine: Engine, request: HealthCheckRequest) -> HealthCheckResponse:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections import deque
 from typing import Protocol
 
@@ -12,6 +13,8 @@ from uring.request_handlers.client_limits import Limits
 # Frame types as plain ints for the hot path, because looking up enum members is slow.
 _HEADERS = int(Kind.HEADERS)
 _DATA = int(Kind.DATA)
+_head = struct.Struct(">LBL").pack
+"""Packs the start of a frame: its size and type as one number, its flags, and its stream."""
 
 
 class StreamConnection(Protocol):
@@ -135,11 +138,10 @@ class Stream:
             return False
         self.is_ended = True
         connection.window -= size
-        connection.write(
-            frame(_HEADERS, h2.END_HEADERS, number, headers)
-            + frame(_DATA, 0, number, data)
-            + frame(_HEADERS, h2.END_HEADERS | h2.END_STREAM, number, trailers)
-        )
+        first = _head(len(headers) << 8 | _HEADERS, h2.END_HEADERS, number)
+        last = _head(len(trailers) << 8 | _HEADERS, h2.END_HEADERS | h2.END_STREAM, number)
+        middle = _head(size << 8 | _DATA, 0, number)
+        connection.write(b"".join((first, headers, middle, data, last, trailers)))
         connection.forget(self)
         return True
 

@@ -10,13 +10,13 @@ from urllib.parse import parse_qs
 
 import msgspec
 from attrs import define, field
+from google.protobuf.message import Message
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IPushProducer
 from zope.interface import implementer
 
 from uring.core.etcd_protocol.encoding import (
     REQUEST_FIELDS_MAX,
-    Message,
     TooManyFields,
     request_from_json,
     to_json,
@@ -27,7 +27,7 @@ from uring.server.api.etcd.auth import Login
 from uring.server.api.etcd.calls import open_stream, receive, respond
 from uring.server.api.etcd.errors import HTTP_STATUS, EtcdError, translate
 from uring.server.api.etcd.health import TEXT, probe
-from uring.server.api.etcd.large_responses import encode_in_pieces, is_large
+from uring.server.api.etcd.large_responses import LargeResponse, encode_in_pieces
 from uring.server.api.etcd.maintenance import CLUSTER_VERSION, VERSION
 from uring.server.api.etcd.method_table import BY_PATH, Method, unsupported
 from uring.server.api.etcd.ranges import LargeRange
@@ -122,15 +122,16 @@ class JsonRequest(UringRequest):
             message = await self._response(login, token, method, requests[0])
             await self._send(message, login.authenticator.clock)
 
-    async def _response(self, login: Login, token: str, method: Method, request: Any) -> Message:
+    async def _response(self, login: Login, token: str, method: Method, request: Any) -> Any:
+        """Return a message, or a LargeResponse."""
         responding = respond(login, token, method, request, lambda waited: self.channel is not None)
         message = await (self._run(responding) if method.waits else responding)
         if isinstance(message, LargeRange):
             return await message.read(lambda: self.channel is not None)
         return message
 
-    async def _send(self, message: Message, clock: Any) -> None:
-        if not is_large(message):
+    async def _send(self, message: Message | LargeResponse, clock: Any) -> None:
+        if not isinstance(message, LargeResponse):
             self.answer(replies.Response(200, to_json(message)))
             return
         pieces = await encode_in_pieces(message, clock, as_json=True)

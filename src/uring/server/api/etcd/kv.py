@@ -7,13 +7,14 @@ from itertools import accumulate
 from typing import Any
 
 from attrs import frozen
+from google.protobuf.message import Message
 from msgspec.structs import replace
 
 from uring.core.auth.permissions import ADMIN
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, write
 from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import LongList
+from uring.core.etcd_protocol.encoding import Fields
 from uring.core.etcd_protocol.messages import Code, signed, unsigned
 from uring.core.keyspace import commands, txn_validation
 from uring.core.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult
@@ -25,35 +26,36 @@ from uring.core.keyspace.limits import (
     TXN_PARTS_MAX,
     VALUE_BYTES_MAX,
 )
-from uring.core.keyspace.records import CLIENT, SYSTEM
+from uring.core.keyspace.records import CLIENT, LEASED, SYSTEM, unpack
 from uring.core.keyspace.records import KeyValue as Record
 from uring.errors import BadRequest, Conflict, TooLarge
 from uring.server.api.etcd import errors
 from uring.server.api.etcd.errors import EtcdError
-from uring.server.api.etcd.key_encoding import ClientKeys, encode_key
+from uring.server.api.etcd.large_responses import PIECE_BYTES, LargeResponse
 from uring.server.api.etcd.response_header import encoded_header, header
 
 ALL_KEYS_END = after(CLIENT)
 SYSTEM_KEYS = b"\0uring/"
 """The prefix under which uring's system keys appear to etcd clients.  Only the hash ring's keys are
 exposed, because ``uring copy`` needs them.  Accessing them requires the admin role."""
-SHORT_LIST = 2
-"""A response that lists more items than this is encoded incrementally.  See
-uring.server.api.etcd.large_responses."""
+ITEM_BYTES = 256
+"""Added to the size of each key and operation in a response, so that many small ones count as
+large too."""
 _RINGS = SYSTEM_KEYS + b"ring/"
-_OPERATORS: dict[str, commands.Operator] = {
-    "EQUAL": "=",
-    "NOT_EQUAL": "!=",
-    "LESS": "<",
-    "GREATER": ">",
+_OPERATORS: dict[m.Comparison, commands.Operator] = {
+    m.Comparison.EQUAL: "=",
+    m.Comparison.NOT_EQUAL: "!=",
+    m.Comparison.LESS: "<",
+    m.Comparison.GREATER: ">",
 }
-_OPERANDS = {
-    "VERSION": "version",
-    "CREATE": "create_revision",
-    "MOD": "mod_revision",
-    "VALUE": "value",
-    "LEASE": "lease",
+_TARGETS: dict[m.ComparedField, tuple[commands.Target, str]] = {
+    m.ComparedField.VERSION: ("version", "version"),
+    m.ComparedField.CREATE: ("create", "create_revision"),
+    m.ComparedField.MOD: ("mod", "mod_revision"),
+    m.ComparedField.VALUE: ("value", "value"),
+    m.ComparedField.LEASE: ("lease", "lease"),
 }
+"""What a comparison can be about, each with the field that holds its operand."""
 
 
 @frozen
@@ -62,11 +64,14 @@ class SingleCommand:
 
     command: Callable[[Any], commands.Put | commands.DeleteRange]
     """Converts a request to its command."""
-    _response: Callable[[Any, Any, m.ResponseHeader], m.Response]
+    _shape: type[Message]
+    _fields: Callable[[Any, Any, Fields], Fields]
+    """Converts a result, its request and a header to the response's fields."""
 
-    async def __call__(self, engine: Engine, request: Any) -> m.Response:
+    async def __call__(self, engine: Engine, request: Any) -> Message | LargeResponse:
         (result,) = await change(engine, self.command(request))
-        return self.response(engine, request, result)
+        fields = self._fields(result, request, header(engine, result.revision))
+        return _response(self._shape, fields, result)
 
     def is_plain(self, request: Any) -> bool:
         """Return whether ``request`` can use the gRPC transport's fast path.
@@ -76,22 +81,25 @@ class SingleCommand:
         is_large = request.prev_kv and getattr(request, "range_end", b"")
         return not (is_large or request.key.startswith(SYSTEM_KEYS))
 
-    def response(self, engine: Engine, request: Any, result: Any) -> m.Response:
-        return self._response(result, request, header(engine, result.revision))
+    def encode_plain(self, engine: Engine, request: Any, result: Any) -> bytes:
+        """Return the encoded response to a request for which :meth:`is_plain` holds."""
+        fields = self._fields(result, request, header(engine, result.revision))
+        return self._shape(**fields).SerializeToString()
 
 
-async def transact(engine: Engine, request: m.TxnRequest) -> m.TxnResponse:
+async def transact(engine: Engine, request: m.TxnRequest) -> Message | LargeResponse:
     txn = _to_txn(request)
     if txn_validation.count_parts(txn) > TXN_PARTS_MAX:
         raise errors.TOO_MANY_OPERATIONS
     if txn_validation.only_reads(txn):
         result = await _read_txn(engine, txn)
-    elif any(each.revision for each in _ranges(request)):
+    elif any(each.revision for each in _ops(txn, commands.Range)):
         why = "only transactions without changes can read old revisions"
         raise EtcdError(Code.UNIMPLEMENTED, why)
     else:
         (result,) = await change(engine, txn)
-    return _txn_response(result, request, header(engine, result.revision))
+    fields = _txn_fields(result, request, header(engine, result.revision))
+    return _response(m.TxnResponse, fields, result)
 
 
 async def _read_txn(engine: Engine, txn: commands.Txn) -> commands.TxnResult:
@@ -128,7 +136,7 @@ async def compact(engine: Engine, request: m.CompactionRequest) -> m.Response:
         await write(engine, commands.Compact(request.revision))
     else:
         engine.require(ADMIN)
-    return m.Response(header(engine))
+    return m.Response(header=header(engine))
 
 
 async def change(
@@ -168,7 +176,7 @@ async def _import(
     if isinstance(command, commands.DeleteRange):
         return await write(engine, command)
     if isinstance(command, commands.Txn):
-        label = IMPORT if any(_puts(command)) else ""
+        label = IMPORT if any(_ops(command, commands.Put)) else ""
         return await write(engine, replace(command, label=label))
     (result,) = await write(engine, commands.Txn((), (command,), label=IMPORT))
     results: Sequence[Any] = result.results
@@ -177,7 +185,7 @@ async def _import(
 
 async def _reason(engine: Engine, command: Command, error: Conflict) -> Exception:
     """Work out which etcd error corresponds to a command that failed with Conflict."""
-    puts = list(_puts(command))
+    puts = list(_ops(command, commands.Put))
     for lease in {put.lease for put in puts if put.lease not in (0, KEEP_LEASE)}:
         ((found, _),) = await read(engine, GetLease(lease))
         if not found.alive:
@@ -187,12 +195,12 @@ async def _reason(engine: Engine, command: Command, error: Conflict) -> Exceptio
     return error
 
 
-def _puts(op: Op | Command) -> Iterator[commands.Put]:
-    if isinstance(op, commands.Put):
+def _ops[T](op: Op | Command, kind: type[T]) -> Iterator[T]:
+    if isinstance(op, kind):
         yield op
     elif isinstance(op, commands.Txn):
         for each in (*op.then, *op.otherwise):
-            yield from _puts(each)
+            yield from _ops(each, kind)
 
 
 # -- requests --------------------------------------------------------------------------------------
@@ -229,13 +237,14 @@ def _bounds_with_rings(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
 
 
 def to_range(request: m.RangeRequest) -> commands.Range:
-    is_descending = request.sort_order == "DESCEND"
+    order, target = request.sort_order, request.sort_target
+    is_descending = bool(order) and m.SortOrder(order) is m.SortOrder.DESCEND
     # Skip sorting if the client wants ascending key order, which is how keys are stored.
-    is_sorted = is_descending or request.sort_target != "KEY"
+    is_sorted = is_descending or target != m.SortTarget.KEY
     return commands.Range(
         *_bounds_with_rings(request.key, request.range_end),
         limit=max(0, request.limit),
-        sort=request.sort_target.lower() if is_sorted else "",  # type: ignore[arg-type]
+        sort=m.SortTarget(target).name.lower() if is_sorted else "",  # type: ignore[arg-type]
         descending=is_descending,
         keys_only=request.keys_only,
         count_only=request.count_only,
@@ -248,16 +257,15 @@ def to_range(request: m.RangeRequest) -> commands.Range:
 
 def to_put(request: m.PutRequest) -> commands.Put:
     name, _ = _bounds_with_rings(request.key, b"")
-    if request.ignore_value and request.value:
+    value = request.value  # Each access copies it.
+    if request.ignore_value and value:
         raise errors.VALUE_PROVIDED
     if request.ignore_lease and request.lease:
         raise errors.LEASE_PROVIDED
-    if len(request.value) > VALUE_BYTES_MAX:
+    if len(value) > VALUE_BYTES_MAX:
         raise errors.TOO_LARGE
-    value = None if request.ignore_value else request.value
-    return commands.Put(
-        name, value, KEEP_LEASE if request.ignore_lease else unsigned(request.lease)
-    )
+    lease = KEEP_LEASE if request.ignore_lease else unsigned(request.lease)
+    return commands.Put(name, None if request.ignore_value else value, lease)
 
 
 def _to_delete(request: m.DeleteRangeRequest) -> commands.DeleteRange:
@@ -265,72 +273,81 @@ def _to_delete(request: m.DeleteRangeRequest) -> commands.DeleteRange:
 
 
 def _to_txn(request: m.TxnRequest, depth: int = 1) -> commands.Txn:
-    parts = (request.compare, request.success, request.failure)
-    if max(map(len, parts)) > TXN_OPERATIONS_MAX or depth > TXN_DEPTH_MAX:
+    # Slices are lists.  The containers have no iterator, and end each loop with a slow IndexError.
+    compares, then, otherwise = request.compare[:], request.success[:], request.failure[:]
+    if max(len(compares), len(then), len(otherwise)) > TXN_OPERATIONS_MAX or depth > TXN_DEPTH_MAX:
         raise errors.TOO_MANY_OPERATIONS
     return commands.Txn(
-        tuple(map(_to_compare, request.compare)),
-        tuple(_to_op(op, depth) for op in request.success),
-        tuple(_to_op(op, depth) for op in request.failure),
+        tuple(map(_to_compare, compares)),
+        tuple([_to_op(op, depth) for op in then]),
+        tuple([_to_op(op, depth) for op in otherwise]),
     )
 
 
 def _to_compare(compare: m.Compare) -> commands.Compare:
     name, end = _bounds_with_rings(compare.key, compare.range_end)
-    operand = getattr(compare, _OPERANDS[compare.target])
-    if compare.target == "LEASE":
-        operand = unsigned(operand)
-    target: commands.Target = compare.target.lower()  # type: ignore[assignment]
-    return commands.Compare(name, target, _OPERATORS[compare.result], operand, end)
+    target, field = _TARGETS[m.ComparedField(compare.target)]
+    operand = unsigned(compare.lease) if target == "lease" else getattr(compare, field)
+    return commands.Compare(name, target, _OPERATORS[m.Comparison(compare.result)], operand, end)
 
 
 def _to_op(op: m.RequestOp, depth: int) -> Op:
-    if op.request_put is not None:
+    if op.HasField("request_put"):
         return to_put(op.request_put)
-    if op.request_range is not None:
+    if op.HasField("request_range"):
         return to_range(op.request_range)
-    if op.request_delete_range is not None:
+    if op.HasField("request_delete_range"):
         return _to_delete(op.request_delete_range)
-    if op.request_txn is not None:
+    if op.HasField("request_txn"):
         return _to_txn(op.request_txn, depth + 1)
     raise errors.KEY_NOT_FOUND
-
-
-def _ranges(request: m.TxnRequest) -> Iterator[m.RangeRequest]:
-    for op in (*request.success, *request.failure):
-        if op.request_range is not None:
-            yield op.request_range
-        elif op.request_txn is not None:
-            yield from _ranges(op.request_txn)
 
 
 # -- responses -------------------------------------------------------------------------------------
 
 
-def to_kv(item: Record) -> m.KeyValue:
-    key = SYSTEM_KEYS + item.key if item.name[:1] == SYSTEM else item.key
-    return m.KeyValue(
-        key, item.create_revision, item.mod_revision, item.version, item.value, signed(item.lease)
-    )
+def to_kv(item: Record) -> Fields:
+    """Return the fields of a KeyValue."""
+    name, record = item.name, item.record
+    created, changed, version, value = unpack(record)
+    fields = {
+        "key": SYSTEM_KEYS + name[1:] if name[:1] == SYSTEM else name[1:],
+        "create_revision": created,
+        "mod_revision": changed,
+        "version": version,
+        "value": value,
+    }
+    if record[0] & LEASED:
+        fields["lease"] = signed(item.lease)
+    return fields
 
 
-def _to_kvs(items: tuple[Record, ...]) -> Any:
-    """Convert ``items`` to the value of a repeated KeyValue field."""
-    return to_kvs(items, items[0].name) if len(items) > SHORT_LIST else tuple(map(to_kv, items))
+def _response(shape: type[Message], fields: Fields, result: OpResult) -> Message | LargeResponse:
+    return LargeResponse(shape, fields) if _size(result) > PIECE_BYTES else shape(**fields)
 
 
-def to_kvs(items: Sequence[Record], name: bytes) -> Any:
-    """Return a lazily encoded list of KeyValues.
+def _size(result: OpResult) -> int:
+    """Estimate the size of a result's response."""
+    if isinstance(result, commands.TxnResult):
+        return ITEM_BYTES + sum(map(_size, result.results))
+    if isinstance(result, commands.PutResult):
+        previous = result.previous
+        return ITEM_BYTES + (len(previous.name) + len(previous.record) if previous else 0)
+    items = result.items if isinstance(result, commands.RangeResult) else result.previous
+    size = ITEM_BYTES * (1 + len(items))
+    return size if size > PIECE_BYTES else size + size_of(items)
 
-    Client keys have their own encoder.  To select the encoder, pass any item's name as ``name``.
-    """
-    return (ClientKeys if name[:1] == CLIENT else LongList)(items, to_kv)
+
+def size_of(items: Sequence[Record]) -> int:
+    return sum([len(item.name) + len(item.record) for item in items])
 
 
 def encode_found(engine: Engine, result: commands.RangeResult) -> bytes:
-    """Return the encoded RangeResponse for a read of a single non-system key."""
+    """Return the encoded RangeResponse for a read of a single key."""
     head = encoded_header(engine, result.revision)
-    return head + encode_key(b"\x12", result.items[0]) + b"\x20\x01" if result.items else head
+    if not result.items:
+        return head
+    return head + m.RangeResponse(kvs=(to_kv(result.items[0]),), count=1).SerializeToString()
 
 
 def check_size(result: commands.RangeResult, query: commands.Range) -> None:
@@ -347,59 +364,56 @@ def check_size(result: commands.RangeResult, query: commands.Range) -> None:
         raise EtcdError(Code.RESOURCE_EXHAUSTED, why)
 
 
-def range_response(result: commands.RangeResult, header: m.ResponseHeader) -> m.RangeResponse:
-    return m.RangeResponse(header, _to_kvs(result.items), result.more, result.count)
+def range_response(result: commands.RangeResult, header: Fields) -> Message | LargeResponse:
+    return _response(m.RangeResponse, _range_fields(result, header), result)
 
 
-def _put_response(
-    result: commands.PutResult, request: m.PutRequest, header: m.ResponseHeader
-) -> m.PutResponse:
-    previous = result.previous if request.prev_kv else None
-    return m.PutResponse(header, None if previous is None else to_kv(previous))
+def _range_fields(result: commands.RangeResult, header: Fields) -> Fields:
+    kvs = map(to_kv, result.items)
+    return {"header": header, "kvs": kvs, "more": result.more, "count": result.count}
 
 
-def _delete_response(
-    result: commands.DeleteResult, request: m.DeleteRangeRequest, header: m.ResponseHeader
-) -> m.DeleteRangeResponse:
-    previous = _to_kvs(result.previous) if request.prev_kv else ()
-    return m.DeleteRangeResponse(header, len(result.previous), previous)
+def _put_fields(result: commands.PutResult, request: m.PutRequest, header: Fields) -> Fields:
+    if result.previous is not None and request.prev_kv:
+        return {"header": header, "prev_kv": to_kv(result.previous)}
+    return {"header": header}
 
 
-put = SingleCommand(to_put, _put_response)
-delete_range = SingleCommand(_to_delete, _delete_response)
+def _delete_fields(
+    result: commands.DeleteResult, request: m.DeleteRangeRequest, header: Fields
+) -> Fields:
+    previous = map(to_kv, result.previous if request.prev_kv else ())
+    return {"header": header, "deleted": len(result.previous), "prev_kvs": previous}
 
 
-def _txn_response(
-    result: commands.TxnResult, request: m.TxnRequest, header: m.ResponseHeader, revision: int = 0
-) -> m.TxnResponse:
-    """Convert a transaction's result to its response.
+put = SingleCommand(to_put, m.PutResponse, _put_fields)
+delete_range = SingleCommand(_to_delete, m.DeleteRangeResponse, _delete_fields)
+
+
+def _txn_fields(
+    result: commands.TxnResult, request: m.TxnRequest, header: Fields, revision: int = 0
+) -> Fields:
+    """Convert a transaction's result to its response's fields.
 
     ``revision`` only matters for a nested transaction.  It is the revision that the outer
     transaction had reached when the nested one began.
     """
     ops = request.success if result.succeeded else request.failure
     # Within a transaction, the first write and all later operations report the new revision.
-    revisions = accumulate((each.revision for each in result.results), max, initial=revision)
-    parts = LongList(
-        list(zip(result.results, ops, revisions, strict=False)), lambda each: _op_response(*each)
-    )
-    responses: Any = parts if len(ops) > SHORT_LIST else tuple(parts)
-    return m.TxnResponse(header, result.succeeded, responses)
+    revisions = accumulate([each.revision for each in result.results], max, initial=revision)
+    responses = map(_op_fields, result.results, ops, revisions, strict=False)
+    return {"header": header, "succeeded": result.succeeded, "responses": responses}
 
 
-def _op_response(result: OpResult, request: m.RequestOp, revision: int) -> m.ResponseOp:
+def _op_fields(result: OpResult, request: m.RequestOp, revision: int) -> Fields:
     # As in etcd, an operation's header contains only the revision, and a nested transaction's
     # header is empty.
-    header = m.ResponseHeader(revision=max(revision, result.revision))
+    header = {"revision": max(revision, result.revision)}
     if isinstance(result, commands.PutResult):
-        assert request.request_put is not None
-        return m.ResponseOp(response_put=_put_response(result, request.request_put, header))
+        return {"response_put": _put_fields(result, request.request_put, header)}
     if isinstance(result, commands.DeleteResult):
         delete = request.request_delete_range
-        assert delete is not None
-        return m.ResponseOp(response_delete_range=_delete_response(result, delete, header))
+        return {"response_delete_range": _delete_fields(result, delete, header)}
     if isinstance(result, commands.RangeResult):
-        return m.ResponseOp(response_range=range_response(result, header))
-    assert request.request_txn is not None
-    nested = _txn_response(result, request.request_txn, m.ResponseHeader(), revision)
-    return m.ResponseOp(response_txn=nested)
+        return {"response_range": _range_fields(result, header)}
+    return {"response_txn": _txn_fields(result, request.request_txn, {}, revision)}

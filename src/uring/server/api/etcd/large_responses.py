@@ -6,23 +6,17 @@ takes as long as serving a thousand small requests.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from typing import Any, TypeAlias
 
-import msgspec
-from attrs import define, field
+from attrs import define, field, frozen
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import (
-    Field,
-    LongList,
-    Message,
-    encode_number,
-    fields_of,
-)
-from uring.server.api.etcd.key_encoding import ClientKeys
+from uring.core.etcd_protocol.encoding import Fields, to_json, to_json_items, varint
+from uring.utils.batching import batched_by_size
 
 PIECE_BYTES = 128 << 10
 """The approximate size of each piece of an encoded response.  It matches the amount that Twisted
@@ -33,33 +27,30 @@ TURN_BYTES = 1 << 20
 ms to encode.  That delays another client's write by about 15 ms, because a write needs three
 reactor iterations."""
 
-_WITH_LISTS = (m.RangeResponse, m.DeleteRangeResponse, m.TxnResponse, m.ResponseOp)
-_Steps: TypeAlias = Generator[int]
-"""An encoder in the form of a generator, which yields the size of each part that it writes."""
+_WITH_LISTS = frozenset(("responses", "response_range", "response_delete_range", "response_txn"))
+"""The fields whose messages can contain long lists themselves."""
+_LENGTH_DELIMITED = 2
+"""The wire type of a nested message."""
+_Steps: TypeAlias = Generator[tuple[int, int]]
+"""An encoder in the form of a generator, which yields how many items and bytes it has written."""
 
 
-def is_large(message: object) -> bool:
-    """Return whether a response contains a potentially long list."""
-    if isinstance(message, m.TxnResponse):
-        return isinstance(message.responses, LongList) or any(map(is_large, message.responses))
-    if isinstance(message, m.ResponseOp):
-        return is_large(
-            message.response_range or message.response_delete_range or message.response_txn
-        )
-    if isinstance(message, m.DeleteRangeResponse):
-        return isinstance(message.prev_kvs, LongList)
-    if isinstance(message, m.LeaseLeasesResponse):
-        return isinstance(message.leases, LongList)
-    return isinstance(message, m.RangeResponse) and isinstance(message.kvs, LongList)
+@frozen
+class LargeResponse:
+    """A response that is not yet a message.  Its lists are iterators, which are used up once."""
+
+    shape: type[Message]
+    fields: Fields
 
 
-async def encode_in_pieces(message: Message, clock: IReactorTime, as_json: bool) -> list[bytes]:
-    """Encode ``message`` as protobuf or JSON, yielding to the reactor periodically."""
+async def encode_in_pieces(large: LargeResponse, clock: IReactorTime, as_json: bool) -> list[bytes]:
+    """Encode a response as protobuf or JSON, yielding to the reactor periodically."""
     output = _Output()
     parts = 0
     size = 0
-    for added in (_write_json if as_json else _write_protobuf)(message, output):
-        parts += 1
+    write = _write_json if as_json else _write_protobuf
+    for items, added in write(large.shape, large.fields, output):
+        parts += items
         size += added
         if parts >= TURN_PARTS or size >= TURN_BYTES:
             parts = 0
@@ -97,45 +88,59 @@ class _Output:
         return self._pieces
 
 
-def _values(message: Message) -> Iterator[tuple[int, Field, Any]]:
-    """Yield (tag, field, value) for each field whose value isn't the default."""
-    for tag, each in fields_of(type(message)).items():
-        value = getattr(message, each.name)
-        if value != each.default:
-            yield tag, each, value
+def _batches(items: Iterable[Fields]) -> Iterator[list[Fields]]:
+    return batched_by_size(
+        items, lambda it: len(it.get("key", "")) + len(it.get("value", "")), PIECE_BYTES, TURN_PARTS
+    )
 
 
-def _write_protobuf(message: Message, output: _Output) -> _Steps:
-    for tag, each, value in _values(message):
-        if isinstance(value, ClientKeys):
-            for data in value.encode(encode_number(b"", tag)):
-                output.write(data)
-                yield len(data)
-            continue
-        for item in value if each.is_repeated else (value,):
-            if isinstance(item, _WITH_LISTS) and is_large(item):
+def _write_protobuf(shape: type[Message], fields: Fields, output: _Output) -> _Steps:
+    """Write a series of partial messages.  A decoder merges them, and concatenates their lists."""
+    for name, value in fields.items():
+        about: Any = shape.DESCRIPTOR.fields_by_name[name]
+        if name in _WITH_LISTS:
+            for item in value if about.is_repeated else (value,):
                 inner = _Output()
-                yield from _write_protobuf(item, inner)
-                output.write(encode_number(encode_number(b"", tag), inner.size))
+                yield from _write_protobuf(GetMessageClass(about.message_type), item, inner)
+                output.write(varint(about.number << 3 | _LENGTH_DELIMITED) + varint(inner.size))
                 output.extend(inner)
-            else:
-                output.write(data := each.encode(item))
-                yield len(data)
+        else:
+            for part in _batches(value) if about.is_repeated else (value,):
+                output.write(data := shape(**{name: part}).SerializeToString())
+                yield len(part) if about.is_repeated else 1, len(data)
 
 
-def _write_json(message: Message, output: _Output) -> _Steps:
+def _write_json(shape: type[Message], fields: Fields, output: _Output) -> _Steps:
     output.write(b"{")
-    for place, (_, each, value) in enumerate(_values(message)):
-        output.write(
-            b'%b"%b":%b' % (b"," * bool(place), each.name.encode(), b"[" * each.is_repeated)
-        )
-        for number, item in enumerate(value if each.is_repeated else (value,)):
-            if number:
-                output.write(b",")
-            if isinstance(item, _WITH_LISTS) and is_large(item):
-                yield from _write_json(item, output)
-            else:
-                output.write(data := msgspec.json.encode(each.kind.to_json(item)))
-                yield len(data)
-        output.write(b"]" * each.is_repeated)
+    comma = b""
+    for name, value in fields.items():
+        about: Any = shape.DESCRIPTOR.fields_by_name[name]
+        if about.is_repeated or name in _WITH_LISTS:
+            start = output.size
+            yield from _write_json_field(shape, about, value, comma, output)
+            comma = b"," if output.size > start else comma
+        elif data := to_json(shape(**{name: value}))[1:-1]:
+            output.write(comma + data)
+            comma = b","
+            yield 1, len(data)
     output.write(b"}")
+
+
+def _write_json_field(
+    shape: type[Message], about: Any, value: Any, comma: bytes, output: _Output
+) -> _Steps:
+    """Write a field that can be large, unless it is an empty list."""
+    before = b'%b"%b":%b' % (comma, about.name.encode(), b"[" * about.is_repeated)
+    is_nested = about.name in _WITH_LISTS
+    items = value if about.is_repeated else (value,)
+    parts: Iterable[Any] = items if is_nested else _batches(items)
+    for part in parts:
+        output.write(before)
+        before = b","
+        if is_nested:
+            yield from _write_json(GetMessageClass(about.message_type), part, output)
+        else:
+            output.write(data := to_json_items(shape(**{about.name: part})))
+            yield len(part), len(data)
+    if about.is_repeated and before == b",":
+        output.write(b"]")

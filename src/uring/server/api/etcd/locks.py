@@ -131,17 +131,17 @@ async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> m.L
     """
     if not lease:
         (granted,) = await until_served(engine, partial(write, engine, Grant(TTL_MS)))
-        lease = granted.id
+        lease = m.signed(granted.id)
     folder, _ = bounds(name + b"/", b"")
     key = etcd_lock_key(folder[:-1], lease)
-    turn = Turn(engine, to_put(m.PutRequest(key[1:], value, lease)))
+    turn = Turn(engine, to_put(m.PutRequest(key=key[1:], value=value, lease=lease)))
     try:
         await turn.enter()
         created = await until_served(engine, partial(_until_oldest, engine, folder, key))
     except Exception:
         Deferred.fromCoroutine(turn.withdraw())
         raise
-    return m.LeaderKey(name, key[1:], created, lease)
+    return m.LeaderKey(name=name, key=key[1:], rev=created, lease=lease)
 
 
 async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
@@ -176,12 +176,12 @@ async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
 
 async def lock(engine: Engine, request: m.LockRequest) -> m.LockResponse:
     mine = await _acquire(engine, request.name, request.lease, b"")
-    return m.LockResponse(header(engine), mine.key)
+    return m.LockResponse(header=header(engine), key=mine.key)
 
 
 async def unlock(engine: Engine, request: m.UnlockRequest) -> m.Response:
     (deleted,) = await change(engine, DeleteRange(*bounds(request.key, b"")))
-    return m.Response(header(engine, deleted.revision))
+    return m.Response(header=header(engine, deleted.revision))
 
 
 # -- elections -------------------------------------------------------------------------------------
@@ -189,32 +189,32 @@ async def unlock(engine: Engine, request: m.UnlockRequest) -> m.Response:
 
 async def campaign(engine: Engine, request: m.CampaignRequest) -> m.CampaignResponse:
     mine = await _acquire(engine, request.name, request.lease, request.value)
-    return m.CampaignResponse(header(engine), mine)
+    return m.CampaignResponse(header=header(engine), leader=mine)
 
 
 async def proclaim(engine: Engine, request: m.ProclaimRequest) -> m.Response:
     """Update the leader's value."""
-    leader = request.leader or m.LeaderKey()
-    put = to_put(m.PutRequest(leader.key, request.value, leader.lease))
+    leader = request.leader
+    put = to_put(m.PutRequest(key=leader.key, value=request.value, lease=leader.lease))
     (result,) = await change(engine, Txn((Compare(put.key, "create", "=", leader.rev),), (put,)))
     if not result.succeeded:
         raise errors.NOT_LEADER
-    return m.Response(header(engine, result.revision))
+    return m.Response(header=header(engine, result.revision))
 
 
 async def resign(engine: Engine, request: m.ResignRequest) -> m.Response:
-    leader = request.leader or m.LeaderKey()
+    leader = request.leader
     key, _ = bounds(leader.key, b"")
     resigning = Txn((Compare(key, "create", "=", leader.rev),), (DeleteRange(key),))
     (result,) = await change(engine, resigning)
-    return m.Response(header(engine, result.revision))
+    return m.Response(header=header(engine, result.revision))
 
 
 async def leader(engine: Engine, request: m.LeaderRequest) -> m.LeaderResponse:
     found, _ = await _find_leader(engine, request.name)
     if found is None:
         raise errors.NO_ELECTED_LEADER
-    return m.LeaderResponse(header(engine), to_kv(found))
+    return m.LeaderResponse(header=header(engine), kv=to_kv(found))
 
 
 async def _find_leader(engine: Engine, name: bytes) -> tuple[KeyValue | None, int]:
@@ -261,7 +261,9 @@ class LeaderStream:
         found, revision = await _find_leader(self.engine, name)
         if found is not None and found != self._last:
             self._last = found
-            self.stream.send(m.LeaderResponse(header(self.engine, revision), to_kv(found)))
+            self.stream.send(
+                m.LeaderResponse(header=header(self.engine, revision), kv=to_kv(found))
+            )
         folder, _ = bounds(name + b"/", b"")
         await NextChange.wait(self.engine, folder, revision)
 

@@ -6,18 +6,19 @@ from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias
 
 from attrs import frozen
+from google.protobuf.message import Message
 
 from uring.core.engine.interface import Engine
 from uring.core.etcd_protocol import messages as m
-from uring.core.etcd_protocol.encoding import Message
 from uring.core.etcd_protocol.messages import Code
 from uring.server.api.etcd import auth, cluster, health, kv, lease, locks, maintenance, ranges
 from uring.server.api.etcd.errors import EtcdError
+from uring.server.api.etcd.large_responses import LargeResponse
 from uring.server.api.etcd.maintenance import SnapshotStream
 from uring.server.api.etcd.streams import Receiver, Stream
 from uring.server.api.etcd.watch import WatchStream
 
-Call: TypeAlias = Callable[[Engine, Any], Awaitable[Message | ranges.LargeRange]]
+Call: TypeAlias = Callable[[Engine, Any], Awaitable[Message | LargeResponse | ranges.LargeRange]]
 
 
 @frozen

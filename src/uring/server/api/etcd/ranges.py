@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from contextlib import AsyncExitStack
-from typing import Any
 
 from attrs import define
+from google.protobuf.message import Message
 from msgspec.structs import replace
 from twisted.internet.defer import CancelledError
 
@@ -24,7 +24,8 @@ from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.records import SYSTEM
 from uring.errors import Compacted
 from uring.server.api.etcd.errors import EtcdError
-from uring.server.api.etcd.kv import check_size, range_response, to_kvs, to_range
+from uring.server.api.etcd.kv import check_size, range_response, size_of, to_kv, to_range
+from uring.server.api.etcd.large_responses import LargeResponse
 from uring.server.api.etcd.response_header import header
 
 SMALL_BYTES = 1 << 20
@@ -40,7 +41,7 @@ specific revision is never retried."""
 _LOCK = "the large ranges of etcd's clients"
 
 
-async def read_range(engine: Engine, request: RangeRequest) -> RangeResponse | LargeRange:
+async def read_range(engine: Engine, request: RangeRequest) -> Message | LargeResponse | LargeRange:
     query = to_range(request)
     if query.key[:1] == SYSTEM:
         engine.require(ADMIN)
@@ -67,7 +68,7 @@ class LargeRange:
     """The range's first page, if it has been read.  A caller can set this to None to free memory
     while it waits to send the range.  :meth:`read` then reads the first page again."""
 
-    async def read(self, is_wanted: Callable[[], bool]) -> RangeResponse:
+    async def read(self, is_wanted: Callable[[], bool]) -> LargeResponse:
         """Read all pages and return the response.
 
         Raises CancelledError if ``is_wanted`` returns False, EtcdError if the range is too large
@@ -80,7 +81,7 @@ class LargeRange:
                 continue
         return await self._read_pages(is_wanted)
 
-    async def _read_pages(self, is_wanted: Callable[[], bool]) -> RangeResponse:
+    async def _read_pages(self, is_wanted: Callable[[], bool]) -> LargeResponse:
         query = self.query
         page = self.first
         self.first = None
@@ -88,7 +89,7 @@ class LargeRange:
         revision = query.revision or page.revision
         count = page.count
         items = deque(page.items)
-        size = _size_of(page)
+        size = size_of(page.items)
         async with AsyncExitStack() as stack:
             has_lock = False
             while page.more and len(items) != query.limit:
@@ -110,19 +111,18 @@ class LargeRange:
                 )
                 page = await self._read_page(following, is_wanted)
                 items += page.items
-                size += _size_of(page)
-        head = header(self.engine, None if query.revision else revision)
-        # Use a generator, so that each key is freed as soon as it has been encoded.
-        taken: Any = (items.popleft() for _ in range(len(items)))
-        kvs = to_kvs(taken, items[0].name) if items else ()
-        return RangeResponse(head, kvs, page.more, count if query.limit else len(items))
+                size += size_of(page.items)
+        fields = {
+            "header": header(self.engine, None if query.revision else revision),
+            # Use a generator, so that each key is freed as soon as it has been encoded.
+            "kvs": (to_kv(items.popleft()) for _ in range(len(items))),
+            "more": page.more,
+            "count": count if query.limit else len(items),
+        }
+        return LargeResponse(RangeResponse, fields)
 
     async def _read_page(self, query: Range, is_wanted: Callable[[], bool]) -> RangeResult:
         if not is_wanted():
             raise CancelledError
         page: RangeResult = (await read(self.engine, query, stale=self.is_stale))[0]
         return page
-
-
-def _size_of(page: RangeResult) -> int:
-    return sum([len(item.name) + len(item.record) for item in page.items])

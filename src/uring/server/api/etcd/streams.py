@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-from uring.core.etcd_protocol.encoding import Message
+from google.protobuf.message import Message
+
 from uring.server.api.etcd.errors import EtcdError
 
 LOST_ELECTIONS = 3

@@ -44,11 +44,11 @@ class WatchStream:
     _ids: Iterator[int] = field(factory=count, init=False)
 
     def received(self, request: m.WatchRequest) -> None:
-        if request.create_request is not None:
+        if request.HasField("create_request"):
             reason = self._create(request.create_request)
             if reason:
                 self._send(NO_WATCH, created=True, canceled=True, cancel_reason=reason)
-        elif request.cancel_request is not None:
+        elif request.HasField("cancel_request"):
             watch_id = request.cancel_request.watch_id
             watcher = self.watchers.pop(watch_id, None)
             if watcher is not None:
@@ -75,9 +75,13 @@ class WatchStream:
             self._send(watch_id, created=True)
             self._send(watch_id, canceled=True, compact_revision=oldest)
             return ""
-        options = frozenset(request.filters), request.prev_kv, request.fragment
+        options = frozenset(map(m.Filter, request.filters)), request.prev_kv, request.fragment
         selection = Selection(name, end, *options, self.stream.is_json)
-        watcher = self.watchers[watch_id] = Watcher(self, request, watch_id, selection)
+        # A watcher does not keep its request, whose memory includes all fields that were ignored.
+        watcher = Watcher(
+            self, watch_id, selection, request.start_revision, request.progress_notify
+        )
+        self.watchers[watch_id] = watcher
         try:
             watcher.start()
         except Forbidden as error:
@@ -104,7 +108,7 @@ class WatchStream:
             self.stream.end(translate(error))
 
     def _send(self, watch_id: int, **fields: Any) -> None:
-        self.stream.send(m.WatchResponse(header(self.engine), watch_id, **fields))
+        self.stream.send(m.WatchResponse(header=header(self.engine), watch_id=watch_id, **fields))
 
     def resumed(self) -> None:
         for watcher in list(self.watchers.values()):
@@ -121,9 +125,10 @@ class Watcher(Sink):
     """Sends the events of one watch."""
 
     owner: WatchStream
-    request: m.WatchCreateRequest
     id: int
     selection: Selection
+    start_revision: int
+    wants_progress: bool
     next: int = field(init=False)
     """The revision to start or resume the watch from.  Earlier events have either been sent already
     or precede the start revision that the client asked for."""
@@ -135,7 +140,7 @@ class Watcher(Sink):
     """The events encoded so far for a revision that arrives in several parts, or else None."""
 
     def __attrs_post_init__(self) -> None:
-        self.next = self.request.start_revision
+        self.next = self.start_revision
         self._encoded_id = encode_id(self.id, self.selection.is_json)
 
     def start(self) -> None:
@@ -148,7 +153,7 @@ class Watcher(Sink):
             # The engine can't start a watch at a future revision.  In that case, watch from the
             # current revision and let on_events() skip the early events.
             start=self.next if 0 < self.next <= engine.position().revision else None,
-            progress=self.owner.stream.progress_seconds if self.request.progress_notify else 0.0,
+            progress=self.owner.stream.progress_seconds if self.wants_progress else 0.0,
             accepts_parts=True,
         )
         try:
@@ -176,7 +181,7 @@ class Watcher(Sink):
         resumes from the last revision it was sent, so it would otherwise resume too early.
         """
         is_live = self.subscription is not None and self.subscription.missing is None
-        return is_live and self.request.start_revision <= self.owner.engine.position().revision
+        return is_live and self.start_revision <= self.owner.engine.position().revision
 
     def resume(self) -> None:
         if self.subscription is not None:
@@ -191,7 +196,9 @@ class Watcher(Sink):
         return self.owner.stream.full
 
     def _send(self, revision: int | None, **fields: Any) -> None:
-        response = m.WatchResponse(header(self.owner.engine, revision), self.id, **fields)
+        response = m.WatchResponse(
+            header=header(self.owner.engine, revision), watch_id=self.id, **fields
+        )
         self.owner.stream.send(response)
 
     def subscribed(self, revision: int) -> None:

@@ -8,17 +8,17 @@ from operator import attrgetter
 from typing import NamedTuple, TypeAlias
 
 from uring.core.engine.interface import Engine
-from uring.core.etcd_protocol.encoding import encode, to_json
-from uring.core.etcd_protocol.messages import Event, KeyValue, Response, WatchResponse
+from uring.core.etcd_protocol.encoding import Fields, to_json, to_json_items
+from uring.core.etcd_protocol.messages import EventType, Filter, Response, WatchResponse
 from uring.core.keyspace.changes import Change
 from uring.core.watch import Notification
-from uring.server.api.etcd.key_encoding import encode_key, varint
 from uring.server.api.etcd.kv import to_kv
 from uring.server.api.etcd.response_header import header
 
 RESPONSE_BYTES = 1 << 20
 """The maximum size of a response that combines several transactions' events.  It is kept well below
 4 MiB, because many clients reject larger messages."""
+_FRAGMENT = WatchResponse(fragment=True).SerializeToString()
 
 Responses: TypeAlias = Sequence[tuple[bytes, bytes]]
 """Encoded responses, each split into the bytes before and after the watch ID.  Watches can share
@@ -34,7 +34,7 @@ class Selection(NamedTuple):
     name: bytes
     end: bytes
     """The exclusive end of the key range, or empty when watching a single key."""
-    filters: frozenset[str]
+    filters: frozenset[Filter]
     with_previous: bool
     may_split: bool
     is_json: bool
@@ -42,13 +42,13 @@ class Selection(NamedTuple):
     def includes(self, change: Change) -> bool:
         if not (self.name <= change.name < self.end if self.end else change.name == self.name):
             return False
-        return ("NOPUT" if change.new else "NODELETE") not in self.filters
+        return (Filter.NOPUT if change.new else Filter.NODELETE) not in self.filters
 
 
 def encode_id(watch_id: int, is_json: bool) -> bytes:
     if is_json:
         return b',"watch_id":"%d"' % watch_id if watch_id else b""
-    return encode(WatchResponse(watch_id=watch_id))
+    return WatchResponse(watch_id=watch_id).SerializeToString()
 
 
 def encode_responses(
@@ -101,36 +101,23 @@ def _envelope(
 
     For a result ``(a, b, c)``, the response is ``a + watch_id + b + events + c``.
     """
-    head = Response(header(engine, revision))
+    head = Response(header=header(engine, revision))
     if selection.is_json:
         return to_json(head)[:-1], b',"fragment":true' * is_fragment + b',"events":[', b"]}"
-    return encode(head), b"\x38\x01" * is_fragment, b""
+    return head.SerializeToString(), _FRAGMENT * is_fragment, b""
 
 
 def _encode_events(selection: Selection, changes: Sequence[Change]) -> bytes:
-    if selection.is_json:
-        return b",".join([to_json(_event(each, selection.with_previous)) for each in changes])
-    return b"".join([_encode_event(each, selection.with_previous) for each in changes])
+    response = WatchResponse(events=[_event(each, selection.with_previous) for each in changes])
+    return to_json_items(response) if selection.is_json else response.SerializeToString()
 
 
-def _event(change: Change, with_previous: bool) -> Event:
+def _event(change: Change, with_previous: bool) -> Fields:
     previous = to_kv(change.previous) if with_previous and change.previous else None
-    if change.kv is None:
-        return Event("DELETE", _deleted(change), previous)
-    return Event("PUT", to_kv(change.kv), previous)
-
-
-def _deleted(change: Change) -> KeyValue:
-    return KeyValue(change.name[1:], mod_revision=change.revision)
-
-
-def _encode_event(change: Change, with_previous: bool) -> bytes:
-    """A faster equivalent of ``encode(WatchResponse(events=(_event(...),)))``."""
-    item = change.kv
-    previous = change.previous if with_previous else None
-    new = encode(Event("DELETE", _deleted(change))) if item is None else encode_key(b"\x12", item)
-    old = b"" if previous is None else encode_key(b"\x1a", previous)
-    return b"".join((b"\x5a", varint(len(new) + len(old)), new, old))
+    if (item := change.kv) is None:
+        deleted = {"key": change.name[1:], "mod_revision": change.revision}
+        return {"type": EventType.DELETE, "kv": deleted, "prev_kv": previous}
+    return {"kv": to_kv(item), "prev_kv": previous}
 
 
 def _parts(changes: Sequence[Change], may_split: bool) -> Iterator[list[Change]]:
