@@ -8,6 +8,7 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
+from twisted.web.http_headers import Headers
 
 from tests.selection import slow
 from tests.support.http import SiteTestCase, complete, parse
@@ -18,20 +19,49 @@ from uring.core.keyspace.records import CLIENT
 from uring.errors import Unavailable
 from uring.server.api.http import connection
 from uring.server.api.http.connection import ABORT_SECONDS, EAGER_BYTES
-from uring.server.api.http.fast_parser import PlainParser, PlainRequest
+from uring.server.api.http.fast_parser import (
+    CHECKED_HEADERS,
+    SLOW_HEADERS,
+    PlainParser,
+    PlainRequest,
+)
 from uring.server.api.http.request import UringRequest
 from uring.server.api.site import SWEEP_SECONDS
 
 GET = b"GET /kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n"
 BODY = b'{"value":"v"}'
 POST = b"POST /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 13\r\n\r\n" + BODY
+SLOW = {"Content_Encoding": "identity"}
+"""A header that changes nothing but the way of a request."""
+USUAL = {
+    "nginx": b"X-Real-IP: 192.0.2.9\nX-Forwarded-For: 192.0.2.9\nX-Forwarded-Proto: https",
+    "HAProxy": b"x-forwarded-for: 192.0.2.8\nx-forwarded-for: 192.0.2.9\nforwarded: for=192.0.2.9",
+    "Envoy": b"x-request-id: 0f1e\nx-envoy-expected-rq-timeout-ms: 15000\nx-envoy-internal: true",
+    "Traefik": b"X-Forwarded-Host: a\nX-Forwarded-Port: 443\nX-Forwarded-Server: b\nTe: trailers",
+    "load balancers": b"X-Amzn-Trace-Id: Root=1-2\nX-Cloud-Trace-Context: 1/2;o=1\nVia: 1.1 google",
+    "tracers": b"traceparent: 00-1-2-01\ntracestate:\nb3: 1-2\nsentry-trace: 1-2\nbaggage: a=b,c=d",
+    "browsers": b"Origin: https://localhost\nSec-Fetch-Site: same-origin\nSec-Fetch-Mode: cors\n"
+    b'sec-ch-ua: "Chromium";v="140"\nCookie: a=b; c\nReferer: https://localhost/\nPriority: u=1, i',
+}
+ODD = (
+    *(b"Origin:" + it for it in (b"", b"null", b"http://localhost\t", b"HTTP://LOCALHOST")),
+    *(b"Sec-Fetch-Site:" + it for it in (b"", b" none ", b"None", b"cross-site")),
+    *(b"Connection:" + it for it in (b"", b"Keep-Alive ", b"close")),
+    *(b"X:" + it for it in (b"", b"\t", b"\xff", b"\x85", b"\xc3\x85", b"\x7f", b"a\x0b", b"\0")),
+    *(it + b": 1" for it in (b"Host", b"Content-Length", b"Uring-Cluster", b"If-Match", b"X Y")),
+    b"Content-Type: multipart/form-data",
+    b"Cookie: =;;",
+    b"Range: bytes=5-",
+)
 
 
 class Parser:
     """A parser of a node that goes by two names."""
 
     def __init__(self) -> None:
-        self._parser = PlainParser(uri_bytes=100, body_bytes=1000)
+        self._parser = PlainParser(
+            uri_bytes=100, body_bytes=1000, allowed_origins=frozenset({"http://me:1"})
+        )
 
     def parse(self, data: bytes, start: int) -> PlainRequest | None:
         return self._parser.parse(data, start, lambda host: host in ("localhost", "me:1"))
@@ -42,11 +72,17 @@ class ParserTests(SynchronousTestCase):
 
     def test_plain(self) -> None:
         """Whole requests are taken apart, also in the middle of what came."""
-        for line in (b"GET /kv/a%2fb?consistency=stale", b"DELETE /data/k", b"POST /kv/k/cas"):
+        for line in (
+            b"GET /kv/a%2fb?consistency=stale",
+            b"DELETE /data/k",
+            b"PUT /kv/k",
+            b"POST /kv/k/cas",
+        ):
             for fields in (
                 b"Host: localhost",
                 b"hOST:me:1\r\nUser-Agent: curl/8 (x; y)\r\naccept: */*\r\nConnection: Keep-Alive",
                 b"Content-Type: text/plain\r\nHost:   localhost\r\nAccept-Encoding: gzip",
+                b"Host: localhost \r\nAccept:\r\nAccept: a\tb\r\nCF-IPCity: Z\xc3\xbcrich",
             ):
                 data = b"before" + line + b" HTTP/1.1\r\n" + fields + b"\r\n\r\nafter"
                 found = Parser().parse(data, 6)
@@ -64,6 +100,18 @@ class ParserTests(SynchronousTestCase):
         self.assertIsNone(requests.parse(POST.replace(b"localhost", b"elsewhere"), 0))
         self.assertIsNone(requests.parse(b"GET /kv/k HTTP/1.1\r\n\r\n", 0))
 
+    def test_a_change_of_a_relevant_header_is_noticed_among_irrelevant_ones(self) -> None:
+        requests = Parser()
+        for number, (token, is_forwarded) in enumerate(itertools.product(b"aab", (0, 1, 1, 0))):
+            more = b"X-Request-Id: %d\r\nAuthorization: %c\r\n" % (number, token)
+            data = GET[:-2] + more + b"Forwarded: a\r\n" * is_forwarded + b"\r\n"
+            found = requests.parse(data, 0)
+            assert found is not None
+            self.assertEqual(
+                (found.headers.authorization, found.headers.has(b"forwarded"), found.end),
+                (b"%c" % token, is_forwarded, len(data)),
+            )
+
     def test_a_body_that_is_not_all_there(self) -> None:
         """The end of a request is known once its headers are there."""
         found = Parser().parse(POST[:-5], 0)
@@ -76,7 +124,6 @@ class ParserTests(SynchronousTestCase):
             b"",
             GET[:-2],
             b"\r\n" + GET,
-            b"PUT" + GET[3:],
             b"HEAD" + GET[3:],
             b"get" + GET[3:],
             GET.replace(b" /kv", b"  /kv"),
@@ -90,7 +137,7 @@ class ParserTests(SynchronousTestCase):
             GET.replace(b"\r\n", b"\n"),
             GET.replace(b"localhost", b"evil.example"),
             GET.replace(b"localhost", b""),
-            GET.replace(b"localhost", b"localhost "),
+            GET.replace(b"localhost", b"me:1\r\nOrigin: http://me:1"),
             GET.replace(b"localhost", b"localhost\r\n folded"),
             GET.replace(b"localhost", b"localhost\x00"),
             GET.replace(b"localhost", b"localhost\r\nHost: localhost"),
@@ -100,8 +147,16 @@ class ParserTests(SynchronousTestCase):
             *(
                 GET.replace(b"\r\n\r\n", b"\r\n" + field + b"\r\n\r\n")
                 for field in (
-                    b"Origin: http://localhost",
-                    b"Sec-Fetch-Site: none",
+                    b"Origin: http://localhost:1",
+                    b"Origin: http://evil.example\r\nOrigin: http://localhost",
+                    b"Sec-Fetch-Site: same-site",
+                    b"Sec-Fetch-Site: cross-site\r\nSec-Fetch-Site: none",
+                    b"Authorization:",
+                    b"Authorization: a\r\nauthorization: b",
+                    b"Content-Length: 0\r\nContent-Length: 0",
+                    b"Transfer-Encoding : chunked",
+                    b"Accept: a\nTransfer-Encoding: chunked",
+                    b"Accept: a\rTransfer-Encoding: chunked",
                     b"Upgrade: websocket",
                     b"Connection: close",
                     b"Connection: keep-alive, Upgrade",
@@ -114,9 +169,8 @@ class ParserTests(SynchronousTestCase):
                     b"Content-Length: " + b"1" * 5000,
                     b"Accept: a\x0bb",
                     b"Accept: a\x85b",
-                    b"Accept:",
-                    b"Accept: a\r\nAccept: b",
-                    b"X-Anything: a",
+                    b": no name",
+                    b"\r\n".join([b"a: b"] * 501),
                     b"no colon",
                     b"Accept: " + b"a" * 20_000 + b"\r\nUser-Agent: b",
                 )
@@ -145,14 +199,11 @@ class SameAnswerTests(SiteTestCase):
         """A header without a meaning changes the way of a request, and nothing of its answer."""
         taken_apart = self._count_requests()
         answers = []
-        for number, extra in enumerate(
-            ({}, {"X_Slow": "1"}, {"Origin": f"http://127.0.0.1:{self.number}"})
-        ):
+        for number, extra in enumerate(({}, SLOW)):
             self.engine.state = MemoryState()
             answers.append([await self._answer(*each, **extra) for each in self.CASES])
             self.assertEqual(taken_apart[0], number * len(self.CASES))
         self.assertEqual(answers[0], answers[1])
-        self.assertEqual(answers[0], answers[2])
 
     CASES: tuple[tuple[str, str, Any], ...] = (
         ("DELETE", "/kv/k", None),
@@ -177,7 +228,53 @@ class SameAnswerTests(SiteTestCase):
         ("POST", "/kv/c/cas", {"store": "a"}),
         ("DELETE", "/data/c", None),
         ("DELETE", "/kv/c", None),
+        ("PUT", "/kv/k", b"\xff"),
+        ("PUT", "/kv/k?lease=9", b""),
+        ("PUT", "/kv/k/cas", b""),
     )
+
+    async def test_requests_of_proxies_tracers_and_browsers_take_the_fast_path(self) -> None:
+        taken_apart = self._count_requests()
+        for name, fields in USUAL.items():
+            for method, code in ((b"PUT", 201), (b"GET", 200), (b"DELETE", 200)):
+                answer = await self._raw_answer(method, fields.splitlines())
+                self.assertEqual((answer[0], taken_apart[0]), (code, 0), (name, method))
+
+    async def test_no_header_gets_another_answer_on_the_fast_path(self) -> None:
+        for field in ODD:
+            answers = []
+            for extra in ([], [b"Content-Encoding: identity"]):
+                self.engine.state = MemoryState()
+                methods = (b"PUT", b"GET", b"DELETE")
+                answers.append([await self._raw_answer(it, [field, *extra]) for it in methods])
+            self.assertEqual(answers[0], answers[1], field)
+
+    async def test_the_fast_parser_knows_every_header_that_the_slow_path_reads(self) -> None:
+        """A header that gets a meaning later would otherwise be ignored in most requests."""
+        names: set[bytes] = set()
+
+        def noting(method: Any) -> Any:
+            def note(headers: Headers, name: Any, *more: Any) -> Any:
+                names.add((name if isinstance(name, bytes) else name.encode()).lower())
+                return method(headers, name, *more)
+
+            return note
+
+        for method in ("getRawHeaders", "hasHeader"):
+            self.patch(Headers, method, noting(getattr(Headers, method)))
+        for method in (b"PUT", b"POST", b"GET", b"DELETE"):
+            await self._raw_answer(method, [b"Content-Encoding: identity"])
+        # Twisted looks at these itself.  The other one matters only for OPTIONS.
+        unused = {b"content-type", b"cookie", b"access-control-request-method"}
+        self.assertLessEqual({b"host", b"if-match"}, names)
+        self.assertEqual(names - unused - SLOW_HEADERS - CHECKED_HEADERS, set())
+
+    async def _raw_answer(self, method: bytes, fields: list[bytes]) -> tuple[Any, ...]:
+        client = await self.connect()
+        head = [method + b" /kv/k HTTP/1.1", b"Host: localhost", b"Content-Length: 1", *fields]
+        client.write(b"\r\n".join(head) + b"\r\n\r\nv")
+        response = parse(await client.until(complete))
+        return response.code, response.headers | {"date": "today"}, response.body
 
     async def _answer(self, method: str, path: str, body: Any, **extra: str) -> tuple[Any, ...]:
         response = await self.request(method, path, body, **extra)
@@ -197,7 +294,7 @@ class SameAnswerTests(SiteTestCase):
     async def test_every_answer_is_counted_once(self) -> None:
         """The counts in /metrics do not depend on the parser of a request."""
         answers = self.engine.measures.answers
-        extras: tuple[dict[str, str], ...] = ({}, {"X_Slow": "1"}, {"Connection": "close"})
+        extras: tuple[dict[str, str], ...] = ({}, SLOW, {"Connection": "close"})
         for number, extra in enumerate(extras, 1):
             await self.request("GET", "/kv/k", **extra)
             await self.request("POST", "/kv/c", {"value": "v"}, **extra)
@@ -236,7 +333,7 @@ class ConversationTests(SiteTestCase):
         """Plain and other requests in one write are answered in order."""
         self.engine.holding = True
         client = await self.connect()
-        slow = GET.replace(b"\r\n\r\n", b"\r\nX-Slow: 1\r\n\r\n")
+        slow = GET.replace(b"\r\n\r\n", b"\r\nContent-Encoding: identity\r\n\r\n")
         version = slow.replace(b"/kv/k", b"/version")
         client.write(POST + version + GET + slow + POST + GET + version)
         while client.received.count(b"HTTP/1.1") != 7:
@@ -407,7 +504,7 @@ class TimeTests(SiteTestCase):
         self.engine.holding = True
         client, other = await self.connect(), await self.connect()
         client.write(GET)
-        other.write(GET.replace(b"\r\n\r\n", b"\r\nX-Slow: 1\r\n\r\n"))
+        other.write(GET.replace(b"\r\n\r\n", b"\r\nContent-Encoding: identity\r\n\r\n"))
         while len(self.engine.held) < 2:
             await self.alive()
         self.advance(self.limits.idle_seconds + ABORT_SECONDS + 1)

@@ -17,6 +17,7 @@ from uring.core.engine.requests import update
 from uring.core.etcd_protocol import messages as m
 from uring.errors import NoLeader, Unavailable
 from uring.server.api import protected_mode
+from uring.server.api.http.request import UringRequest
 from uring.server.api.protected_mode import ProtectedMode
 
 MODE = ProtectedMode(frozenset({"db1"}), "add a token first")
@@ -117,6 +118,18 @@ class RestTests(ProtectedTestCase):
         received = await client.until(lambda data: data.count(b"HTTP/1.1 ") == 4)
         codes = [part[:3] for part in received.split(b"HTTP/1.1 ")[1:]]
         self.assertEqual(codes, [b"404", b"401", b"404", b"401"])
+
+    async def test_a_proxy_cannot_write_on_the_fast_path_without_a_token(self):
+        before = self.contents()
+        for name in ("X-Forwarded-For", "x-forwarded-for", "FORWARDED"):
+            for value in ("192.0.2.9", ""):
+                response = await self.request("PUT", "/kv/a", b"1", **{name: value})
+                self.assertEqual(response.code, 401, (name, value))
+        self.assertEqual(self.contents(), before)
+        await self.protect()
+        self.patch(UringRequest, "process", lambda request: self.fail("not the fast path"))
+        response = await self.request("PUT", "/kv/a", b"1", **PROXIED, **self.bearer(ADMIN))
+        self.assertEqual(response.code, 201)
 
     async def test_a_node_that_may_have_missed_the_first_token_answers_503(self):
         self.come_from_another_machine()

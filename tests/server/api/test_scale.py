@@ -107,6 +107,6 @@ class GarbageTests(SiteTestCase):
 
     async def _some(self) -> None:
         await self.websocket()
-        for extra in ({}, {"X_Slow": "1"}, {"Connection": "close"}):
+        for extra in ({}, {"Content_Encoding": "identity"}, {"Connection": "close"}):
             response = await self.request("GET", "/kv/k", **extra)
             self.assertEqual(response.code, 404)

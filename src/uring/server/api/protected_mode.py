@@ -13,7 +13,7 @@ from uring.server.api.authentication import Authenticator, certificate_name
 from uring.server.api.http.request import host_name
 from uring.utils.inputs.addresses import canonical
 
-_PROXY_HEADERS = (b"forwarded", b"x-forwarded-for")
+PROXY_HEADERS = (b"forwarded", b"x-forwarded-for")
 
 
 @frozen
@@ -61,17 +61,15 @@ class ConnectionAuthenticators:
     _is_local: bool = field(default=False, init=False)
     """The result for ``_host``.  It takes system calls, and a client rarely changes its Host."""
 
-    def select(
-        self, host_header: bytes, has_header: Callable[[bytes], bool] | None = None
-    ) -> Authenticator:
-        """Omit ``has_header`` only if the request is known to have none of a proxy's headers."""
+    def select(self, host_header: bytes, has_header: Callable[[bytes], bool]) -> Authenticator:
+        """``has_header`` takes a name in lower case, and returns whether the request has it."""
         mode = self._all.mode
         if mode is None:
             return self._all.trusted
         if host_header != self._host:
             self._host = host_header
             self._is_local = mode.is_local(self._transport, host_header)
-        is_forwarded = has_header is not None and any(map(has_header, _PROXY_HEADERS))
+        is_forwarded = any(map(has_header, PROXY_HEADERS))
         if (self._is_local and not is_forwarded) or certificate_name(self._transport) is not None:
             return self._all.trusted
         return self._all.untrusted

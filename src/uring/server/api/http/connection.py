@@ -66,7 +66,7 @@ class UringChannel(TurnTaking, ExtensibleChannel):
         super().connectionMade()
         self.turns = self.site.turns
         limits = self.site.limits
-        self._parser = PlainParser(limits.uri_bytes, limits.body_bytes)
+        self._parser = PlainParser(limits.uri_bytes, limits.body_bytes, self.site.allowed_origins)
         self.authenticators = self.site.authenticators.for_connection(self.transport)
         self.idle_since = self.site.now
         self.site.channels.add(self)
@@ -148,8 +148,9 @@ class UringChannel(TurnTaking, ExtensibleChannel):
             request = self._parser.parse(data, position, self._is_ours)
             keys = None
             if request is not None:
-                authenticator = self.authenticators.select(request.host)
-                keys = authenticator.keys_of(request.authorization, self.transport)
+                headers = request.headers
+                authenticator = self.authenticators.select(headers.host, headers.has)
+                keys = authenticator.keys_of(headers.authorization, self.transport)
             if request is None or keys is None or not self.persistent:
                 self._serving = False
                 return data[position:]
