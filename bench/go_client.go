@@ -34,6 +34,7 @@ var (
 	revision    = flag.Int64("revision", 0, "where watches resume")
 	ttl         = flag.Int64("ttl", 10, "seconds of a lease")
 	duration    = flag.Duration("duration", 4*time.Second, "")
+	deadline    = flag.Duration("deadline", 5*time.Second, "of each measured call; 0 for none")
 	ctx         = context.Background()
 )
 
@@ -71,13 +72,25 @@ func inParallel(count int, work func(int)) {
 	group.Wait()
 }
 
+// withDeadline makes a call as programs do.  The time that is left goes into a header, which
+// therefore differs from call to call.
+func withDeadline(call func(context.Context, int), i int) {
+	if *deadline == 0 {
+		call(ctx, i)
+		return
+	}
+	limited, cancel := context.WithTimeout(ctx, *deadline)
+	defer cancel()
+	call(limited, i)
+}
+
 // repeat lets callers make calls for the duration.  Each call counts as `weight` requests.
-func repeat(count int, weight int, call func(int)) figures {
+func repeat(count int, weight int, call func(context.Context, int)) figures {
 	times := make([][]time.Duration, count)
 	end := time.Now().Add(*duration)
 	inParallel(count, func(i int) {
 		for began := time.Now(); began.Before(end); began = time.Now() {
-			call(i)
+			withDeadline(call, i)
 			times[i] = append(times[i], time.Since(began))
 		}
 	})
@@ -93,17 +106,28 @@ func repeat(count int, weight int, call func(int)) figures {
 
 func put() figures {
 	clients, value := connect(*connections), strings.Repeat("v", *size)
-	return repeat(*callers, 1, func(i int) {
+	return repeat(*callers, 1, func(ctx context.Context, i int) {
 		must(clients[i%len(clients)].Put(ctx, key(rand.Intn(*keys)), value))
 	})
 }
 
 func get() figures {
 	clients := connect(*connections)
-	return repeat(*callers, 1, func(i int) {
+	return repeat(*callers, 1, func(ctx context.Context, i int) {
 		if len(must(clients[i%len(clients)].Get(ctx, key(rand.Intn(*keys)))).Kvs) != 1 {
 			log.Fatal("a key is missing")
 		}
+	})
+}
+
+// txn updates a key as Kubernetes does: it compares the revision, and either puts or gets.
+func txn() figures {
+	clients, value := connect(*connections), strings.Repeat("v", *size)
+	return repeat(*callers, 1, func(ctx context.Context, i int) {
+		name := key(rand.Intn(*keys))
+		holds := clientv3.Compare(clientv3.ModRevision(name), ">", -1)
+		update := clients[i%len(clients)].Txn(ctx).If(holds).Then(clientv3.OpPut(name, value))
+		must(update.Else(clientv3.OpGet(name)).Commit())
 	})
 }
 
@@ -116,7 +140,7 @@ func watch() figures {
 		watchByWebSocket(&missing)
 	}
 	client, value := connect(1)[0], strings.Repeat("v", *size)
-	return repeat(1, *callers, func(int) {
+	return repeat(1, *callers, func(ctx context.Context, _ int) {
 		missing.Add(*callers)
 		must(client.Put(ctx, key(0), value))
 		missing.Wait()
@@ -267,8 +291,8 @@ func fleet() figures {
 func main() {
 	flag.Parse()
 	loads := map[string]func() figures{
-		"put": put, "get": get, "watch": watch, "fill": fill, "resume": resume, "pages": pages,
-		"fleet": fleet,
+		"put": put, "get": get, "txn": txn, "watch": watch, "fill": fill, "resume": resume,
+		"pages": pages, "fleet": fleet,
 	}
 	must(0, json.NewEncoder(os.Stdout).Encode(loads[flag.Arg(0)]()))
 }

@@ -89,6 +89,7 @@ GO_WORKLOADS: dict[str, Callable[[Cluster, Settings], Figures]] = {
     "go-put-1": partial(calls, load="put", callers=1, connections=1),
     "go-put-64": partial(calls, load="put"),
     "go-get-64": partial(calls, load="get"),
+    "go-txn-64": partial(calls, load="txn"),
     "go-watch-1000": watch,
     "go-websocket-watch-1000": partial(watch, by_websocket=True),
     "go-resume-400": resume,

@@ -62,6 +62,13 @@ class CallTests(EtcdTestCase):
             for other in ({"key": key, "limit": 1}, {"range_end": key}, {"key": b"\0" + key}):
                 self.assertEqual(grpc._plain_key(m.RangeRequest(**other).SerializeToString()), b"")
 
+    async def test_calls_with_a_deadline_take_the_fast_path(self) -> None:
+        client, deadline = await self.grpc(), {"grpc-timeout": "4999987u"}
+        self.patch(grpc, "respond", None)
+        await client.call("KV/Put", PUT, m.PutResponse, **deadline)
+        found = await client.call("KV/Range", m.RangeRequest(key=b"a"), m.RangeResponse, **deadline)
+        self.assertEqual(found.count, 1)
+
     async def test_errors(self) -> None:
         """Errors are in the trailers."""
         client = await self.grpc()

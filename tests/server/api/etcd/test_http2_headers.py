@@ -3,11 +3,25 @@
 from random import Random
 from unittest.mock import patch
 
-from hpack import Decoder, Encoder
+from hpack import Decoder, Encoder, HeaderTuple, HPACKError
+from hypothesis import example, given
+from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.core.etcd_protocol.http2_frames import Http2Error
-from uring.server.api.etcd.http2_headers import HeaderDecoder
+from uring.core.etcd_protocol.http2_frames import HEADER_BYTES_MAX, Http2Error
+from uring.server.api.etcd.http2_headers import FIRST_BLOCKS, HeaderDecoder
+
+FIELDS = (
+    b"\x80",
+    b"\xbd",
+    b"\xbe",
+    b"\xbf",
+    b"\xff\x00",
+    b"\x7e\x01x",
+    b"\x10\x01a\x01b",
+    b"\x04\x00",
+)
+"""References around the ends of the tables, and each kind of literal."""
 
 
 class HeaderDecoderTests(SynchronousTestCase):
@@ -26,6 +40,33 @@ class HeaderDecoderTests(SynchronousTestCase):
         HeaderDecoder().decode(block)
         with patch.object(Decoder, "decode", side_effect=AssertionError):
             self.assertEqual(HeaderDecoder().decode(block), {b":path": b"/first"})
+
+    def test_only_the_deadline_of_a_call_is_decoded_again(self):
+        """Each deadline enters the table, renumbers the other headers, and in time evicts them."""
+        encoder, decoder = Encoder(), HeaderDecoder()
+        usual = {b":method": b"POST", b":path": b"/get", b"te": b"trailers"}
+        calls = [usual | {b"grpc-timeout": b"%du" % each, b"token": b"t"} for each in range(200)]
+        blocks = [encoder.encode(each) for each in calls]
+        with patch("hpack.hpack.HeaderTuple", wraps=HeaderTuple) as decoded:
+            self.assertEqual([decoder.decode(each) for each in blocks], calls)
+        self.assertLess(decoded.call_count, 2 * len(calls))
+
+    @given(st.lists(st.binary(max_size=6) | st.sampled_from(FIELDS), max_size=8).map(b"".join))
+    @example(b"\xbe" * 40)  # too large
+    @example(b"\x82\x20")  # resizes the table too late
+    @example(b"\x20\xbe")  # refers to an entry that the resizing has evicted
+    def test_any_block_is_decoded_or_refused_as_by_the_library(self, block):
+        ours, theirs = HeaderDecoder(), Decoder(HEADER_BYTES_MAX)
+        for earlier in [b"\x82"] * FIRST_BLOCKS + [Encoder().encode({b"a": b"b" * 1000})]:
+            ours.decode(earlier)
+            theirs.decode(earlier)
+        for each in (block, b"\xbe"):
+            try:
+                expected = dict(theirs.decode(each, raw=True))
+            except HPACKError:
+                self.assertRaises(Http2Error, ours.decode, each)
+                break
+            self.assertEqual(ours.decode(each), expected)
 
     def test_a_damaged_block_raises_a_protocol_error(self):
         self.assertRaises(Http2Error, HeaderDecoder().decode, b"\xff")
