@@ -17,7 +17,7 @@ from tests.long.etcd_clients import RUNNING
 from tests.support.etcd import Server
 from tests.support.programs import find
 
-SUITES = {"PYTHON_ETCD3": "tests", "AETCD": "tests/end_to_end"}
+SUITES = {"PYTHON_ETCD3": "tests", "AETCD": "tests/integration"}
 _CONFTEST = """
 from hypothesis import settings
 
