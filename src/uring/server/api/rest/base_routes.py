@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from functools import cached_property, wraps
-from typing import Any, TypeVar
+from functools import cached_property, partial, wraps
+from typing import Any, NoReturn, TypeVar
 
 from attrs import define
 from msgspec.structs import replace
@@ -29,6 +29,20 @@ from uring.server.api.rest.parameters import ReadParameters, parse_query, refuse
 from uring.utils.inputs.repeated_names import require_unique_names
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+
+def _add_for_matching(add: Callable[[Any], None], rule: Any) -> None:
+    """Add a werkzeug rule without compiling its functions that build URLs.
+
+    No route builds a URL, and compiling them would take a tenth of a node's start.  If werkzeug
+    renames the private method, the start only becomes slower.
+    """
+    rule._compile_builder = lambda append_unknown: _no_urls
+    add(rule)
+
+
+def _no_urls(rule: Any, **values: Any) -> NoReturn:
+    raise NotImplementedError("a node's routes cannot build URLs")
 
 
 class RouteTable:
@@ -79,6 +93,8 @@ class RouteTable:
 
         app: Any = Klein()
         app.url_map.merge_slashes = False  # Keys may contain consecutive slashes.
+        app.url_map.redirect_defaults = False  # A redirect would need a URL.
+        app.url_map.add = partial(_add_for_matching, app.url_map.add)
         for path, options, handler in self._routes:
             app.route(path, **options)(handler)
         for kind, handler in self._error_handlers:
