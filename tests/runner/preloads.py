@@ -9,12 +9,13 @@ from contrib import SOURCE
 _NODE = (
     "twisted.application.twist._twist",
     "twisted.scripts.twistd",
+    "uring.server.api.etcd.server",
     "uring.server.plugin",
     "uring.server.process",
     "uring.testing.in_process",
 )
 _CLIENT = ("uring.client.*",)
-_COMMANDS = (*_CLIENT, "uring.cli.main", "uring.cli.commands.*")
+_COMMANDS = (*_CLIENT, "uring.cli.main", "uring.cli.commands.*", "uring.cli.doctor.*")
 _FRAMEWORKS = (
     *_CLIENT,
     "celery.app.base",
