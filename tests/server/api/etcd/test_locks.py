@@ -77,7 +77,9 @@ class LockTests(LockTestCase):
         for lease, call in zip(leases, calls, strict=True):
             self.settle()
             self.assertEqual(sum(each.called for each in calls), lease - 9)
-            self.result(locks.unlock(self.engine, m.UnlockRequest(self.successResultOf(call).key)))
+            self.result(
+                locks.unlock(self.engine, m.UnlockRequest(key=self.successResultOf(call).key))
+            )
         self.assertLess(sum(counts), 10 * len(leases))
 
     def test_any_older_key_under_the_name_holds_the_lock(self) -> None:
@@ -314,7 +316,7 @@ class ElectionTests(LockTestCase):
     def test_observers_read_nothing_when_the_queue_changes(self) -> None:
         streams = [FakeStream() for _ in range(3)]
         for stream in streams:
-            locks.LeaderStream(self.engine, stream).received(m.LeaderRequest(b"boss"))
+            locks.LeaderStream(self.engine, stream).received(m.LeaderRequest(name=b"boss"))
         self.settle()
         counts = self.count_keys_read()
         for command in (Put(b"kboss/7", b"a", 7), Put(b"kboss/8", b"b", 8), Revoke(7)):
@@ -327,11 +329,11 @@ class ElectionTests(LockTestCase):
     def test_a_new_observer_gets_no_earlier_leader_from_a_lagging_queue(self) -> None:
         first, second = FakeStream(), FakeStream()
         self.result(write(self.engine, Put(b"kboss/7", b"a", 7)))
-        locks.LeaderStream(self.engine, first).received(m.LeaderRequest(b"boss"))
+        locks.LeaderStream(self.engine, first).received(m.LeaderRequest(name=b"boss"))
         self.settle()
         self.patch(type(self.engine.hub), "publish", lambda hub, applied: None)
         self.result(write(self.engine, Put(b"kboss/7", b"b", 7)))
-        locks.LeaderStream(self.engine, second).received(m.LeaderRequest(b"boss"))
+        locks.LeaderStream(self.engine, second).received(m.LeaderRequest(name=b"boss"))
         self.assertEqual([each.kv.value for each in second.sent], [b"b"])
 
     def test_observe(self) -> None:
