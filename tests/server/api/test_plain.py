@@ -240,6 +240,10 @@ class SameAnswerTests(SiteTestCase):
                 answer = await self._raw_answer(method, fields.splitlines())
                 self.assertEqual((answer[0], taken_apart[0]), (code, 0), (name, method))
 
+    async def test_a_part_of_a_value_is_refused_instead_of_replacing_the_whole(self) -> None:
+        answer = await self._raw_answer(b"PUT", [b"Content-Range: bytes 5-5/6"])
+        self.assertEqual((answer[0], self.engine.applied), (400, 0))
+
     async def test_no_header_gets_another_answer_on_the_fast_path(self) -> None:
         for field in ODD:
             answers = []

@@ -97,6 +97,12 @@ class JsonTests(EtcdTestCase):
         flat.append(nested["responses"][0]["response_range"])
         self.assertEqual([each["header"]["revision"] for each in flat], ["1", "2", "2", "2"])
 
+    async def test_a_range_at_an_old_revision_reports_the_present_one_in_a_transaction(self):
+        await self.ask("kv/put", {"key": b64("a")})
+        read = {"request_range": {"key": b64("a"), "revision": 1}}
+        (response,) = (await self.ask("kv/txn", {"success": [read]}))["responses"]
+        self.assertEqual(response["response_range"]["header"]["revision"], "2")
+
 
 class HealthTests(EtcdTestCase):
     async def setUp(self):

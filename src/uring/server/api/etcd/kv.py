@@ -91,14 +91,16 @@ async def transact(engine: Engine, request: m.TxnRequest) -> Message | LargeResp
     txn = _to_txn(request)
     if txn_validation.count_parts(txn) > TXN_PARTS_MAX:
         raise errors.TOO_MANY_OPERATIONS
+    reached = 0
     if txn_validation.only_reads(txn):
         result = await _read_txn(engine, txn)
+        reached = result.revision  # a range at an old revision reports the present one too
     elif any(each.revision for each in _ops(txn, commands.Range)):
         why = "only transactions without changes can read old revisions"
         raise EtcdError(Code.UNIMPLEMENTED, why)
     else:
         (result,) = await change(engine, txn)
-    fields = _txn_fields(result, request, header(engine, result.revision))
+    fields = _txn_fields(result, request, header(engine, result.revision), reached)
     return _response(m.TxnResponse, fields, result)
 
 
@@ -395,8 +397,8 @@ def _txn_fields(
 ) -> Fields:
     """Convert a transaction's result to its response's fields.
 
-    ``revision`` only matters for a nested transaction.  It is the revision that the outer
-    transaction had reached when the nested one began.
+    No operation reports less than ``revision``.  For a nested transaction, it is the revision that
+    the outer one had reached.
     """
     ops = request.success if result.succeeded else request.failure
     # Within a transaction, the first write and all later operations report the new revision.

@@ -16,7 +16,7 @@ from uring.server.api.rest import conditional_requests
 
 SLOW_HEADERS = frozenset(
     (
-        *(b"content-encoding", b"expect", b"transfer-encoding", b"upgrade"),
+        *(b"content-encoding", b"content-range", b"expect", b"transfer-encoding", b"upgrade"),
         *conditional_requests.HEADERS,
         HEADER.lower().encode(),
     )

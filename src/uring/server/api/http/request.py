@@ -209,6 +209,8 @@ class UringRequest(Request):
             return errors.UnsupportedEncoding(
                 "compressed bodies are not supported; send the body without Content-Encoding"
             )
+        if self.requestHeaders.hasHeader(b"content-range"):  # The part would replace the whole.
+            return errors.BadRequest("send the whole body, without Content-Range")
         return self._check_origin()
 
     def _check_origin(self) -> UringError | None:
