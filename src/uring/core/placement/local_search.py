@@ -203,9 +203,8 @@ class _Search:
         Recently exchanged (tabu) vnodes are skipped.  Return an empty tuple if no exchange is
         possible.
         """
-        clashing = list(self.costs)
-        start = self._random.below(len(clashing))
-        rotated = clashing[start:] + clashing[:start]
+        start = self._random.below(len(self.costs))
+        rotated = chain(islice(self.costs, start, None), islice(self.costs, start))
         vnode = next((each for each in rotated if self._tabu.get(each, 0) < step), None)
         best: Steps = ()
         if vnode is None or (self.budget.skips_stuck and self._is_stuck(vnode)):
