@@ -79,13 +79,12 @@ def reduce_clashes(
     """
     if budget is None:
         effort = max(1, state.replicas // 3)  # each evaluation looks at all of a vnode's replicas
-        # The bound for zones is often out of reach, because only few vnodes may move.
-        patience = 1 if state.zones else 10
+        # With zones, give up sooner: few vnodes may move, so their bound is often out of reach.
         budget = Budget(
-            idle_steps=1000,
+            idle_steps=300 if state.zones else 1000,
             exchanges=400_000 // effort,
-            idle_exchanges=6000 * patience // effort,
-            path_moves=20_000 * patience // effort,
+            idle_exchanges=(2400 if state.zones else 60_000) // effort,
+            path_moves=(8000 if state.zones else 200_000) // effort,
             slack_percent=2,
             skips_stuck=state.size > _PARTNERS_MAX,
         )
