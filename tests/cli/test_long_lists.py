@@ -29,7 +29,7 @@ class TableTests(SynchronousTestCase):
 
 class RequestTests(CommandTestCase):
     def test_failed_timers_are_read_together(self):
-        stored = timer_keys("mail", "good", 60)
+        stored = timer_keys("mail", "bad/03 is not", 60)
         names = [f"bad/{number:02}" for number in range(20)]
         for name in names:
             stored |= timer_keys("mail", name, -1, error="OSError", failed=True, attempts=1)

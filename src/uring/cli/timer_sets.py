@@ -21,10 +21,9 @@ from uring.client.internal import context_of, requester_of
 from uring.client.jobs.store import ClientStore
 from uring.client.jobs.timers.records import as_timer
 from uring.client.sync import Client
-from uring.core.recipes.timer_filters import CANDIDATES_MIN
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
-from uring.core.recipes.timer_store import get_many
+from uring.core.recipes.timer_store import SCANNED_MAX, Scan, Versioned, get_many
 from uring.core.recipes.timers import ClaimInfo, Record, TimerKeys, WorkerInfo
 from uring.errors import Forbidden, NotFound, UringError
 from uring.utils.inputs.local_time import local_time
@@ -70,11 +69,19 @@ def failed_timers(client: Client, set_name: str, prefix: str) -> Iterator[Timer]
     keys = TimerKeys(set_name)
     context = context_of(client)
     store = ClientStore(context.calls, context.runtime)
-    for failures in batched(client.keys(keys.failed + prefix), CANDIDATES_MIN, strict=False):
+    for failures in batched(client.keys(keys.failed + prefix), SCANNED_MAX, strict=False):
         names = [item.key.removeprefix(keys.failed) for item in failures]
-        for name, item in threaded.run(get_many(store, keys.timer, names)).items():
-            if (record := Record.of(item)) and (timer := as_timer(name, record)).error:
+        items = threaded.run(_read_timers(store, keys.timer, names))
+        for name in names:
+            if (record := Record.of(items.get(name))) and (timer := as_timer(name, record)).error:
                 yield timer
+
+
+async def _read_timers(store: ClientStore, prefix: str, names: list[str]) -> dict[str, Versioned]:
+    """Read timers by their sorted names.  A scan is much cheaper for those that are neighbors."""
+    (following,) = await store.scan([Scan(prefix, prefix + names[0], True, len(names))])
+    found = {key.removeprefix(prefix): item for key, item in following.items.items()}
+    return found | await get_many(store, prefix, [name for name in names if name not in found])
 
 
 def _similar(client: Client, set_name: str) -> str:
