@@ -1,4 +1,4 @@
-"""What a trial's process is told, and what it reports."""
+"""The input of a trial's process, and the rows that it reports."""
 
 from __future__ import annotations
 

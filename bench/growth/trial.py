@@ -1,4 +1,4 @@
-"""What a scenario uses to reach its node, and to measure its rows."""
+"""A scenario's access to its node, and the measurement of its rows."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 SLICE = 50
 """How many schedules to process before yielding to the event loop, so that leases get renewed."""
 OFFER_BYTES = 30
-"""What an offer adds to its schedule's name."""
+"""The size of an offer, besides its schedule's name."""
 OFFERS_BYTES_MAX = 1535 << 10
 """A session stores all its offers in one value of up to 1.5 MiB, with its process's name."""
 

@@ -33,7 +33,7 @@ _FIRST_DYNAMIC = len(_STATIC) + 1
 _INDEXED, _TO_INDEX, _RESIZE = 0x80, 0x40, 0x20
 """The highest bit that is set in a field's first byte tells its kind."""
 _ENTRY_BYTES = 32
-"""What each header counts toward the limit, besides its name and value."""
+"""The overhead of each header, which counts toward the limit with its name and value."""
 
 
 class _Decoder(Decoder):

@@ -55,7 +55,7 @@ _TARGETS: dict[m.ComparedField, tuple[commands.Target, str]] = {
     m.ComparedField.VALUE: ("value", "value"),
     m.ComparedField.LEASE: ("lease", "lease"),
 }
-"""What a comparison can be about, each with the field that holds its operand."""
+"""The targets of a comparison, each with the field that holds its operand."""
 
 
 @frozen

@@ -44,7 +44,7 @@ _HEAD_BYTES_MAX = 16 * 1024
 
 
 class PlainHeaders(Struct, frozen=True):
-    """What the relevant headers of a plain request say."""
+    """The values of a plain request's relevant headers."""
 
     host: bytes
     length: int
