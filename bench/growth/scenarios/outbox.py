@@ -57,11 +57,6 @@ def use_outbox(
                 timers.set(*target, name, **waiting[name])
                 timers.trigger("missing")
         wait_for_outbox()
-    with trial.measure("set_many() and cancel_many() in one transaction"):
-        with transaction() as target:
-            timers.set_many(*target, waiting)
-            timers.cancel_many("")
-        wait_for_outbox()
     with trial.measure("items, all in one transaction"):
         with transaction() as target:
             for name, arguments in waiting.items():

@@ -152,16 +152,15 @@ def a_job_commits_durably_although_synchronous_commit_is_off(site, name):
 
 
 @guarantee("pool")
-def jobs_that_fill_the_pool_can_call_cancel_many(site, name):
+def jobs_that_fill_the_pool_can_call_trigger(site, name):
     site.web.execute(set_timer(name))
     for number in range(POOL_SIZE):
-        steps = [do.write(name), do.gate(name), do.timers("idle", "cancel_many", name)]
+        steps = [do.write(name), do.gate(name), do.timers("idle", "trigger", name)]
         site.start_job("atomic", f"{name}/{number}", *steps)
     site.reach_gate(name, POOL_SIZE)
     site.open_gate(name)
     expect(site.finish_jobs("atomic", name), [])
     expect(site.effects(name), [name] * POOL_SIZE)
-    expect(site.timer_data(name), {})
 
 
 @guarantee("pool")

@@ -121,13 +121,6 @@ def immediate_cancellations_include_pending_rows(site, name):
 
 
 @guarantee()
-def cancel_many_includes_the_timers_of_its_own_transaction(site, name):
-    site.web.commit(set_timer(name), do.timers("idle", "cancel_many", name))
-    site.drain_outbox()
-    expect(site.timer_data(name), {})
-
-
-@guarantee()
 def a_pending_cancellation_stops_the_job(site, name):
     names = [f"{name}/{number}" for number in range(3)]
     for timer_set, step in (("atomic", do.write(name)), ("plain", do.note(name))):

@@ -15,7 +15,7 @@ TOPICS = sorted(
 )
 """For example, ``locks`` stands for ``project/cases_locks.py``."""
 
-SQLITE_ONLY = {"beat", "database_beat", "divergence", "testing", "tracing"}
+SQLITE_ONLY = {"beat", "database_beat", "divergence", "rollback", "testing", "tracing"}
 
 
 def topic_of(name: str) -> str:

@@ -6,14 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from sqlalchemy import StaticPool, event, make_url, text
-from sqlalchemy.exc import DataError, InternalError, OperationalError
+from sqlalchemy.exc import DataError, InternalError, InvalidRequestError, OperationalError
 from sqlalchemy.orm import sessionmaker
 
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, Effect
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client.calls.keys import KeyCalls
 from uring.integrations.sql import backend, deadlines, steering
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sqlalchemy import Database
@@ -29,37 +28,42 @@ class ConnectionsTestCase(OutboxTestCase):
 
 
 class OpenTransactionTests(ConnectionsTestCase):
-    @slow
-    def test_cancel_many_cancels_the_timers_of_its_own_transaction(self):
-        self.timers.set(None, "a/stored", after=60)
-        with self.sessions.begin() as session:
-            self.timers.set_many(session, {it: {"after": 60} for it in ("a/stored", "a/new", "b")})
-            self.assertEqual(self.timers.cancel_many("a/"), 2)
-        self.assertEqual(self.stored(), {"b": None})
-
-    def test_cancel_many_reads_the_timers_of_its_own_transaction_together(self):
-        with self.sessions.begin() as session:
-            self.timers.set_many(session, {str(it): {"after": 60} for it in range(20)})
-            with mock.patch.object(
-                KeyCalls, "_run", autospec=True, side_effect=KeyCalls._run
-            ) as requests:
-                self.assertEqual(self.timers.cancel_many(""), 20)
-        self.assertLess(requests.call_count, 10)
-
     def test_cancel_many_finds_a_transaction_that_another_thread_has_begun(self):
-        with self.sessions.begin() as session, ThreadPoolExecutor(1) as dependency:
+        with self.sessions() as session, ThreadPoolExecutor(1) as dependency:
             dependency.submit(session.scalar, EFFECTS).result()
             self.timers.set(session, "a", after=60)
-            self.assertEqual(self.timers.cancel_many(""), 1)
-        self.assertEqual(self.stored(), {})
+            self.assertRaises(InvalidRequestError, self.timers.cancel_many, "")
 
-    def test_committed_change_under_the_callers_lock_is_cancelled_despite_a_rollback(self):
+    def test_cancel_many_is_refused_in_a_savepoint_and_in_an_implicit_transaction(self):
+        with self.sessions() as session:
+            session.add(Effect(text="not flushed"))
+            self.assertRaises(InvalidRequestError, self.timers.cancel_many, "")
+            with session.begin_nested():
+                self.assertRaises(InvalidRequestError, self.timers.cancel_many, "")
+            self.assertRaises(InvalidRequestError, self.timers.cancel_many, "")
+
+    def test_cancel_many_works_after_the_commit_and_in_its_event(self):
+        with self.sessions() as session:
+            self.timers.set_many(session, {name: {"after": 60} for name in "abc"})
+            event.listen(session, "after_commit", lambda _: self.timers.cancel_many("a"))
+            session.commit()
+            self.timers.cancel_many("b")
+        self.assertEqual(self.stored(), {"c": None})
+
+    def test_cancel_many_ignores_the_outer_transaction_of_a_test(self):
+        connection = self.enterContext(self.engine.connect())
+        connection.begin()
+        self.use(connection)
+        self.commit(self.timers.set, "a", after=60)
+        self.assertEqual(self.timers.cancel_many(""), 1)
+
+    def test_committed_change_under_the_callers_lock_is_triggered_despite_a_rollback(self):
         self.leave_behind(self.timers.set, "a", after=60, data="committed")
         with self.sessions() as session:
             self.timers.set(session, "a", after=60, data="rolled back")
-            self.timers.cancel_many("")
+            self.assertTrue(self.timers.trigger("a"))
         self.relay()
-        self.assertEqual(self.stored(), {})
+        self.assertEqual(self.stored(), {"a": "committed"})
 
     @slow
     def test_trigger_does_not_send_a_change_that_is_rolled_back(self):
@@ -82,7 +86,6 @@ class SingleConnectionTests(ConnectionsTestCase):
                 session.add(Effect(text=name))
                 session.flush()
                 self.timers.trigger("a")
-                self.timers.cancel_many("")
                 self.timers.set(None, "b", after=60)
                 getattr(session, end)()
         with self.sessions() as session:
@@ -109,12 +112,12 @@ class PostgresTests(OpenTransactionTests):
             with mock.patch.object(steering, "read_names", side_effect=AssertionError):
                 self.assertFalse(self.timers.trigger("a"))
 
-    def test_caller_that_holds_the_whole_pool_can_cancel_a_waiting_change(self):
+    def test_caller_that_holds_the_whole_pool_can_trigger_a_waiting_change(self):
         self.leave_behind(self.timers.set, "a", after=60)
         self.use_pool_of_one()
         with self.sessions.begin() as session:
             session.execute(EFFECTS)
-            self.assertEqual(self.timers.cancel_many(""), 1)
+            self.assertTrue(self.timers.trigger("a"))
             self.assertEqual(self.database.health().problems, [])
 
     def test_immediate_calls_work_in_a_transaction_that_has_failed(self):
@@ -123,7 +126,6 @@ class PostgresTests(OpenTransactionTests):
             self.timers.set(session, "b", after=60)
             self.assertRaises(DataError, session.execute, text("SELECT 1 / 0"))
             self.assertTrue(self.timers.trigger("a"))
-            self.assertEqual(self.timers.cancel_many(""), 1)
 
     def test_setting_of_a_job_does_not_reach_the_next_job(self):
         self.use_pool_of_one()

@@ -105,6 +105,10 @@ class Application[B: Backend](ABC):
         """
 
     @abstractmethod
+    def refuse_in_transaction(self, refusal: str) -> None:
+        """Raise if the caller has a transaction open, other than a test case's own."""
+
+    @abstractmethod
     def with_caller(self, backend: B, set_name: str) -> Outbox:
         """Return a set's outbox, along with any transaction that the caller has open there."""
 

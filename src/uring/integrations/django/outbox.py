@@ -171,9 +171,7 @@ def outbox_of_caller(set_name: str, alias: str) -> Outbox:
     is_real = is_in_real_transaction(chosen)
     if not is_real and not changed:
         return outbox
-    connection = DjangoConnection(alias)
-    write = partial(_write, chosen, outbox, connection)
-    return evolve(outbox, caller=OpenTransaction(connection, changed, write, not is_real))
+    return evolve(outbox, caller=OpenTransaction(DjangoConnection(alias), changed, not is_real))
 
 
 def call_with_access[T](

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, OperationalError
+from django.db.transaction import TransactionManagementError
 from django.utils.module_loading import import_string
 
 from uring.integrations.application.base import Application
@@ -23,6 +24,7 @@ from uring.integrations.django.backend import (
     check_database,
     log,
 )
+from uring.integrations.django.commit_hooks import own_transactions
 from uring.integrations.django.configuration import read_setting
 from uring.integrations.django.conversions import as_aware, as_json, aware_times_in_queries
 from uring.integrations.django.databases import outbox_databases, unpooled
@@ -88,6 +90,11 @@ class Project(Application[DjangoBackend]):
         self, set_name: str, target: Any, rows: Sequence[Row], directly: Callable[[], Any]
     ) -> Any:
         return changes.change_set(set_name, target, rows, directly)
+
+    def refuse_in_transaction(self, refusal: str) -> None:
+        if transactions := own_transactions():
+            hook = f"transaction.on_commit(lambda: ..., using={transactions[0].alias!r})"
+            raise TransactionManagementError(f"{refusal}, with {hook}")
 
     def with_caller(self, backend: DjangoBackend, set_name: str) -> Outbox:
         return changes.outbox_of_caller(set_name, backend.using)

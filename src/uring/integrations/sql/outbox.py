@@ -108,8 +108,6 @@ class OpenTransaction:
     connection: Connection
     changed: frozenset[str]
     """The digests of the rows that the transaction has written."""
-    write: Callable[[Sequence[Row]], object]
-    """Writes more rows in the transaction."""
     is_shared: bool = False
     """Whether the backend's connection is this one too, as in a test that never commits."""
 

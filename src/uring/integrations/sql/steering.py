@@ -7,7 +7,6 @@ object from the blocking or asyncio client, and ``access`` is the result of ``ou
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
 from attrs import frozen
@@ -23,10 +22,9 @@ from uring.errors import DiskFull
 from uring.integrations.sql.backend import Connection, unquoted
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_guards import Guard, guard_key, read_guards
-from uring.integrations.sql.outbox_table import BATCH_ROWS, Row, read_names, read_rows
+from uring.integrations.sql.outbox_table import Row, read_names, read_rows
 from uring.integrations.sql.table_access import Access, outbox_access
 from uring.integrations.sql.timer_changes import rows_to_cancel
-from uring.utils.batching import batched
 
 
 @frozen
@@ -83,42 +81,17 @@ class BulkCancellation:
             return self._cancel_refused(outbox, outbox.table.read(digests))
         return 0
 
-    def cancel_uncommitted(self, outbox: Outbox) -> int:
-        """Cancel the matching timers that the caller's transaction has set, in that transaction.
-
-        Returns the count of those that the cluster will not count.
-        """
-        caller = outbox.caller
-        if caller is None:
-            return 0
-        names = []
-        count = 0
-        rows = []
-        with _unless_failed(caller.connection):
-            for digests in batched(sorted(caller.changed), BATCH_ROWS):
-                rows += read_rows(caller.connection, outbox.backend.prefix, digests)
-        of_set = (row for row in rows if row.set_name == self.timers.name)
-        selected = [row for row in of_set if self.selects(unquoted(row.name))]
-        for name, stored, pending in self._records(outbox, selected):
-            if self._matches(pending):
-                names.append(name)
-                count += not self._matches(stored)
-        if names:
-            caller.write(self._cancellations(names))
-        return count
-
     def _cancel_refused(self, outbox: Outbox, rows: list[Row]) -> int:
-        names = [name for name, _, pending in self._records(outbox, rows) if self._matches(pending)]
-        outbox.overwrite_waiting_rows(self._cancellations(names))
+        names = [name for name, pending in self._records(outbox, rows) if self._matches(pending)]
+        cancellations = [row for name in names for row in rows_to_cancel(self.timers, name)]
+        outbox.overwrite_waiting_rows(cancellations)
         # Delete the stored timers now, so that cancel_many() does not count them a second time.
         for name in names:
             outbox.backend.wait(self.timers.cancel(name))
         return len(names)
 
-    def _records(
-        self, outbox: Outbox, rows: list[Row]
-    ) -> Iterator[tuple[str, Record | None, Record | None]]:
-        """Yield each row's name, its timer as it is stored, and as it would be after a relay."""
+    def _records(self, outbox: Outbox, rows: list[Row]) -> Iterator[tuple[str, Record | None]]:
+        """Yield each row's name, and its timer as it would be after a relay."""
         if not rows:
             return
         backend = outbox.backend
@@ -135,13 +108,10 @@ class BulkCancellation:
         for name, row in zip(names, rows, strict=True):
             change = guards[guard_key(keys, row.digest)].unrelayed(row)
             stored = Record.of(timers.get(name))
-            yield name, stored, stored if change is None else change.applied_to(stored, None)
+            yield name, stored if change is None else change.applied_to(stored, None)
 
     def _matches(self, record: Record | None) -> bool:
         return record is not None and self._filter().matches(record)
-
-    def _cancellations(self, names: list[str]) -> list[Row]:
-        return [row for name in names for row in rows_to_cancel(self.timers, name)]
 
 
 def is_known_empty(outbox: Outbox, steering: Trigger | BulkCancellation) -> bool:
@@ -153,17 +123,10 @@ def is_known_empty(outbox: Outbox, steering: Trigger | BulkCancellation) -> bool
     caller = outbox.caller
     if caller is None or caller.connection.vendor == "sqlite":
         return False
-    with _unless_failed(caller.connection):
+    try:
         if outbox_access(outbox.backend, caller.connection) is Access.WRITABLE:
             return not steering.has_rows(caller.connection, outbox.backend.prefix)
-    return False
-
-
-@contextmanager
-def _unless_failed(connection: Connection) -> Iterator[None]:
-    """Skip the rest of the block if the caller's transaction has failed, and cannot commit."""
-    try:
-        yield
     except Exception as error:
-        if not connection.has_failed_before(error):
+        if not caller.connection.has_failed_before(error):
             raise
+    return False

@@ -43,7 +43,12 @@ from uring.integrations.sqlalchemy.backend import (
 )
 from uring.integrations.sqlalchemy.binds import connection_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks
-from uring.integrations.sqlalchemy.open_sessions import immediate_call, note_open, open_sessions
+from uring.integrations.sqlalchemy.open_sessions import (
+    immediate_call,
+    note_open,
+    open_sessions,
+    open_transactions,
+)
 from uring.integrations.sqlalchemy.pools import has_one_connection
 from uring.integrations.sqlalchemy.scopes import removing_scoped_session
 from uring.integrations.sqlalchemy.tables import add_outbox, add_tables
@@ -161,6 +166,13 @@ class SessionApplication(Application[SessionBackend]):
         else:
             self._write(outbox_of(self.backend, set_name), self.backend.unwrap(target), rows)
 
+    def refuse_in_transaction(self, refusal: str) -> None:
+        if open_transactions():
+            raise InvalidRequestError(
+                f"{refusal}.  A session begins a new transaction with its next query, even one "
+                "that only reloads an attribute, so read what you need before the commit"
+            )
+
     def immediate_call(self) -> AbstractContextManager[object]:
         return immediate_call()
 
@@ -197,7 +209,6 @@ class SessionApplication(Application[SessionBackend]):
         caller = OpenTransaction(
             self._outbox_connection(session, of_relays),
             frozenset(hook.sets if hook else ()),
-            partial(self._write, outbox, session),
             is_shared,
         )
         return evolve(outbox, caller=caller)

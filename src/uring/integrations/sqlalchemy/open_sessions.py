@@ -29,6 +29,9 @@ class _Begun(NamedTuple):
 
 
 _begun: ContextVar[tuple[_Begun, ...]] = ContextVar("begun", default=())
+_transactions: ContextVar[tuple[tuple[ReferenceType[SessionTransaction], object], ...]]
+_transactions = ContextVar("transactions", default=())
+"""Each transaction with its owner.  Unlike ``_begun``, it has those without a connection, too."""
 _is_immediate_call: ContextVar[bool] = ContextVar("is_immediate_call", default=False)
 """Whether such a call is in progress.  Its caller can hold connections that are not known here."""
 
@@ -45,6 +48,13 @@ def immediate_call() -> Iterator[None]:
 def track_sessions() -> None:
     if not event.contains(Session, "after_begin", _on_begin):
         event.listen(Session, "after_begin", _on_begin)
+        event.listen(Session, "after_transaction_create", _note_transaction)
+
+
+def open_transactions() -> list[SessionTransaction]:
+    """Return the transactions of this thread or task that can still commit, in any database."""
+    found = (transaction() for transaction, owner in _transactions.get() if owner == _owner())
+    return [each for each in found if each is not None and each.is_active]
 
 
 def open_sessions(pool: Pool) -> list[Session]:
@@ -67,6 +77,12 @@ def note_open(session: Session, connection: Connection) -> None:
     """Note that the caller uses ``session``, which another thread may have begun, as in FastAPI."""
     others = [it for it in _begun.get() if it.is_open() and it.connection() is not connection]
     _begun.set((*others, _Begun(ref(session), ref(connection), _owner())))
+    _note_transaction(session)
+
+
+def _note_transaction(session: Session, *_: object) -> None:
+    found = {*open_transactions(), session.get_transaction()}
+    _transactions.set(tuple((ref(each), _owner()) for each in found if each is not None))
 
 
 def _on_begin(session: Session, transaction: SessionTransaction, connection: Connection) -> None:

@@ -1,9 +1,10 @@
 """``cancel_many`` and ``trigger``, which take effect immediately."""
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from unittest import mock
 
 from django.db import transaction
+from django.db.transaction import TransactionManagementError
 from django.test import TestCase
 
 from tests.integrations.django.project.jobs import reminders
@@ -27,21 +28,6 @@ class CancelManyTests(OutboxTestCase):
         relay()
         self.assertEqual(stored(), {"b": None})
 
-    def test_state_selects_among_the_timers_of_the_open_transaction(self):
-        with transaction.atomic():
-            reminders.set_many({"due": {"after": 0}, "future": {"after": 60}})
-            self.assertEqual(reminders.cancel_many(state="due"), 1)
-        self.assertEqual(stored(), {"future": None})
-        self.assertEqual(reminders.list(state="due"), [])
-
-    def test_open_transaction_does_not_relay_its_own_timers(self):
-        reminders.set("a/old", after=60)
-        with suppress(KeyError), transaction.atomic():
-            reminders.set("a/new", after=60, concurrency_key="x")
-            self.assertEqual(reminders.cancel_many(prefix="a/", concurrency_key="y"), 0)
-            raise KeyError
-        self.assertEqual(stored(), {"a/old": None})
-
     def test_full_cluster_cancels_the_timers_that_it_has_refused(self):
         with not_relayed():
             reminders.set_many({"a/1": {"after": 60}, "b": {"after": 60}})
@@ -62,12 +48,17 @@ class TriggerTests(OutboxTestCase):
 class OwnChanges:
     """A TestCase must show what happens in production."""
 
-    def test_cancel_many_cancels_the_timers_of_its_own_transaction(self):
-        with transaction.atomic():
+    def test_cancel_many_is_refused_in_a_transaction_and_works_on_commit(self):
+        with self.committing(), transaction.atomic():
             reminders.set_many({"a/1": {"after": 60}, "b": {"after": 60}})
-            self.assertEqual(reminders.cancel_many("a/"), 1)
-        self.apply_timer_changes()
+            with self.assertRaisesRegex(TransactionManagementError, "on_commit.*using='default'"):
+                reminders.cancel_many("a/")
+            transaction.on_commit(lambda: reminders.cancel_many("a/"), using="default")
         self.assertEqual(stored(), {"b": None})
+
+    def test_cancel_many_is_refused_in_a_transaction_of_another_database(self):
+        with transaction.atomic("other"):
+            self.assertRaisesRegex(TransactionManagementError, "'other'", reminders.cancel_many, "")
 
     def test_trigger_does_not_send_a_change_that_is_rolled_back(self):
         with suppress(KeyError), transaction.atomic():
@@ -79,6 +70,8 @@ class OwnChanges:
 
 
 class OwnChangesInProductionTests(OwnChanges, OutboxTestCase):
+    committing = nullcontext
+
     def test_failure_of_the_relay_hook_is_logged(self):
         with (
             mock.patch.object(Outbox, "after_commit", side_effect=OSError),
@@ -89,3 +82,6 @@ class OwnChangesInProductionTests(OwnChanges, OutboxTestCase):
 
 class OwnChangesInTestCaseTests(OwnChanges, UringMixin, TestCase):
     databases = {"default", "other"}
+
+    def committing(self):
+        return self.captureOnCommitCallbacks(execute=True)

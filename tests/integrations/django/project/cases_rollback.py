@@ -1,0 +1,147 @@
+"""Inside a transaction, every change of an integration either rolls back with it, or raises.
+
+The test finds the public methods by itself.  It is one of Django's cases, because only their
+process can use all integrations.
+"""
+
+import asyncio
+import inspect
+import tempfile
+from contextlib import suppress
+
+from django.db import transaction
+from django.db.transaction import TransactionManagementError
+from sqlalchemy import MetaData, create_engine
+from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import sessionmaker
+
+from tests.integrations.celery.support import World
+from tests.integrations.django.project.support import ThreadsTestCase
+from uring.client.asyncio import Client as AsyncioClient
+from uring.client.sync import Client
+from uring.integrations import celery
+from uring.integrations.django import assignments, client, timers
+from uring.integrations.django.registry import registry
+from uring.integrations.sqlalchemy import AsyncDatabase, Database
+
+CHANGES = {
+    "set": (["new"], {"after": 3600}),
+    "set_many": ([{"new": {"after": 3600}}], {}),
+    "cancel": (["old"], {}),
+    "cancel_many": (["old"], {}),
+    "add": (["new"], {}),
+    "remove": (["old"], {}),
+    "send_later": ([], {"name": "new", "after": 3600}),
+    "cancel_later": (["old"], {}),
+}
+"""The arguments with which each method changes a set that has the entry "old"."""
+EXEMPT = {
+    "only reads": {"get", "history", "is_paused", "list", "owner"},
+    "only declares a function": {"expected", "handler", "on_give_up"},
+    "only calls the handler": {"run_handler"},
+    "is documented as immediate": {"pause", "resume", "retry", "retry_failed", "trigger"},
+}
+
+
+class RolledBack(Exception):
+    pass
+
+
+def changing_methods(*owners):
+    exempt = set().union(*EXEMPT.values())
+    for owner in owners:
+        for name, method in inspect.getmembers(owner, inspect.isroutine):
+            if not name.startswith("_") and name not in exempt:
+                yield method
+
+
+def call(method, **available):
+    """Call ``method`` with its case, after any first argument that is in ``available``."""
+    arguments, options = CHANGES[method.__name__]
+    first = next(iter(inspect.signature(method).parameters))
+    return method(*([available[first]] if first in available else []), *arguments, **options)
+
+
+class RollbackTests(ThreadsTestCase):
+    def setUp(self):
+        super().setUp()
+        self.app = World().app({})
+        self.timers = client.timers("mails"), client.timers("celery.shop.delayed-tasks")
+        self.items = client.assignments("feeds")
+        self.metadata = MetaData()
+        self.file = f"{self.enterContext(tempfile.TemporaryDirectory())}/data"
+        self.engine = create_engine(f"sqlite:///{self.file}")
+        self.addCleanup(self.engine.dispose)
+        self.addCleanup(registry.item_sets.clear)
+
+    def entries(self):
+        return [[entry.name for entry in each.list()] for each in (*self.timers, self.items)]
+
+    def reset(self):
+        for each in self.timers:
+            each.cancel("new")
+            each.set("old", after=3600)
+        self.items.remove("new")
+        self.items.add("old")
+
+    def check(self, methods, change):
+        """``change(method, error)`` calls the method in a transaction, and raises any error."""
+        self.assertTrue(methods := list(methods))
+        for method in methods:
+            with self.subTest(method.__qualname__):
+                self.assertIn(method.__name__, CHANGES, "add a case, or an exemption")
+                self.reset()
+                before = self.entries()
+                try:
+                    with suppress(RolledBack):
+                        change(method, RolledBack)
+                except (TransactionManagementError, InvalidRequestError) as error:
+                    self.assertIn("after the commit", str(error))
+                    self.assertEqual(self.entries(), before)
+                else:
+                    self.assertEqual(self.entries(), before)
+                    change(method, None)
+                    self.assertNotEqual(self.entries(), before, "the case changes nothing")
+
+    def test_changes_of_django_and_celery_roll_back_or_raise(self):
+        @transaction.atomic
+        def change(method, error):
+            call(method, app=self.app, signature=self.app.signature("remind"))
+            if error:
+                raise error
+
+        self.check(changing_methods(timers("mails"), assignments("feeds"), celery), change)
+        self.check(changing_methods(timers("mails", outbox=False)), change)
+        self.check(changing_methods(assignments("feeds", outbox=False)), change)
+
+    def test_changes_of_sqlalchemy_roll_back_or_raise(self):
+        sessions = sessionmaker(self.engine)
+        database = Database(self.enterContext(Client()), sessions, self.metadata)
+        sets = database.timers("mails"), database.assignments("feeds")
+        self.metadata.create_all(self.engine)
+
+        def change(method, error):
+            with sessions.begin() as session:
+                call(method, session=session)
+                if error:
+                    raise error
+
+        self.check(changing_methods(*sets), change)
+
+    def test_changes_of_sqlalchemy_under_asyncio_roll_back_or_raise(self):
+        runner = self.enterContext(asyncio.Runner())
+        engine = create_async_engine(f"sqlite+aiosqlite:///{self.file}")
+        self.addCleanup(lambda: runner.run(engine.dispose()))
+        sessions = async_sessionmaker(engine)
+        database = AsyncDatabase(AsyncioClient(), sessions, self.metadata)
+        sets = database.timers("mails"), database.assignments("feeds")
+        self.metadata.create_all(self.engine)
+
+        async def change(method, error):
+            async with sessions.begin() as session:
+                await call(method, session=session)
+                if error:
+                    raise error
+
+        self.check(changing_methods(*sets), lambda *given: runner.run(change(*given)))
